@@ -58,6 +58,12 @@ _REPLICA = (
     "--innodb-flush-log-at-trx-commit=2",
     "--plugin-load-add=ha_federatedx",
 )
+_MADE = (
+    "SELECT CONCAT('DATABASE IF EXISTS `', REPLACE(schema_name, '`', '``'), '`') "
+    "FROM information_schema.schemata",
+    "SELECT IF(Host = '', CONCAT('ROLE IF EXISTS ', QUOTE(User)), "
+    "CONCAT('USER IF EXISTS ', QUOTE(User), '@', QUOTE(Host))) FROM mysql.global_priv",
+)
 
 
 class Pair:
@@ -87,12 +93,20 @@ class Pair:
             f"MASTER_PASSWORD='{PASSWORD}', MASTER_USE_GTID=slave_pos, MASTER_SSL=0, MASTER_CONNECT_RETRY=1",
             "START SLAVE",
         )
+        self._first_made = self._made()
         self.fill()
 
+    def _made(self) -> set[str]:
+        return {what for sql in _MADE for (what,) in self.primary.execute(sql)}
+
     def fill(self) -> None:
-        """Make the table that tests read and change what it was at first."""
+        """Make schemas and accounts what they were at first: modules come in another order in each run."""
         self.primary.execute(
-            "CREATE OR REPLACE TABLE demo.t (id INT PRIMARY KEY AUTO_INCREMENT, v VARCHAR(100))",
+            "SET foreign_key_checks = 0, lock_wait_timeout = 60",
+            *(f"DROP {what}" for what in self._made() - self._first_made),
+            "DROP DATABASE demo",
+            "CREATE DATABASE demo",
+            "CREATE TABLE demo.t (id INT PRIMARY KEY AUTO_INCREMENT, v VARCHAR(100))",
             "INSERT INTO demo.t (v) VALUES ('one'), ('two'), ('three')",
         )
         self.catch_up()
@@ -125,9 +139,9 @@ def _started() -> Pair:
     return pair
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def shared_servers() -> Pair:
-    """One pair for all modules, each of which names it `servers` and finds the same table there."""
+    """One pair for all modules, each of which names it `servers` and finds as it was at first."""
     pair = _started()
     pair.fill()
     return pair

@@ -20,14 +20,14 @@ pytestmark = pytest.mark.mariadb
 
 
 @pytest.fixture(autouse=True, scope="module")
-def _account(shared_servers: Pair) -> Iterator[None]:
-    shared_servers.primary.execute(
+def _account(servers: Pair) -> Iterator[None]:
+    servers.primary.execute(
         "CREATE USER other@'%' IDENTIFIED BY 'another'", "GRANT ALL ON demo.* TO other@'%'"
     )
-    shared_servers.catch_up()
+    servers.catch_up()
     yield
-    shared_servers.primary.execute("DROP USER other@'%'")
-    shared_servers.catch_up()
+    servers.primary.execute("DROP USER other@'%'")
+    servers.catch_up()
 
 
 async def _ask(client: RawClient, user: str, password: str) -> bytes:

@@ -22,14 +22,14 @@ _STORED = base64.b64encode(_KEY.public_key().public_bytes_raw()).decode().rstrip
 
 
 @pytest.fixture(autouse=True, scope="module")
-def _account(shared_servers: Pair) -> Iterator[None]:
-    shared_servers.primary.execute(
+def _account(servers: Pair) -> Iterator[None]:
+    servers.primary.execute(
         f"CREATE USER keyed@'%' IDENTIFIED VIA ed25519 USING '{_STORED}'", "GRANT ALL ON demo.* TO keyed@'%'"
     )
-    shared_servers.catch_up()
+    servers.catch_up()
     yield
-    shared_servers.primary.execute("DROP USER keyed@'%'")
-    shared_servers.catch_up()
+    servers.primary.execute("DROP USER keyed@'%'")
+    servers.catch_up()
 
 
 async def _change(client: RawClient, *, sign: bool = True) -> bytes:

@@ -49,12 +49,12 @@ _NAMES = ", ".join(item.split()[2] for item in _ACCOUNTS if item.startswith("CRE
 
 
 @pytest.fixture(autouse=True, scope="module")
-def _accounts(shared_servers: Pair) -> Iterator[None]:
-    shared_servers.primary.execute(*_ACCOUNTS)
-    shared_servers.catch_up()
+def _accounts(servers: Pair) -> Iterator[None]:
+    servers.primary.execute(*_ACCOUNTS)
+    servers.catch_up()
     yield
-    shared_servers.primary.execute(f"DROP USER {_NAMES}", "DROP ROLE r")
-    shared_servers.catch_up()
+    servers.primary.execute(f"DROP USER {_NAMES}", "DROP ROLE r")
+    servers.catch_up()
 
 
 def tls() -> ClientTls:

@@ -12,18 +12,18 @@ SCHEMA = "käse"
 
 
 @pytest.fixture(autouse=True, scope="module")
-def _names(shared_servers: Pair) -> Iterator[None]:
-    shared_servers.primary.execute(
+def _names(servers: Pair) -> Iterator[None]:
+    servers.primary.execute(
         "SET NAMES utf8mb4",
         f"CREATE DATABASE {SCHEMA}",
         f"CREATE TABLE {SCHEMA}.t (i INT)",
         f"CREATE USER 'jürgen'@'%' IDENTIFIED BY '{PASSWORD}'",
         f"GRANT ALL ON {SCHEMA}.* TO 'jürgen'@'%'",
     )
-    shared_servers.catch_up()
+    servers.catch_up()
     yield
-    shared_servers.primary.execute("SET NAMES utf8mb4", f"DROP DATABASE {SCHEMA}", "DROP USER 'jürgen'@'%'")
-    shared_servers.catch_up()
+    servers.primary.execute("SET NAMES utf8mb4", f"DROP DATABASE {SCHEMA}", "DROP USER 'jürgen'@'%'")
+    servers.catch_up()
 
 
 @pytest.mark.parametrize("charset", ["latin1", "cp850", "utf8mb4"])
