@@ -62,10 +62,10 @@ def test_storage_counts_what_it_writes_to_segments_and_measures_their_syncs(tmp_
     entry = Entry(index=Index(1), term=Term(1), kind=EntryKind.NOOP, data=b"x" * 1000)
     storage.handed_out([entry])
     storage.persist([Batch(entries=(entry,))])
+    storage.close()
     segments = sum(path.stat().st_size for path in tmp_path.rglob("*.wal"))
     assert counted.appended_bytes - before == segments
     assert counted.fsync_seconds.count > syncs
-    storage.close()
 
 
 def test_other_files_are_not_counted(tmp_path: Path) -> None:

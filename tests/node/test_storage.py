@@ -40,7 +40,7 @@ def open_storage(
 ) -> RaftStorage:
     return RaftStorage.open(
         DIRECTORY,
-        wal_options=WalOptions(segment_bytes=segment_bytes),
+        wal_options=WalOptions(segment_bytes=segment_bytes, ahead_bytes=0),
         key_of=key_of,
         files=disk,
         cache_bytes=cache_bytes,

@@ -83,6 +83,42 @@ def test_append_cut_by_power_leaves_the_old_log_or_a_beginning_of_the_new(
             check(open_log(found.after_power_cut(lambda place: False)), expected + following)
 
 
+@pytest.mark.parametrize("first", [6, 11])
+@pytest.mark.parametrize("ahead_bytes", [100, 1000])
+def test_append_over_zeros_cut_by_power_leaves_the_old_log_or_the_new(first, ahead_bytes):
+    old, new = records(1, 10), records(first, 3, term=2, size=150)
+    seen = []
+    for operations in range(4):
+        disk = FaultyDisk(sector_bytes=64)
+        log = open_log(disk, ahead_bytes=ahead_bytes)
+        log.append(old)
+        disk.stop_after = operations
+        with contextlib.suppress(PowerCut):
+            log.append(new)
+        seen += [content(open_log(found)) for found in every_outcome(disk)]
+    assert set(map(tuple, seen)) == {tuple(old), (*old[: first - 1], *new)}
+
+
+def test_small_appends_do_not_change_the_length_of_the_file():
+    disk = FaultyDisk()
+    log = open_log(disk, ahead_bytes=4000)
+    lengths = set()
+    for index in range(1, 21):
+        log.append(records(index, 1))
+        lengths.add(len(disk.content(segment(1))))
+    assert len(lengths) == 1
+    check(open_log(disk.after_power_cut(lambda place: False)), records(1, 20))
+
+
+def test_append_needs_no_room_for_zeros():
+    disk = FaultyDisk()
+    log = open_log(disk, ahead_bytes=100_000)
+    disk.capacity_bytes = 40_000
+    for index in range(1, 4):
+        log.append(records(index, 1))
+    check(open_log(disk.after_power_cut(lambda place: False)), records(1, 3))
+
+
 def test_append_of_several_batches_cut_by_power_leaves_whole_batches() -> None:
     disk = FaultyDisk(sector_bytes=32 << 10)
     log = open_log(disk)
@@ -218,7 +254,7 @@ def test_open_after_a_failed_sync_makes_durable_what_it_found() -> None:
 
 def test_tail_cut_at_every_byte_is_cut_or_refused() -> None:
     disk = FaultyDisk(sector_bytes=16)
-    log = open_log(disk)
+    log = open_log(disk, ahead_bytes=0)
     log.append(records(1, 3))
     mark = disk.content(DIRECTORY / "synced")
     synced = len(disk.content(segment(1)))

@@ -116,7 +116,7 @@ def test_log_that_holds_bytes_of_a_log_as_data_is_not_fooled() -> None:
         log.append(records(first, 1))
     inner = disk.content(segment(1))
     outer = FaultyDisk()
-    log = Wal.open(DIRECTORY, options=WalOptions(compression=False), files=outer)
+    log = Wal.open(DIRECTORY, options=WalOptions(compression=False, ahead_bytes=0), files=outer)
     log.append(records(1, 1))
     mark, synced = outer.content(DIRECTORY / "synced"), len(outer.content(segment(1)))
     log.append([Record(2, 1, 2, 0, inner)])

@@ -22,8 +22,10 @@ def records(first: int, count: int, *, term: int = 1, size: int = 20, every_key:
     ]
 
 
-def open_log(disk: FaultyDisk, *, segment_bytes: int = 1 << 20, fsync: bool = True) -> Wal:
-    options = WalOptions(segment_bytes=segment_bytes, fsync=fsync)
+def open_log(
+    disk: FaultyDisk, *, segment_bytes: int = 1 << 20, fsync: bool = True, ahead_bytes: int = 300
+) -> Wal:
+    options = WalOptions(segment_bytes=segment_bytes, fsync=fsync, ahead_bytes=ahead_bytes)
     return Wal.open(DIRECTORY, options=options, files=disk, now=lambda: 1000.0)
 
 

@@ -53,7 +53,7 @@ class MeasuredFiles:
 class _MeasuredFile:
     """A segment that is written."""
 
-    __slots__ = ("_file", "_statistics", "close", "lock", "read_at", "size", "truncate")
+    __slots__ = ("_file", "_statistics", "close", "lock", "read_at", "size", "truncate", "write_zeros")
 
     def __init__(self, file: File, statistics: DiskStatistics) -> None:
         self._file = file
@@ -63,6 +63,7 @@ class _MeasuredFile:
         self.read_at = file.read_at
         self.size = file.size
         self.truncate = file.truncate
+        self.write_zeros = file.write_zeros
 
     def write_at(self, offset: int, data: bytes) -> None:
         """See `File`."""

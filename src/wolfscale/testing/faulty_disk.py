@@ -238,6 +238,10 @@ class FaultyFile:
             steps.append(_Step(_Write(inode, offset + at, data[at : at + size]), inode=inode))
             at += size
 
+    def write_zeros(self, offset: int, size: int) -> None:
+        """See `File`."""
+        self.write_at(offset, bytes(size))
+
     def size(self) -> int:
         """See `File`."""
         return len(self._inode.content)

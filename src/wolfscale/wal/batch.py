@@ -13,11 +13,11 @@ neither a block that a file system put in another file nor a log stored as a rec
 
 import struct
 from collections.abc import Sequence
-from dataclasses import dataclass
 from enum import IntEnum
 from zlib import crc32
 
 import lz4.block
+import msgspec
 
 from wolfscale.wal.record import HEAD_BYTES, Record, decode_body, encode_body
 
@@ -49,8 +49,7 @@ class BatchFlags(IntEnum):
     """Not records but the segment's summary (`summary.py`), its last batch."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class BatchHeader:
+class BatchHeader(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """A batch's header, read from its place."""
 
     offset: int

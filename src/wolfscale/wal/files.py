@@ -28,6 +28,10 @@ class File(Protocol):
         """Write all of it, or raise OSError with any part of it written."""
         ...
 
+    def write_zeros(self, offset: int, size: int) -> None:
+        """The same for zeros, which keep the place of what is to be written there."""
+        ...
+
     def size(self) -> int:
         """The file's length in bytes."""
         ...
@@ -107,6 +111,10 @@ class OsFile:
         written = os.pwrite(self._descriptor, data, offset)
         while written < len(data):
             written += os.pwrite(self._descriptor, memoryview(data)[written:], offset + written)
+
+    def write_zeros(self, offset: int, size: int) -> None:
+        """See `File`. Blocks that are only allocated would still need the journal at their first write."""
+        self.write_at(offset, bytes(size))
 
     def size(self) -> int:
         """See `File`."""

@@ -32,6 +32,9 @@ class WalOptions:
     """A segment that has reached this is closed; the append that reaches it may be longer."""
     fsync: bool = True
     """False: appends return before they are on the disk, and after a power cut the log may be refused."""
+    ahead_bytes: int = 256 << 10
+    """Zeros written ahead of the log's end. What overwrites them changes neither the file's length nor its
+    blocks, so its sync does not wait for the file system's journal."""
 
 
 class Wal:
@@ -113,6 +116,7 @@ class Wal:
                 fsync=options.fsync,
                 compress=options.compression,
                 segment_bytes=options.segment_bytes,
+                ahead_bytes=options.ahead_bytes,
                 now_ms=lambda: int(now() * 1000),
             )
             return cls(

@@ -18,6 +18,9 @@ from wolfscale.wal.record import Record
 from wolfscale.wal.recovery import Segment
 from wolfscale.wal.summary import SegmentIndex, encode_trailer
 
+SMALL_APPEND_BYTES = 32 << 10
+"""No zeros are written ahead of longer ones: writing each block twice costs more than it saves."""
+
 
 class SegmentWriter:
     """Writes appends to the last segment. One thread at a time.
@@ -34,6 +37,7 @@ class SegmentWriter:
         fsync: bool,
         compress: bool,
         segment_bytes: int,
+        ahead_bytes: int,
         now_ms: Callable[[], int],
     ) -> None:
         self._files = files
@@ -42,8 +46,10 @@ class SegmentWriter:
         self._fsync = fsync
         self._compress = compress
         self._segment_bytes = segment_bytes
+        self._ahead_bytes = ahead_bytes if fsync else 0
         self._now_ms = now_ms
         self._file: File | None = None
+        self._zeros_end = 0
         self._broken: WalSyncFailed | None = None
         self.segment: Segment | None = None
         self.index = SegmentIndex()
@@ -62,8 +68,12 @@ class SegmentWriter:
     def close(self) -> None:
         """Let go of the segment in use; the next append makes another."""
         if self._file is not None:
+            if self.segment is not None and self._broken is None and self._zeros_end > self.segment.size:
+                with contextlib.suppress(OSError):  # else they are cut when the log is opened
+                    self._file.truncate(self.segment.size)
             self._file.close()
         self._file = None
+        self._zeros_end = 0
         self.segment = None
         self.index = SegmentIndex()
 
@@ -172,14 +182,14 @@ class SegmentWriter:
             previous_key=previous_key,
             compress=self._compress,
         )
-        self._write(segment, data)
+        self._write(segment, data, ahead=self._ahead_bytes > 0 and len(data) <= SMALL_APPEND_BYTES)
         self._mark_synced(segment)
         segment.last_append += 1
         for header in headers:
             segment.kinds |= header.kinds
         return headers
 
-    def _write(self, segment: Segment, data: bytes) -> None:
+    def _write(self, segment: Segment, data: bytes, *, ahead: bool = False) -> None:
         file = self._file
         assert file is not None
         try:
@@ -187,10 +197,17 @@ class SegmentWriter:
         except OSError as error:
             self._take_back(file, segment)
             raise _failure(segment.path, error) from error
+        end = segment.size + len(data)
+        if ahead and self._zeros_end <= end < self._segment_bytes:
+            # No further than where the segment is due: its summary must be the end of the file.
+            self._zeros_end = min(end + self._ahead_bytes, self._segment_bytes)
+            with contextlib.suppress(OSError):  # the last of a disk's room is for records
+                file.write_zeros(end, self._zeros_end - end)
         self._sync(file, segment.path)
-        segment.size += len(data)
+        segment.size = end
 
     def _take_back(self, file: File, segment: Segment) -> None:
+        self._zeros_end = 0
         # Synced, so that no part of this write can come back behind a later one.
         try:
             file.truncate(segment.size)
