@@ -79,8 +79,8 @@ class _Server(trio.abc.Instrument):
 _server = trio.lowlevel.RunVar[_Server | None]("server")
 
 
-async def serve(descriptor: int, handler: Callable[[], None]) -> None:
-    """Call the handler whenever a descriptor is readable, until cancelled.
+async def serve(descriptor: int, handler: Callable[[], bool | None]) -> None:
+    """Call the handler whenever a descriptor is readable, until it returns true or this is cancelled.
 
     It runs outside of any task and must not block. What it raises is raised here.
     """
@@ -88,18 +88,20 @@ async def serve(descriptor: int, handler: Callable[[], None]) -> None:
     if server is None:
         while True:
             await trio.lowlevel.wait_readable(descriptor)
-            handler()
+            if handler():
+                return
     ended = trio.Event()
     failure: BaseException | None = None
 
     def guarded() -> None:
         nonlocal failure
         try:
-            handler()
+            if not handler():
+                return
         except BaseException as error:
-            server.remove(descriptor)
             failure = error
-            ended.set()
+        server.remove(descriptor)
+        ended.set()
 
     server.add(descriptor, guarded)
     try:
@@ -107,8 +109,8 @@ async def serve(descriptor: int, handler: Callable[[], None]) -> None:
     finally:
         server.remove(descriptor)
         server.close_unused()
-    assert failure is not None
-    raise failure
+    if failure is not None:
+        raise failure
 
 
 def _of_this_run() -> _Server | None:

@@ -15,6 +15,7 @@ from typing import Any
 
 import trio
 
+from wolfscale.first_served import serve
 from wolfscale.tls_socket import RECEIVE_BYTES, TlsSocket
 
 NOT_NOW = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
@@ -77,6 +78,32 @@ class NonblockingStream(trio.abc.Stream):
                 await self._wait(trio.lowlevel.wait_writable)
             except OSError as error:
                 raise self._broken(error) from error
+
+    async def receive_each(self, take: Callable[[bytes], None], *, until: Callable[[], bool]) -> None:
+        """Have bytes taken as they come, by no task; the stream must not be closed meanwhile.
+
+        Args:
+            take: gets them; what it raises is raised here.
+            until: asked after each time whether to return.
+
+        Raises:
+            trio.BrokenResourceError: the connection broke, or has ended.
+        """
+        receive = self.socket.recv
+
+        def take_some() -> bool:
+            try:
+                data = receive(RECEIVE_BYTES)
+            except NOT_NOW:
+                return False
+            except OSError as error:
+                raise self._broken(error) from error
+            if not data:
+                raise trio.BrokenResourceError("the peer closed the connection")
+            take(data)
+            return until()
+
+        await serve(self.socket.fileno(), take_some)
 
     def send_first(self, data: bytes) -> None:
         """Have this sent together with what is sent first, where the other side needs it no sooner."""

@@ -8,10 +8,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
+import trio
+
 from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection
-from wolfscale.mysql.constants import Command
 from wolfscale.replication.log.fragments import decode_fragment, sequence_of
 from wolfscale.replication.log.interface import EVENTS
 from wolfscale.replication.mariadb.database import Database
@@ -213,20 +214,15 @@ class HeldStream(NonblockingStream):
         super().__init__(stream.socket)
         self._held = held
         self._changes = changes
-        self._dumps = False
 
-    async def receive_some(self, max_bytes: int | None = None) -> bytes:
-        """Receive, and hand over when nothing is held."""
-        data = await super().receive_some(max_bytes)
-        if data and self._dumps:
+    async def receive_each(self, take: Callable[[bytes], None], *, until: Callable[[], bool]) -> None:
+        """Receive a dump, and hand it over when nothing is held."""
+        while data := await self.receive_some():
             await self._changes.wait_until(lambda: not self._held())
-        return data
-
-    async def send_all(self, data: bytes | bytearray | memoryview) -> None:
-        """Send; the command that begins a dump is noticed."""
-        # 3 bytes of length and a sequence number precede the command (mysql/framing).
-        self._dumps = self._dumps or data[4:5] == bytes((Command.BINLOG_DUMP,))
-        await super().send_all(data)
+            take(data)
+            if until():
+                return
+        raise trio.BrokenResourceError("the peer closed the connection")
 
 
 class HeldDatabase(Database):

@@ -1,8 +1,8 @@
 """Capture: what the primary commits goes into the log, and the log's promise goes back to the primary.
 
 The node is the primary's semi-synchronous replica (wait point AFTER_SYNC): a commit stands in the primary's
-binlog, invisible and unanswered, until the ACK for its position arrives. A task reads groups and proposes
-them to the log fragment by fragment. When the log has committed a group's last fragment, the group is
+binlog, invisible and unanswered, until the ACK for its position arrives. Groups are read and proposed
+to the log fragment by fragment. When the log has committed a group's last fragment, the group is
 acknowledged, the newest such group for all before it: from within the log's own notice, since a client waits.
 
 A connection that breaks is opened again from the last acknowledged GTID. The primary then sends what waits a
@@ -27,7 +27,8 @@ from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.replication.capture.dump_commands import acknowledgement, start_dump
+from wolfscale.replication.capture.dump import Dump
+from wolfscale.replication.capture.dump_commands import start_dump
 from wolfscale.replication.capture.groups import CapturedGroup, CaptureStatistics, captured_group
 from wolfscale.replication.errors import BinlogGap, Diverged, LeadershipLost
 from wolfscale.replication.log.fragments import encode_fragment, fragment_of
@@ -204,18 +205,18 @@ class Capture:
         await start_dump(connection, start, server_id=CAPTURE_SERVER_ID)
         self._connection_id = connection.connection_id
         self.statistics.connections += 1
-        dump = _Dump(connection)
+        dump = Dump(connection)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(dump.wait_failed)
             with self._log.changes.calling(partial(self._acknowledge, dump)):
                 await self._read(dump, start)
 
-    async def _read(self, dump: "_Dump", start: Gtid | None) -> None:
+    async def _read(self, dump: Dump, start: Gtid | None) -> None:
         decoder = DumpDecoder()
         assembler = GroupAssembler()
         by_flag = self.statistics.ends_by_flag
-        while True:
-            data = await dump.connection.packets.receive_raw()
+
+        def take(data: bytes) -> None:
             slices: list[GroupSlice] = []
             try:
                 for part in decoder.feed(data):
@@ -242,13 +243,16 @@ class Capture:
                 self._take(slices, assembler, dump)
                 # What the log holds already, or has committed at once, it gives no notice of.
                 self._acknowledge(dump)
-                if self._log.unpersisted_bytes > self._unpersisted_limit_bytes:
-                    self.statistics.pauses += 1
-                    await self._log.changes.wait_until(
-                        lambda: self._log.unpersisted_bytes <= self._unpersisted_limit_bytes
-                    )
 
-    def _take(self, slices: list[GroupSlice], assembler: GroupAssembler, dump: "_Dump") -> None:
+        def is_full() -> bool:
+            return self._log.unpersisted_bytes > self._unpersisted_limit_bytes
+
+        while True:
+            await dump.receive(take, until=is_full)
+            self.statistics.pauses += 1
+            await self._log.changes.wait_until(lambda: not is_full())
+
+    def _take(self, slices: list[GroupSlice], assembler: GroupAssembler, dump: Dump) -> None:
         """Propose the slices that the log does not hold, and queue the groups that end with them."""
         if assembler.format is None:
             raise BinlogError("the primary's dump has groups before its Format Description event")
@@ -311,7 +315,7 @@ class Capture:
             raise Diverged(gtid, "it is older than the log's newest transaction, and not in the log")
         return index
 
-    def _acknowledge(self, dump: "_Dump") -> None:
+    def _acknowledge(self, dump: Dump) -> None:
         """Acknowledge the groups of a connection that the log has committed."""
         waiting, commit_index = dump.waiting, self._log.commit_index
         if not waiting or waiting[0][0].index > commit_index or dump.failure is not None:
@@ -367,49 +371,6 @@ class Capture:
             await self._not_plain_arrived.wait_until(lambda: bool(self._not_plain))
             group = self._not_plain.popleft()
             await hook(group.gtid, group.statement)
-
-
-class _Dump:
-    """One connection's dump: its groups that are in the log and wait to be acknowledged.
-
-    Attributes:
-        skips: the log holds the group that is being received.
-        failure: why nothing more may be acknowledged.
-    """
-
-    def __init__(self, connection: Connection) -> None:
-        self.connection = connection
-        # With each group whether it wants an answer, and when its end came.
-        self.waiting: deque[tuple[CapturedGroup, bool, float]] = deque()
-        self.skips = False
-        self.failure: WolfScaleError | None = None
-        self._failed = trio.Event()
-        self._unsent = b""
-
-    def queue(self, group: CapturedGroup, end: GroupEnd, read_at: float) -> None:
-        """Have a group acknowledged once it is committed."""
-        self.waiting.append((group, end.acknowledge, read_at))
-
-    def acknowledge(self, group: CapturedGroup) -> None:
-        """Tell the primary that everything up to the end of a group is committed."""
-        self._unsent += acknowledgement(group.file, group.end_position)
-        self.send()
-
-    def send(self) -> None:
-        """Send what there was no room for; the primary's next event, a heartbeat perhaps, calls again."""
-        if self._unsent:
-            self._unsent = self._unsent[self.connection.packets.send_now(self._unsent) :]
-
-    def fail(self, error: WolfScaleError) -> None:
-        """End the capture with an error that came up outside its tasks."""
-        self.failure = error
-        self._failed.set()
-
-    async def wait_failed(self) -> None:
-        """Raise that error."""
-        await self._failed.wait()
-        assert self.failure is not None
-        raise self.failure
 
 
 def _first_error(group: BaseException) -> BaseException:

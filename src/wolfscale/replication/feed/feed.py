@@ -8,6 +8,7 @@ A group that is no plain transaction is served apart: its mark is made durable f
 until it is applied and settled. Those that are committed already share a mark, with what is between them.
 """
 
+import socket
 from collections.abc import Callable
 from contextlib import suppress
 
@@ -27,6 +28,7 @@ from wolfscale.replication.log.group_reader import GroupReader
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.start_position import POSITION_ERRNO, find_start
 from wolfscale.replication.mariadb.demand import Demand, Pace
+from wolfscale.sockets import NonblockingStream
 
 log = logs.logger("wolfscale.replication.feed")
 
@@ -131,7 +133,9 @@ class Feed:
             with trio.CancelScope(shield=True):
                 await trio.aclose_forcefully(listener)
 
-    async def _handle(self, stream: trio.SocketStream) -> None:
+    async def _handle(self, accepted: trio.SocketStream) -> None:
+        # Trio's own stream would take a turn of its loop for each send.
+        stream = NonblockingStream(socket.socket(fileno=accepted.socket.detach()))
         self.statistics.connections += 1
         session = FeedSession(
             PacketStream(stream, max_payload_bytes=MAX_COMMAND_BYTES),
@@ -184,7 +188,8 @@ class Feed:
 
             async def wait_more() -> None:
                 await pace.turn()
-                await self._log.changes.wait_until(lambda: reader.has_more)
+                while not reader.has_more:
+                    await self._log.changes.wait()
 
             dump = FeedDump(
                 session.packets,
