@@ -6,8 +6,7 @@ together: Readys are taken, messages sent, a write begun.
 
 import contextlib
 import random
-import time
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
@@ -22,6 +21,7 @@ from wolfscale.node.disk_thread import DiskThread
 from wolfscale.node.elections import Elections
 from wolfscale.node.errors import NodeStopped
 from wolfscale.node.handed_out import Batch
+from wolfscale.node.pending_commits import PendingCommits
 from wolfscale.node.ready_writer import ReadyWriter
 from wolfscale.node.statistics import RaftStatistics
 from wolfscale.node.storage import RaftStorage
@@ -80,8 +80,7 @@ class Driver:
         """Ticks that a stall of the process swallowed."""
         self.statistics = RaftStatistics()
         self._elections = Elections(self.statistics)
-        # The last index of each proposal that is not committed yet, when it was made, and its entries.
-        self._uncommitted: deque[tuple[int, float, int]] = deque()
+        self._pending = PendingCommits(self.statistics.commit_seconds)
         self._tick_interval = tick_interval
         self._patience = tick_interval * config.election_ticks
         self._handed_on_at = float("-inf")
@@ -152,7 +151,7 @@ class Driver:
         self._proposed_bytes += size
         self.statistics.proposals += len(datas)
         self.statistics.proposed_bytes += size
-        self._uncommitted.append((index, time.perf_counter(), len(datas)))
+        self._pending.add(index, len(datas), watched=bool(self.raft.sparing.spared))
         self._mark()
         return index
 
@@ -310,6 +309,19 @@ class Driver:
         self.raft.defers_commits = not self._hurrying[False]
         self.raft.tells_last_commit = self._hurrying[True] > 0
 
+    def set_standbys(self, standbys: frozenset[NodeId]) -> None:
+        """Nobody waits for the log at these followers; see `Sparing`."""
+        if standbys != self.raft.sparing.standbys:
+            self.raft.sparing.allow(standbys)
+            self._mark()
+
+    async def watch_commits(self) -> None:
+        """Spare nobody when a commit is overdue, until cancelled."""
+        while True:
+            await self._pending.wait_overdue()
+            self.raft.sparing.end()
+            self._mark()
+
     async def _tick(self) -> None:
         ticker = Ticker(self._tick_interval, long_stall=self._patience / 2)
         while True:
@@ -367,15 +379,8 @@ class Driver:
         if commit_index > self.commit_index:
             self.commit_index = commit_index
             self._commits.advance(commit_index)
-            self._measure_commits(commit_index)
+            self._pending.committed(commit_index)
             self.commits.notify()
-
-    def _measure_commits(self, commit_index: int) -> None:
-        uncommitted = self._uncommitted
-        now = time.perf_counter() if uncommitted else 0.0
-        while uncommitted and uncommitted[0][0] <= commit_index:
-            _, proposed_at, count = uncommitted.popleft()
-            self.statistics.commit_seconds.observe(now - proposed_at, count)
 
     def _take(self, ready: Ready) -> bool:
         """Do what a Ready asks for; whether somebody may have told the core something about it at once."""
@@ -390,7 +395,7 @@ class Driver:
             if role != self._role:
                 self._role = role
                 self._reads.leadership_ended(self.raft.leader)
-                self._uncommitted.clear()
+                self._pending.clear()
             self._elections.look(self.raft)
             self._on_role()
             self.changes.notify()

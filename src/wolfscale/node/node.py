@@ -242,6 +242,10 @@ class Node:
         """While this lasts, a leader's followers hear of each commit at once; see `Driver`."""
         return self._driver.hurrying_commits(last=last)
 
+    def set_standbys(self, standbys: frozenset[NodeId]) -> None:
+        """Name the followers that may get the log in batches while commits do not wait for them."""
+        self._driver.set_standbys(standbys)
+
     async def read_index(self, *, timeout: float = 10.0) -> Index:
         """An index that covers everything acknowledged before the call, confirmed by a majority.
 
@@ -422,6 +426,7 @@ class Node:
                 self._on_role()
                 await nursery.start(self._links.run)
                 await nursery.start(self._driver.run)
+                nursery.start_soon(self._driver.watch_commits)
                 nursery.start_soon(self._keeper.run)
                 log.info("listening for peers", node=self.id, address=address)
                 task_status.started()

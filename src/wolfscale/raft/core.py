@@ -92,6 +92,8 @@ class Raft:
         """It tells at once all the same when the log holds nothing that is not committed."""
         self.reports_commits = True
         """A commit index that has moved makes a Ready of its own; else the owner looks at it."""
+        self.sparing = self._state.sparing
+        """Whom a leader may leave out until the next tick."""
         self._tells_commits = False
 
     # Inputs
@@ -177,6 +179,7 @@ class Raft:
 
     def link_lost(self, peer: NodeId) -> None:
         """A peer's link was reset. If it leads, do not wait for its silence to prove what that says."""
+        self.sparing.end()
         if peer == self._state.leader and peer != self._state.id:
             self._election.leader_lost()
 

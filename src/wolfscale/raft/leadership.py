@@ -157,6 +157,7 @@ class Leadership:
         for progress in self._voting:
             progress.votes = True
         self._is_witness = state.is_witness
+        state.sparing.end()
 
     # Time
 
@@ -165,6 +166,7 @@ class Leadership:
         state = self._state
         if not self._hears_majority():
             return False
+        state.sparing.end()
         self._heartbeat_elapsed += 1
         if self._heartbeat_elapsed >= state.config.heartbeat_ticks:
             self._heartbeat_elapsed = 0
@@ -238,12 +240,13 @@ class Leadership:
 
     def maybe_commit(self) -> None:
         """Commit what a majority has on disk, this member included, if it is of this term (thesis 3.6.2)."""
-        index = self._majority_index()
-        if index > self._state.commit_index and index >= self.term_start:
+        state, index = self._state, self._majority_index()
+        if index > state.commit_index and index >= self.term_start:
             had_term_start = self.term_start_committed
-            self._state.commit(index)
+            state.sparing.on_commit(self._progress, state.commit_index, index, state.log.last_index)
+            state.commit(index)
             if not had_term_start:
-                self._reads.term_committed(self._state.commit_index)
+                self._reads.term_committed(index)
 
     @property
     def awaits_disk(self) -> bool:
@@ -298,12 +301,16 @@ class Leadership:
         Args:
             defers_commits: send no message for the commit index alone.
         """
+        state, log = self._state, self._state.log
         if self._reads.begin_round():
+            # Who has asked will wait for its own log to get there.
+            state.sparing.end()
             self._send_heartbeats()
             self._release_reads()
-        state, log = self._state, self._state.log
         base_index = log.base.index
         for id, progress in self._progress.items():
+            if id in state.sparing.spared and id != self.transfer_to:
+                continue
             last_index = log.last_index if progress.votes else state.commit_index
             if progress.next_index <= base_index and progress.stream is not Stream.INSTALL:
                 progress.need_base()

@@ -30,12 +30,14 @@ class Announcement:
     Attributes:
         pace: how fast the node commits; kept up to date by whoever measures it.
         log_problem: why the node cannot write its log at the moment, empty when it can; likewise.
+        standby: no client uses the node; likewise.
         directories: those that must not run out of room.
     """
 
     def __init__(self, config: Config, *, leader: Callable[[], str], address: Callable[[], str]) -> None:
         self.pace = Pace()
         self.log_problem = ""
+        self.standby = False
         self.directories = [config.data_dir, config.data_dir / WAL_NAME]
         self._leader = leader
         self._config = config
@@ -66,6 +68,7 @@ class Announcement:
             mysql_address=self._mysql_address,
             host=host,
             pace=self.pace,
+            standby=self.standby,
             priority=self._priority,
             wants_vote=self._wants_vote,
         )

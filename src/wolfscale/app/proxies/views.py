@@ -63,6 +63,10 @@ class ViewPublisher:
                 for changes in sources:
                     nursery.start_soon(self._follow, changes)
 
+    def is_used(self) -> bool:
+        """Whether the node has clients, its own or those of a proxy elsewhere."""
+        return self._followers > 0 or self._progress.is_of_interest()
+
     @contextmanager
     def followed(self) -> Iterator[None]:
         """While this lasts, `remote_views` has the numbers of each moment."""

@@ -132,6 +132,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         mysql_address: likewise, where applications can connect.
         host: likewise, the machine that it runs on.
         pace: likewise, how fast it commits while it leads.
+        standby: likewise, no client uses it, so the log may reach it in batches.
     """
 
     state: DatabaseState = DatabaseState.STOPPED
@@ -160,6 +161,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     mysql_address: str = ""
     host: HostNotice = HostNotice()
     pace: Pace = Pace()
+    standby: bool = False
 
 
 _encoder = msgspec.msgpack.Encoder()
