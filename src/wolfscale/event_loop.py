@@ -72,7 +72,8 @@ class EventLoop:
             finally:
                 self.serving = False
             self.after()
-            if monotonic() >= until:
+            # After a single one there is mostly nothing more, and whoever waits for the epoll sees if so.
+            if len(events) == 1 or monotonic() >= until:
                 return
 
 

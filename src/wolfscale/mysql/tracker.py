@@ -202,6 +202,15 @@ class ResponseTracker(ResponseStatus):
                 self.rows = self.done = True
                 self._state = _DONE
                 return len(data)
+        if len(data) > start + 4:
+            header, first = read_start(data, start)
+            if not first and start + 4 + (header & 0xFFFFFF) == len(data):
+                # One OK, as a write gives.
+                self._on_ok(data, start + 4, len(data))
+                self._result_ended()
+                self.awaiting_client = False
+                self.done = self._state == _DONE
+                return len(data)
         pos = self._walk(data, self._plain_result(data, start, len(data)))
         self.done = self._state == _DONE and not self._skip and not self._continued
         if head is not None and self.done and self.rows and not self.changes and not self.error:

@@ -1,7 +1,6 @@
 """Readys on their way to the disk: what was handed out and is not durable yet, and several as one write."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Protocol
 
 import msgspec
@@ -38,8 +37,7 @@ class Batch(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     entries: tuple[Entry, ...] = ()
 
 
-@dataclass(slots=True, kw_only=True)
-class HandedOut:
+class HandedOut(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """What was handed out at one time and is not durable yet."""
 
     first: int

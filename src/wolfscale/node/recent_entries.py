@@ -40,16 +40,16 @@ class RecentEntries:
         place = entries[0].index - self.first
         if place < 0 or place > len(self.entries):
             self.clear(entries[0].index)
-        else:
+        elif place < len(self.entries):
             self._bytes -= sum(_cost(entry) for entry in self.entries[place:])
             del self.entries[place:]
             del self._keys[place:]
         greatest = self._keys[-1] if self._keys else self._dropped_key
-        for entry, key in zip(entries, keys, strict=True):
+        for key in keys:
             greatest = max(greatest, key)
-            self.entries.append(entry)
             self._keys.append(greatest)
-            self._bytes += _cost(entry)
+        self.entries += entries
+        self._bytes += sum(map(_cost, entries))
 
     def take(self, first: int, last: int, max_bytes: int) -> list[Entry]:
         """The entries from `first` to `last`, as many as fit but one at least; `first` is among them."""

@@ -99,7 +99,8 @@ class _Session:
     def _on_ready(self, end: _End) -> None:
         other = end.other
         try:
-            _send(end)
+            if end.unsent:
+                _send(end)
             if not other.unsent:
                 data = end.socket.recv(CHUNK_BYTES)
                 if not data:
@@ -114,8 +115,9 @@ class _Session:
         except OSError:
             self._end()
             return
-        self._watch(end)
-        self._watch(other)
+        if other.unsent or end.mask != EPOLLIN:
+            self._watch(end)
+            self._watch(other)
 
     def _end(self) -> None:
         self.leave()

@@ -7,7 +7,8 @@ Source: MariaDB sql/sql_repl.cc, sql/semisync_master.cc.
 """
 
 import struct
-from typing import NamedTuple
+
+import msgspec
 
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.header import HEADER_BYTES, LENGTH_OFFSET
@@ -31,10 +32,8 @@ _EVENT_PACKET = struct.Struct("<IB")
 """A packet's header, length and number in one, and what stands before an event."""
 
 
-class EventPart(NamedTuple):
+class EventPart(msgspec.Struct, frozen=True, gc=False):
     """An event, or a part of a long one.
-
-    A tuple, not a dataclass: there is one for every event that a primary writes.
 
     Attributes:
         data: its bytes.

@@ -10,8 +10,9 @@ Source: MariaDB sql/log_event.cc, Format_description_log_event.
 """
 
 import struct
-from dataclasses import dataclass
 from enum import IntEnum
+
+import msgspec
 
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, HEADER_BYTES, EventType, build_event
@@ -35,8 +36,7 @@ class ChecksumAlgorithm(IntEnum):
     CRC32 = 1
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class BinlogFormat:
+class BinlogFormat(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """What a replica must know of the server that wrote the events.
 
     Attributes:

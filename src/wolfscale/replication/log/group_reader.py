@@ -1,7 +1,6 @@
 """Reads event groups from the log: committed and complete ones only, in order, in bounded memory."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass, field
 from typing import Protocol
 
 import msgspec
@@ -51,14 +50,13 @@ class GroupSource(Protocol):
         """The events of a group that was read last, in slices."""
 
 
-@dataclass(slots=True, kw_only=True)
-class _Open:
+class _Open(msgspec.Struct, kw_only=True, gc=False):
     gtid: Gtid
     format: BinlogFormat
     first_index: int
     next_number: int = 0
     size: int = 0
-    bodies: list[bytes | memoryview] | None = field(default_factory=list)
+    bodies: list[bytes | memoryview] | None = msgspec.field(default_factory=list)
 
 
 class GroupReader:
