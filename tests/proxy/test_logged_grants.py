@@ -53,6 +53,13 @@ RIGHTS = (
         ),
         ("GRANT SELECT, INSERT ON d.* TO a", None),
         ("GRANT r TO a,", None),
+        (
+            r"EXECUTE IMMEDIATE 'GRANT SELECT ON `d\_b`.* TO ''a'', b'",
+            r"EXECUTE IMMEDIATE 'BEGIN NOT ATOMIC GRANT SELECT ON `d\\_b`.* TO ''a''; "
+            r"GRANT SELECT ON `d\\_b`.* TO b; END'",
+        ),
+        ("BEGIN NOT ATOMIC EXECUTE IMMEDIATE 'GRANT r TO a, b' 'c'; END", None),
+        ("SELECT TRIM('b' FROM 'GRANT r TO a, b')", None),
         ("GRANT", None),
         ("REVOKE ALL PRIVILEGES, GRANT OPTION FROM a, b", None),
         ("SELECT 'GRANT r TO a, b'", None),
@@ -121,4 +128,27 @@ async def test_procedure_that_fails_for_one_account_leaves_the_same_rights_every
         assert client.tracker.error is not None
         assert client.tracker.error.errno == 1141
         await client.query("DROP PROCEDURE takes")
+    assert _rights(servers) == [(), ()]
+
+
+REVOKE = "REVOKE SELECT ON demo.* FROM several1, nobody"
+
+
+@pytest.mark.mariadb
+@pytest.mark.parametrize(
+    "texts",
+    [
+        [f"EXECUTE IMMEDIATE '{REVOKE}'"],
+        [f"SET @text = '{REVOKE}'", "EXECUTE IMMEDIATE @text"],
+        [f"PREPARE named FROM '{REVOKE}'", "EXECUTE named"],
+        [f"PREPARE named FROM CONCAT('{REVOKE}', '2')", "EXECUTE named"],
+        [f"CREATE PROCEDURE runs() EXECUTE IMMEDIATE '{REVOKE}'", "CALL runs()"],
+        [f"/* {'a long comment ' * 100} */ {REVOKE}"],
+    ],
+)
+async def test_statement_inside_another_text_leaves_the_same_rights_everywhere(servers, accounts, texts):
+    async with cluster(servers) as proxy, raw_client(proxy) as client:
+        for text in texts:
+            await client.query(text)
+        assert client.tracker.error.errno == 1141
     assert _rights(servers) == [(), ()]

@@ -8,7 +8,7 @@ and the one that was sent it says OK all the same.
 
 import itertools
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from wolfscale.proxy.rewrites.grants import Edit, one_by_one
 from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, tokenize
@@ -16,7 +16,8 @@ from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, tokenize
 _PROGRAMS = frozenset({"EVENT", "FUNCTION", "PACKAGE", "PROCEDURE", "TRIGGER"})
 _HEAD_TOKENS = 20
 _MARKS = re.compile(r"(?:/\*M?!\d*|\*/)+")
-_REWRITTEN = re.compile(rb"\b(?:PROCEDURE|GRANT|REVOKE)\b", re.IGNORECASE)
+_PROCEDURE = re.compile(rb"\bPROCEDURE\b", re.IGNORECASE)
+_RIGHTS = re.compile(rb"\b(?:GRANT|REVOKE)\b", re.IGNORECASE)
 _HEAD_BYTES = 1000
 _UNLESS = ["IF", "NOT", "EXISTS"]
 _WORDS = frozenset({TokenKind.WORD, TokenKind.NUMBER})
@@ -24,22 +25,25 @@ _WORDS = frozenset({TokenKind.WORD, TokenKind.NUMBER})
 
 def may_be_unloggable(sql: bytes) -> bool:
     """Whether a text may have executable comments, or makes a procedure, or changes rights."""
-    return b"/*!" in sql or b"/*M!" in sql or _REWRITTEN.search(sql, 0, _HEAD_BYTES) is not None
+    return (
+        b"/*!" in sql or b"/*M!" in sql or bool(_PROCEDURE.search(sql, 0, _HEAD_BYTES) or _RIGHTS.search(sql))
+    )
 
 
 def loggable(sql: bytes, mode: LexerMode) -> bytes:
     """The text as MariaDB can log it.
 
     That is, with spaces between words of a program that only marks keep apart, and a short END; and with one
-    statement for each account of a GRANT or REVOKE.
+    statement for each account of a GRANT or REVOKE. Likewise in literals that it prepares or runs.
     """
     text = sql.decode("latin-1")
     lexed = tokenize(text, mode)
     tokens = lexed.tokens
     grants = [] if lexed.executable_comment else list(one_by_one(text, tokens))
+    edits = list(_in_literals(tokens, mode))
     if not _defines_program(tokens):
-        return _edited(text, grants) if grants else sql
-    edits = grants or [
+        return _edited(text, edits + grants) if edits or grants else sql
+    edits += grants or [
         (right.start, right.start, " ")
         for left, right in itertools.pairwise(tokens)
         if {left.kind, right.kind} <= _WORDS and _MARKS.fullmatch(text, left.end, right.start)
@@ -50,10 +54,24 @@ def loggable(sql: bytes, mode: LexerMode) -> bytes:
     return _edited(text, edits)
 
 
+def _in_literals(tokens: Sequence[Token], mode: LexerMode) -> Iterator[Edit]:
+    """Of PREPARE and EXECUTE IMMEDIATE, where one literal is the whole statement."""
+    for number, token in enumerate(tokens):
+        if token.kind is not TokenKind.STRING:
+            continue
+        before = [other.word for other in tokens[max(0, number - 3) : number]]
+        after = tokens[number + 1].word if number + 1 < len(tokens) else ";"
+        if after == ";" and (before[-2:] == ["EXECUTE", "IMMEDIATE"] or before[::2] == ["PREPARE", "FROM"]):
+            inner = loggable(token.value.encode("latin-1"), mode).decode("latin-1")
+            if inner != token.value:
+                inner = inner.replace("\\", "\\\\") if mode.backslash_escapes else inner
+                yield token.start, token.end, "'" + inner.replace("'", "''") + "'"
+
+
 def _edited(text: str, edits: Sequence[Edit]) -> bytes:
     parts: list[str] = []
     done = 0
-    for start, end, new in edits:
+    for start, end, new in sorted(edits):
         parts += text[done:start], new
         done = end
     return "".join([*parts, text[done:]]).encode("latin-1")

@@ -314,6 +314,8 @@ class QueryHandler:
         if refusal is not None:
             self._statistics.refused_statements += 1
             raise refusal.error()
+        if may_be_unloggable(text):
+            text = loggable(text, mode)
         literal = b" CONVERT(x'" + text.hex().encode() + b"' USING utf8mb4) "
         runs = not statement.effects & Effect.NAMED_STATEMENTS
         judged = Statement(

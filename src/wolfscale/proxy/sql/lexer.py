@@ -250,7 +250,7 @@ def _token(kind: TokenKind, raw: str, start: int, end: int, mode: LexerMode) -> 
     return Token(kind, "", value, start, end)
 
 
-_ESCAPES = {"0": "\0", "b": "\b", "n": "\n", "r": "\r", "t": "\t", "Z": "\x1a"}
+_ESCAPES = {"0": "\0", "b": "\b", "n": "\n", "r": "\r", "t": "\t", "Z": "\x1a", "%": "\\%", "_": "\\_"}
 
 
 def string_value(raw: str, *, backslash_escapes: bool = True) -> str:
