@@ -16,6 +16,7 @@ import subprocess
 import time
 from pathlib import Path
 
+from wolfscale.durability import sync_directory
 from wolfscale.errors import WolfScaleError
 
 FS_IOC_SHUTDOWN = 0x8004587D
@@ -131,8 +132,9 @@ class LoopDisk:
                     piece //= 2
 
     def make_room(self) -> None:
-        """Give back what `fill` took."""
+        """Give back what `fill` took, so that a power cut does not take it again."""
         self._ballast.unlink(missing_ok=True)
+        sync_directory(self._ballast.parent)
 
     def remove(self) -> None:
         """Unmount it and delete the image; nothing may use it. Harmless when done before."""
