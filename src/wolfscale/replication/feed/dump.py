@@ -208,6 +208,8 @@ class FeedDump:
             self._queue(self._encoder.encode(body))
             if self._out_bytes >= SEND_BYTES:
                 await self._flush()
+                # A send for which there is room is no checkpoint, and the leader waits for this process.
+                await trio.lowlevel.checkpoint()
         if self._encoder.in_event:
             raise InvariantError(f"the events of group {group.gtid} end in the middle of one")
         self._statistics.groups += 1
