@@ -1,5 +1,6 @@
 """The disks that lose power in tests."""
 
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -31,5 +32,20 @@ def test_dead_file_system_is_not_mounted_again_while_another_namespace_has_it(
             other.communicate(b"\n")
         disk.remount()
         (disk.mount_point / "file").write_text("it writes again")
+    finally:
+        disk.remove()
+
+
+def test_room_that_was_made_outlasts_a_power_cut(tmp_path):
+    if reason := why_unavailable(tmp_path):
+        pytest.skip(reason)
+    disk = LoopDisk(tmp_path / "disk.img", tmp_path / "disk", size_mb=16)
+    try:
+        disk.fill()
+        disk.remount()
+        disk.make_room()
+        disk.fail()
+        disk.remount()
+        assert shutil.disk_usage(disk.mount_point).free > 1 << 20
     finally:
         disk.remove()
