@@ -2,6 +2,7 @@
 
 import contextlib
 import errno as oserrors
+import functools
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -305,10 +306,7 @@ class Connection:
         if first[0] == 0xFB:
             raise RemoteProtocolError("the server asked for a local file, which was never offered")
         count = PacketBuffer(first).lenenc_int()
-        columns = []
-        for _ in range(count):
-            definition = parse_column(await self.packets.read(), self.capabilities)
-            columns.append(definition.name.decode(errors="replace"))
+        columns = [_column_name(await self.packets.read(), self.capabilities) for _ in range(count)]
         deprecates_eof = self.capabilities & Capability.DEPRECATE_EOF
         if not deprecates_eof:
             await self.packets.read()
@@ -324,6 +322,12 @@ class Connection:
             rows.append(
                 tuple(None if value is None else value.decode(errors="surrogateescape") for value in row)
             )
+
+
+@functools.lru_cache(maxsize=256)
+def _column_name(payload: bytes, capabilities: int) -> str:
+    """A node asks its server the same every second, and the definitions are most of each answer."""
+    return parse_column(payload, capabilities).name.decode(errors="replace")
 
 
 def _result(columns: tuple[str, ...], rows: list[tuple[str | None, ...]], ok: Ok) -> Result:

@@ -17,6 +17,7 @@ from wolfscale.mysql.binlog.header import parse_header
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.results import Eof, build_eof, build_error
 from wolfscale.mysql.transport import PacketStream
+from wolfscale.replication.feed.joining import joined
 from wolfscale.replication.feed.session import FEED_SERVER_ID, FEED_VERSION, ReplicaGone
 from wolfscale.replication.log.group_reader import GroupSource, LoggedGroup
 
@@ -112,6 +113,7 @@ class FeedDump:
         non_blocking: bool = False,
         files: Iterator[str] | None = None,
         first_checksum: bool = True,
+        joins: Callable[[], bool] = lambda: False,
     ) -> None:
         """Begin behind the replica's request.
 
@@ -128,6 +130,7 @@ class FeedDump:
             non_blocking: end the dump at the log's end instead of waiting.
             files: what the binlog files are called; None: all `FEED_FILE`.
             first_checksum: the first event has a CRC32 too. All others have.
+            joins: whether small transactions that are sent together may become one; see `joining`.
         """
         self._packets = packets
         self._reader = reader
@@ -142,6 +145,7 @@ class FeedDump:
         self._files = files or repeat(FEED_FILE)
         self._file = ""
         self._first_checksum = first_checksum
+        self._joins = joins
         self._encoder = DumpEncoder(sequence=packets.next_sequence)
         self._format: BinlogFormat | None = None
         self._file_position = 0
@@ -181,7 +185,7 @@ class FeedDump:
             await self._send_heartbeat()
 
     async def _send_groups(self, groups: list[LoggedGroup]) -> None:
-        for part in _parts(groups):
+        for part in _parts(list(joined(groups)) if len(groups) > 1 and self._joins() else groups):
             first, last = part[0], part[-1]
             if first.format != self._format and not self._may_serve(first.format.server_version):
                 await self._flush()
@@ -198,6 +202,7 @@ class FeedDump:
             self._statistics.not_plain += sum(not group.plain for group in part)
             self._on_served(last.gtid)
             await self._while_beating(self._gate.leave)
+        self._statistics.groups += len(groups)
         await self._flush()
         self._on_served(groups[-1].gtid)
 
@@ -212,7 +217,6 @@ class FeedDump:
                 await trio.lowlevel.checkpoint()
         if self._encoder.in_event:
             raise InvariantError(f"the events of group {group.gtid} end in the middle of one")
-        self._statistics.groups += 1
 
     def _begin(self, group: LoggedGroup | None = None) -> None:
         """Queue what must precede the first event, the first one of another format, and of another file."""

@@ -9,8 +9,8 @@ until it is applied and settled. Those that are committed already share a mark, 
 """
 
 import socket
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 
 import trio
 
@@ -34,6 +34,8 @@ log = logs.logger("wolfscale.replication.feed")
 
 HOST = "127.0.0.1"
 MAX_COMMAND_BYTES = 1 << 20
+TURN_SECONDS = 0.1
+"""Between two sends while nobody waits: each costs the node and its server more than a small transaction."""
 
 
 class Feed:
@@ -75,6 +77,7 @@ class Feed:
         self._gate = Gate(before_not_plain, after_not_plain)
         self._applies = applies
         self._held = ""
+        self._joins = True
         self._log = log
         self._user = user
         self._double_hash = double_sha1(sha1_of_password(password))
@@ -106,6 +109,15 @@ class Feed:
     def held(self) -> str:
         """The version that wrote what comes next and that the replica may not be given; empty: none."""
         return "" if self._applies(self._held) else self._held
+
+    @contextmanager
+    def one_by_one(self) -> Iterator[None]:
+        """Join no transactions while this lasts: the replica's position is to tell which one has failed."""
+        self._joins = False
+        try:
+            yield
+        finally:
+            self._joins = True
 
     async def wait_listening(self) -> tuple[str, int]:
         """Wait until it listens; host and port."""
@@ -184,7 +196,7 @@ class Feed:
             self.statistics.dumps += 1
             log.info("a replica follows the feed", position=questions.position)
             reader = GroupReader(self._log, next_index)
-            pace = Pace(self.demand)
+            pace = Pace(self.demand, TURN_SECONDS)
 
             async def wait_more() -> None:
                 await pace.turn()
@@ -202,6 +214,7 @@ class Feed:
                 may_serve=self._may_serve,
                 heartbeat_seconds=questions.heartbeat_seconds,
                 non_blocking=bool(request.flags & NON_BLOCKING),
+                joins=lambda: self._joins,
             )
             await dump.run()
             nursery.cancel_scope.cancel()

@@ -111,15 +111,16 @@ class CloneStep:
         start = standpoint(latest(needed.position, recovery.replicated), cluster.log)
         await settle_recovery(database, records, start)
         await upgrade_tables(database)
-        await self._replica.start()
-        async with self._replica.running(watch=False):
-            await replay_tolerantly(
-                database,
-                cluster.log,
-                until,
-                place=functools.partial(move, database, records),
-                force=needed.conflicts,
-            )
+        with context.feed.one_by_one():
+            await self._replica.start()
+            async with self._replica.running(watch=False):
+                await replay_tolerantly(
+                    database,
+                    cluster.log,
+                    until,
+                    place=functools.partial(move, database, records),
+                    force=needed.conflicts,
+                )
         await records.update(taken=False, differs="", lineage=term)
         await self._settings.apply()
         self._need.end()
