@@ -1,5 +1,6 @@
 """The epoll that one task drains: who is called, in what order, and what may be taken out meanwhile."""
 
+import math
 import os
 import socket
 import threading
@@ -10,7 +11,9 @@ import pytest
 import trio
 import trio.testing
 
-from wolfscale.event_loop import EVENTS, EventLoop
+from wolfscale.event_loop import EventLoop
+from wolfscale.first_served import EVENTS
+from wolfscale.node import disk_thread
 from wolfscale.node.disk_thread import DiskThread
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy.relay.engine import Engine
@@ -110,6 +113,49 @@ async def test_other_tasks_get_their_turn_soon_while_descriptors_keep_being_read
             one.close()
     # Trio runs those that are ready in any order, so there may be one round more.
     assert between <= 4 * EVENTS
+
+
+async def test_pass_that_is_due_comes_although_nothing_is_ready() -> None:
+    loop, passed = EventLoop(), trio.Event()
+    due_at = time.monotonic() + 0.01
+
+    def after() -> None:
+        assert time.monotonic() >= due_at
+        loop.due_at = math.inf
+        passed.set()
+
+    loop.after, loop.due_at = after, due_at
+    with trio.fail_after(PATIENCE_SECONDS):
+        async with trio.open_nursery() as nursery:
+            await nursery.start(loop.run)
+            await passed.wait()
+            nursery.cancel_scope.cancel()
+
+
+async def test_disk_thread_is_waited_for_a_moment_only() -> None:
+    loop = EventLoop()
+    disk, release, done = DiskThread(loop), threading.Event(), trio.Event()
+    with trio.fail_after(PATIENCE_SECONDS):
+        async with trio.open_nursery() as nursery:
+            await nursery.start(loop.run)
+            disk.start()
+            disk.submit(lambda: release.wait(PATIENCE_SECONDS), lambda _result, _error: done.set())
+            assert not disk.wait()
+            release.set()
+            await done.wait()
+            await disk.stop()
+            nursery.cancel_scope.cancel()
+
+
+async def test_disk_thread_that_is_waited_for_needs_no_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(disk_thread, "WAIT_SECONDS", PATIENCE_SECONDS)
+    disk, done = DiskThread(EventLoop()), []
+    disk.start()
+    disk.submit(lambda: 1, lambda result, _error: done.append(result))
+    assert disk.wait()
+    assert done == [1]
+    assert disk.tells
+    await disk.stop()
 
 
 async def test_disk_thread_does_work_in_order_and_tells_what_it_raised() -> None:

@@ -7,9 +7,16 @@ from collections.abc import Iterator
 import pytest
 import trio
 
-from wolfscale.first_served import serve
+from wolfscale import first_served
+from wolfscale.event_loop import serve
 
 PATIENCE = 60
+
+
+@pytest.fixture(autouse=True, params=["known trio", "another trio"])
+def _kinds_of_trio(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    if request.param == "another trio":
+        monkeypatch.setattr(first_served, "trio_run", object())
 
 
 @pytest.fixture

@@ -1,81 +1,98 @@
-"""An epoll that is drained where trio would sleep: what is ready is served at once, by no task.
+"""Descriptors that are served where trio would sleep: what is ready is served at once, by no task.
 
-For the sockets on which much waits: those of peers, the log's writer, sessions from other nodes. A handler
-reads what is there, calls what it concerns directly and sends at once; `after` is called when all that was
-ready together has been served. Nothing here may block.
+For the sockets on which much waits: those of peers, the log's writer, clients' sessions. A handler reads what
+is there, calls what it concerns directly and sends at once. Nothing here may block.
 """
 
 from collections.abc import Callable
-from select import EPOLLIN, epoll
-from time import monotonic
+from contextlib import suppress
+from math import inf
+from select import EPOLLIN
 
 import trio
 
-from wolfscale.first_served import serve
-
-EVENTS = 64
-"""Descriptors served in one turn."""
-SLICE_SECONDS = 0.01
-"""After so long the other tasks of the process get their turn, if descriptors keep being ready. A TLS
-handshake takes some ten such turns: under load none would end if they came a few times a second."""
-
-Handler = Callable[[], None]
+from wolfscale.first_served import Handler, Poller, poller_of_this_run
 
 
 class EventLoop:
-    """Owns the epoll. Everything but `run` may be called before it runs, and after.
+    """Descriptors that are served while `run` lasts. They may be watched and forgotten before, and after.
 
     Attributes:
-        serving: whether handlers are being called: `after` is still to come.
+        after: called when all that was ready together has been served; to be set before `run`.
+        serving: whether handlers are being called and `after` is still to come.
+        due_at: from then on `after` is called although nothing is ready; by `time.monotonic`.
     """
 
     def __init__(self) -> None:
+        self.after: Handler | None = None
         self.serving = False
-        self.after: Handler = _nothing
-        """Called after each turn in which something was served."""
-        self._epoll = epoll()
-        self._handlers: dict[int, Handler] = {}
+        self.due_at = inf
+        self._watched: dict[int, tuple[Handler, int]] = {}
+        self._poller: Poller | None = None
+        self._ended = trio.Event()
+        self._failure: BaseException | None = None
 
     def watch(self, descriptor: int, handler: Handler, mask: int = EPOLLIN) -> None:
         """Call the handler whenever the descriptor is ready; in place of what was watched there before."""
-        if descriptor in self._handlers:
-            self._epoll.modify(descriptor, mask)
-        else:
-            self._epoll.register(descriptor, mask)
-        self._handlers[descriptor] = handler
+        poller = self._poller
+        if poller is not None:
+            if descriptor in self._watched:
+                poller.epoll.modify(descriptor, mask)
+            else:
+                poller.epoll.register(descriptor, mask)
+            poller.handlers[descriptor] = handler, self
+        self._watched[descriptor] = handler, mask
 
     def forget(self, descriptor: int) -> None:
         """Watch it no more; to be called before it is closed."""
-        if self._handlers.pop(descriptor, None) is not None:
-            self._epoll.unregister(descriptor)
-
-    def close(self) -> None:
-        """Close the epoll; nothing may be watched any more."""
-        self._epoll.close()
+        poller = self._poller
+        if self._watched.pop(descriptor, None) is not None and poller is not None:
+            del poller.handlers[descriptor]
+            poller.epoll.unregister(descriptor)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Serve until cancelled."""
-        task_status.started()
-        await serve(self._epoll.fileno(), self._drain)
+        """Serve until cancelled or stopped. What a handler raises is raised here."""
+        poller = self._poller = poller_of_this_run()
+        poller.add(self)
+        try:
+            watched, self._watched = self._watched, {}
+            for descriptor, (handler, mask) in watched.items():
+                self.watch(descriptor, handler, mask)
+            task_status.started()
+            await self._ended.wait()
+        finally:
+            self.stop()
+            poller.remove(self)
+        if self._failure is not None:
+            raise self._failure
 
-    def _drain(self) -> None:
-        poll, handlers = self._epoll.poll, self._handlers
-        until = monotonic() + SLICE_SECONDS
-        while events := poll(0, EVENTS):
-            self.serving = True
-            try:
-                for descriptor, _mask in events:
-                    # One that was served before in this turn may have taken this one out.
-                    handler = handlers.get(descriptor)
-                    if handler is not None:
-                        handler()
-            finally:
-                self.serving = False
-            self.after()
-            # After a single one there is mostly nothing more, and whoever waits for the epoll sees if so.
-            if len(events) == 1 or monotonic() >= until:
-                return
+    def stop(self) -> None:
+        """Serve nothing more, not even in this turn."""
+        poller, self._poller, self.after, self.due_at = self._poller, None, None, inf
+        self._ended.set()
+        if poller is None:
+            return
+        for descriptor in [each for each, (_, owner) in poller.handlers.items() if owner is self]:
+            del poller.handlers[descriptor]
+            with suppress(OSError):  # who was cancelled with this loop may have closed it
+                poller.epoll.unregister(descriptor)
+
+    def fail(self, error: BaseException) -> None:
+        """Stop, and have `run` raise the error."""
+        self._failure = self._failure or error
+        self.stop()
 
 
-def _nothing() -> None:
-    pass
+async def serve(descriptor: int, handler: Callable[[], bool | None]) -> None:
+    """Call the handler whenever a descriptor is readable, until it returns true or this is cancelled.
+
+    It runs outside of any task and must not block. What it raises is raised here.
+    """
+    loop = EventLoop()
+
+    def on_readable() -> None:
+        if handler():
+            loop.stop()
+
+    loop.watch(descriptor, on_readable)
+    await loop.run()

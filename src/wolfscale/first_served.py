@@ -2,52 +2,84 @@
 
 For a task that waits for a socket, trio tells its epoll, finds the task, schedules it, runs it, and is told
 to wait again: half of what a small message costs. So these descriptors are waited for here, trio's epoll with
-them, and trio goes on when it has something to do itself.
+them, and trio goes on when it has something to do itself. One epoll serves all `EventLoop`s of a process: a
+message costs one `epoll_wait`.
 """
 
 import os
 from collections.abc import Callable
+from math import inf
 from select import EPOLLET, EPOLLIN, epoll
 from time import monotonic
+from typing import Protocol
 
 import trio
 from trio._core import _run as trio_run
 
-EVENTS = 8
+EVENTS = 64
+"""Descriptors served in one turn."""
+SLICE_SECONDS = 0.01
+"""After so long trio's tasks get their turn, if descriptors keep being ready. A TLS handshake takes some ten
+such turns: under load none would end if they came a few times a second."""
+
+Handler = Callable[[], object]
 
 
-class _Server(trio.abc.Instrument):
-    """Waits for one `trio.run`, as long as there is a handler."""
+class Loop(Protocol):
+    """What is served here; see `EventLoop`."""
 
-    def __init__(self, of_trio: epoll) -> None:
-        self._trio_descriptor = of_trio.fileno()
-        self._epoll = epoll()
-        self._epoll.register(self._trio_descriptor, EPOLLIN)
-        self._handlers: dict[int, Callable[[], None]] = {}
+    serving: bool
+    due_at: float
+    after: Handler | None
+
+    def fail(self, error: BaseException) -> None:
+        """Something of its own has raised."""
+
+
+class Poller(trio.abc.Instrument):
+    """Waits for one `trio.run`, as long as there is a loop.
+
+    Attributes:
+        epoll: has the loops' descriptors.
+        handlers: what is called for each of them, and whose it is.
+    """
+
+    def __init__(self) -> None:
+        self.epoll = epoll()
+        self.handlers: dict[int, tuple[Handler, Loop]] = {}
+        self._loops: list[Loop] = []
+        self._passing: tuple[Loop, ...] = ()
         self._has_tasks = False
+        self._trio_descriptor = self._bell = -1
+        self._by_task = trio.CancelScope()
+        try:
+            of_trio = trio_run.GLOBAL_RUN_CONTEXT.runner.io_manager._epoll
+        except AttributeError:  # this trio keeps its epoll elsewhere than the versions known here
+            trio.lowlevel.spawn_system_task(self._serve_by_task)
+            return
+        self._trio_descriptor = of_trio.fileno()
+        self.epoll.register(self._trio_descriptor, EPOLLIN)
         self._bell = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
         # No task waits for it: each time it is written to, trio's wait ends once, and that is all.
         of_trio.register(self._bell, EPOLLIN | EPOLLET)
         trio.lowlevel.add_instrument(self)
 
-    @property
-    def closed(self) -> bool:
-        """Whether its last handler has gone."""
-        return self._epoll.closed
+    def add(self, loop: Loop) -> None:
+        """Serve one more."""
+        self._loops.append(loop)
+        if loop.after is not None:
+            self._passing += (loop,)
 
-    def add(self, descriptor: int, handler: Callable[[], None]) -> None:
-        self._epoll.register(descriptor, EPOLLIN)
-        self._handlers[descriptor] = handler
-
-    def remove(self, descriptor: int) -> None:
-        if self._handlers.pop(descriptor, None) is not None:
-            self._epoll.unregister(descriptor)
-
-    def close_unused(self) -> None:
-        """Close if there is no handler any more; never from within one, after which the bell may ring."""
-        if not self._handlers and not self.closed:
+    def remove(self, loop: Loop) -> None:
+        """Close with the last one; never from within a handler, after which the bell may ring."""
+        self._loops.remove(loop)
+        self._passing = tuple(other for other in self._passing if other is not loop)
+        if self._loops:
+            return
+        self._by_task.cancel()
+        self.epoll.close()
+        if self._bell >= 0:
             trio.lowlevel.remove_instrument(self)
-            self._epoll.close()
             os.close(self._bell)
 
     def task_scheduled(self, task: trio.lowlevel.Task) -> None:
@@ -56,70 +88,67 @@ class _Server(trio.abc.Instrument):
 
     def before_io_wait(self, timeout: float) -> None:
         """Trio has nothing to do for so many seconds, unless something comes."""
-        self._has_tasks = False
-        until = monotonic() + timeout
-        rest = timeout
+        self._has_tasks = trio_is_ready = False
+        poll, handlers, passing = self.epoll.poll, self.handlers, self._passing
+        now = monotonic()
+        until, slice_ends = now + timeout, inf if timeout > 0 else now + SLICE_SECONDS
         while True:
-            events = self._epoll.poll(rest, EVENTS)
-            trio_is_ready = False
+            wake_at = until
+            for loop in passing:
+                loop.serving = True
+                wake_at = min(wake_at, loop.due_at)
+            events = poll(wake_at - now if wake_at > now else 0, EVENTS)
+            served = 0
             for descriptor, _mask in events:
                 if descriptor == self._trio_descriptor:
                     trio_is_ready = True
-                elif descriptor in self._handlers:
-                    self._handlers[descriptor]()
-            if trio_is_ready or timeout <= 0:
-                return
-            rest = until - monotonic()
-            if self._has_tasks or rest <= 0:
-                # It would wait now for as long as it has said.
-                os.eventfd_write(self._bell, 1)
-                return
+                # One that was served before in this turn may have taken this one out.
+                elif descriptor in handlers:
+                    handler, owner = handlers[descriptor]
+                    served += 1
+                    try:
+                        handler()
+                    except BaseException as error:
+                        owner.fail(error)
+            if passing:
+                _pass(passing, served)
+            now = monotonic()
+            if trio_is_ready or self._has_tasks or now >= until:
+                until, slice_ends = now, min(slice_ends, now + SLICE_SECONDS)
+                # After a single one there is mostly nothing more.
+                if served <= 1 or now >= slice_ends:
+                    break
+        if timeout > 0 and not trio_is_ready:
+            # Trio would wait now for as long as it has said.
+            os.eventfd_write(self._bell, 1)
+
+    async def _serve_by_task(self) -> None:
+        with self._by_task:
+            while not self.epoll.closed:
+                due_at = min((loop.due_at for loop in self._passing), default=inf)
+                with trio.move_on_after(max(0, due_at - monotonic())):
+                    await trio.lowlevel.wait_readable(self.epoll.fileno())
+                if not self.epoll.closed:
+                    self.before_io_wait(0)
 
 
-_server = trio.lowlevel.RunVar[_Server | None]("server")
+def _pass(loops: tuple[Loop, ...], served: int) -> None:
+    for loop in loops:
+        loop.serving = False
+        if loop.after is not None and (served or loop.due_at <= monotonic()):
+            try:
+                loop.after()
+            except BaseException as error:
+                loop.fail(error)
 
 
-async def serve(descriptor: int, handler: Callable[[], bool | None]) -> None:
-    """Call the handler whenever a descriptor is readable, until it returns true or this is cancelled.
-
-    It runs outside of any task and must not block. What it raises is raised here.
-    """
-    server = _of_this_run()
-    if server is None:
-        while True:
-            await trio.lowlevel.wait_readable(descriptor)
-            if handler():
-                return
-    ended = trio.Event()
-    failure: BaseException | None = None
-
-    def guarded() -> None:
-        nonlocal failure
-        try:
-            if not handler():
-                return
-        except BaseException as error:
-            failure = error
-        server.remove(descriptor)
-        ended.set()
-
-    server.add(descriptor, guarded)
-    try:
-        await ended.wait()
-    finally:
-        server.remove(descriptor)
-        server.close_unused()
-    if failure is not None:
-        raise failure
+_poller = trio.lowlevel.RunVar[Poller | None]("poller")
 
 
-def _of_this_run() -> _Server | None:
-    """The one of this `trio.run`; None where trio keeps its epoll elsewhere than the versions known here."""
-    server = _server.get(None)
-    if server is None or server.closed:
-        try:
-            server = _Server(trio_run.GLOBAL_RUN_CONTEXT.runner.io_manager._epoll)
-        except AttributeError:
-            return None
-        _server.set(server)
-    return server
+def poller_of_this_run() -> Poller:
+    """The one of this `trio.run`; it is made when there is none."""
+    poller = _poller.get(None)
+    if poller is None or poller.epoll.closed:
+        poller = Poller()
+        _poller.set(poller)
+    return poller

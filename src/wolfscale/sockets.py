@@ -15,7 +15,7 @@ from typing import Any
 
 import trio
 
-from wolfscale.first_served import serve
+from wolfscale.event_loop import serve
 from wolfscale.tls_socket import RECEIVE_BYTES, TlsSocket
 
 NOT_NOW = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
@@ -223,12 +223,18 @@ class SslSocket(ssl.SSLSocket):
 
     OpenSSL queues errors by thread. Python 3.13 leaves one of the operating system in the queue, and the next
     operations on *other* connections, which would only have to wait, then fail with it.
+
+    Bytes go to OpenSSL directly: the four calls by which `ssl.SSLSocket` gets there cost a small message as
+    much as its encryption. An end without a farewell is always an error.
     """
+
+    _sslobj: "ssl.SSLObject | None"
 
     def recv(self, buflen: int = 1024, flags: int = 0) -> bytes:
         """As `ssl.SSLSocket`."""
         try:
-            return super().recv(buflen, flags)
+            tls = self._sslobj
+            return tls.read(buflen) if tls is not None else super().recv(buflen, flags)
         except OSError as error:
             _clear_queue(error)
             raise
@@ -236,7 +242,8 @@ class SslSocket(ssl.SSLSocket):
     def send(self, data: Any, flags: int = 0) -> int:
         """As `ssl.SSLSocket`."""
         try:
-            return super().send(data, flags)
+            tls = self._sslobj
+            return tls.write(data) if tls is not None else super().send(data, flags)
         except OSError as error:
             _clear_queue(error)
             raise

@@ -50,7 +50,6 @@ async def test_client_waits_for_open_files_and_the_way_out_is_logged_once(
             with trio.fail_after(60):
                 await came.wait()
         nursery.cancel_scope.cancel()
-    engine.close()
     assert listening.attempts == 4
     assert listening.fileno() == -1
     (line,) = lines.getvalue().splitlines()

@@ -87,5 +87,9 @@ class MemoryLog:
     def term_at(self, index: int) -> int:
         return self.entries[index - self.first_index].term
 
+    def recent_sequence(self, index: int) -> int:
+        """Nothing is kept at hand, as after a start."""
+        return 0
+
     def find_sequence(self, sequence: int) -> int | None:
         return self._sequences.get(sequence)

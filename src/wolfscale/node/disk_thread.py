@@ -10,6 +10,7 @@ import threading
 from collections import deque
 from collections.abc import Callable
 from queue import Empty, SimpleQueue
+from time import monotonic
 from typing import Any, TypeVar
 
 import trio
@@ -20,6 +21,12 @@ _Result = TypeVar("_Result")
 
 Done = Callable[[Any, Exception | None], None]
 """Gets what the work returned, or what it raised."""
+
+_Job = tuple[Callable[[], Any], Done, "threading.Lock | None"]
+"""The lock is released at its end; None: a task waits for it."""
+
+WAIT_SECONDS = 0.003
+"""The longest that the loop stands still for a write; not at all after one that took longer."""
 
 
 class DiskThread:
@@ -34,10 +41,12 @@ class DiskThread:
     def __init__(self, loop: EventLoop) -> None:
         self.tells = True
         self._loop = loop
-        self._jobs: SimpleQueue[tuple[Callable[[], Any], Done, bool] | None] = SimpleQueue()
+        self._jobs: SimpleQueue[_Job | None] = SimpleQueue()
         self._results: deque[tuple[Done, Any, Exception | None]] = deque()
         self._thread: threading.Thread | None = None
         self._event = -1
+        self._ended: threading.Lock | None = None
+        self._is_quick = True
 
     def start(self) -> None:
         """Begin; what was submitted before is done now."""
@@ -62,7 +71,9 @@ class DiskThread:
 
     def submit(self, work: Callable[[], Any], done: Done) -> None:
         """Have work done; `done` is called from the loop, or from `collect`."""
-        self._jobs.put((work, done, False))
+        ended = self._ended = threading.Lock()
+        ended.acquire()
+        self._jobs.put((work, done, ended))
 
     def collect(self) -> bool:
         """Take what is done, told or not; whether there was anything."""
@@ -72,6 +83,18 @@ class DiskThread:
             done, result, error = self._results.popleft()
             done(result, error)
         return True
+
+    def wait(self) -> bool:
+        """Block for a moment if what was submitted last should end in it; then as `collect`.
+
+        Both threads would else take turns at the interpreter's lock, and the loop be woken once more.
+        """
+        ended, self._ended = self._ended, None
+        if ended is not None and self._is_quick:
+            tells, self.tells = self.tells, False
+            ended.acquire(timeout=WAIT_SECONDS)
+            self.tells = tells
+        return self.collect()
 
     async def run(self, work: Callable[[], _Result]) -> _Result:
         """Have work done and wait for it; cancelling leaves it to itself."""
@@ -86,7 +109,7 @@ class DiskThread:
                 errors.append(error)
             finished.set()
 
-        self._jobs.put((work, done, True))
+        self._jobs.put((work, done, None))
         await finished.wait()
         if errors:
             raise errors[0]
@@ -94,14 +117,18 @@ class DiskThread:
 
     def _run(self) -> None:
         while (job := self._jobs.get()) is not None:
-            work, done, is_awaited = job
+            work, done, ended = job
+            began = monotonic()
             try:
                 self._results.append((done, work(), None))
             except Exception as error:
                 self._results.append((done, None, error))
+            self._is_quick = monotonic() - began < WAIT_SECONDS
             # After the result: who sets `tells` looks for results then, so one of the two sees the other.
-            if self.tells or is_awaited:
+            if self.tells or ended is None:
                 os.eventfd_write(self._event, 1)
+            if ended is not None:
+                ended.release()
 
     def _on_event(self) -> None:
         os.eventfd_read(self._event)

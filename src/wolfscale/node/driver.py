@@ -9,6 +9,8 @@ import random
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from math import inf
+from time import monotonic
 
 import trio
 
@@ -34,8 +36,8 @@ from wolfscale.raft.types import Index, LogBase, Membership, NodeId, RaftConfig,
 
 log = logs.logger("wolfscale.node.driver")
 
-NEWS_SECONDS = 0.05
-"""How often those hear of commits for whom nobody waits: under load, once for many."""
+NEWS_SECONDS = 0.5
+"""How often tasks that only look after the node are woken while commits keep coming."""
 
 
 class Driver:
@@ -85,6 +87,7 @@ class Driver:
         self._patience = tick_interval * config.election_ticks
         self._handed_on_at = float("-inf")
         self._loop = loop
+        loop.after = self._pass
         self._disk = DiskThread(loop)
         self.writer = ReadyWriter(
             storage=storage,
@@ -106,7 +109,8 @@ class Driver:
         self._scope = trio.CancelScope()
         self._running = self._stopped = False
         self._hurrying = Counter[bool]()
-        self._told_index = Index(0)
+        self._ticked_index = self._told_index = Index(0)
+        self._told_own: tuple[Term, bool, Index] | None = None
         self._tell_at = float("-inf")
 
     # Inputs
@@ -151,7 +155,7 @@ class Driver:
         self._proposed_bytes += size
         self.statistics.proposals += len(datas)
         self.statistics.proposed_bytes += size
-        self._pending.add(index, len(datas), watched=bool(self.raft.sparing.spared))
+        self._pending.add(index, len(datas))
         self._mark()
         return index
 
@@ -238,7 +242,6 @@ class Driver:
         """
         self._hurry_lone_voter()
         self._disk.start()
-        self._loop.after = self._pass
         self._running = True
         try:
             with self._scope:
@@ -247,7 +250,6 @@ class Driver:
                 await self._tick()
         finally:
             self._stopped = True
-            self._loop.after = lambda: None
             await self._disk.stop()
             stopped = NodeStopped(self._reason())
             self._commits.fail(stopped)
@@ -315,13 +317,6 @@ class Driver:
             self.raft.sparing.allow(standbys)
             self._mark()
 
-    async def watch_commits(self) -> None:
-        """Spare nobody when a commit is overdue, until cancelled."""
-        while True:
-            await self._pending.wait_overdue()
-            self.raft.sparing.end()
-            self._mark()
-
     async def _tick(self) -> None:
         ticker = Ticker(self._tick_interval, long_stall=self._patience / 2)
         while True:
@@ -330,12 +325,22 @@ class Driver:
             for _ in range(due):
                 self._tell(self.raft.tick)
             self.writer.tick(due)
-            if self.commit_index > self._told_index and trio.current_time() >= self._tell_at:
-                self._told_index = self.commit_index
-                self._tell_at = trio.current_time() + NEWS_SECONDS
-                self.raft.tell_commits()
-                self.changes.notify()
+            self._tell_of_commits()
             self._mark()
+
+    def _tell_of_commits(self) -> None:
+        """At each tick to the followers. To tasks seldom, unless the commits have ended or are Raft's own."""
+        raft, commit_index = self.raft, self.commit_index
+        moved, self._ticked_index = commit_index > self._ticked_index, commit_index
+        if moved:
+            raft.tell_commits()
+        if commit_index == self._told_index:
+            return
+        own = raft.term, raft.term_start_committed, min(raft.membership_index, commit_index)
+        if not moved or own != self._told_own or trio.current_time() >= self._tell_at:
+            self._told_index, self._told_own = commit_index, own
+            self._tell_at = trio.current_time() + NEWS_SECONDS
+            self.changes.notify()
 
     def _mark(self) -> None:
         """The core has something to say: now, or when all that is ready has been served."""
@@ -344,10 +349,13 @@ class Driver:
 
     def _pass(self) -> None:
         if self._passing or self._stopped or not self._running:
+            self._loop.due_at = inf
             return
         self._passing = True
         try:
-            disk = self._disk
+            disk, sparing = self._disk, self.raft.sparing
+            if sparing.spared and self._pending.overdue_at <= monotonic():
+                sparing.end()
             if not disk.tells:
                 disk.collect()
             self._advance()
@@ -355,6 +363,7 @@ class Driver:
                 disk.tells = not disk.tells
                 if disk.tells and disk.collect():
                     self._advance()
+            self._loop.due_at = self._pending.overdue_at if sparing.spared else inf
         finally:
             self._passing = False
 
@@ -365,7 +374,8 @@ class Driver:
             if self._stopped:
                 return
             self._flush()
-            if not self.writer.write():
+            # A follower has nothing to do until its write has ended, and a leader waits for that.
+            if not self.writer.write() and (self.raft.is_leader or not self._disk.wait()):
                 return
 
     def _take_all(self) -> None:

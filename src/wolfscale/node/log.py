@@ -82,6 +82,10 @@ class CommittedLog:
         """
         return self._storage.term(Index(index))
 
+    def recent_sequence(self, index: int) -> int:
+        """The GTID sequence of the newest complete group up to an index; 0: entries must be read for it."""
+        return self._storage.recent_key(index)
+
     def find_sequence(self, sequence: int) -> Index | None:
         """The entry that completes the group of that GTID sequence; it may be uncommitted still."""
         return self._storage.find_key(sequence)

@@ -12,6 +12,7 @@ from wolfscale.node.errors import FrameError
 from wolfscale.node.frames import HEADER, FrameBuffer
 from wolfscale.raft.codec import decode_message, encode_message
 from wolfscale.raft.messages import Append, InstallBase, Message
+from wolfscale.raft.types import data_bytes
 
 WHOLE, CHUNK, LAST_CHUNK, NOTICE = range(4)
 
@@ -173,7 +174,7 @@ class Inbox:
 def _entries_bytes(message: Append | InstallBase) -> int:
     if isinstance(message, InstallBase):
         return 1024
-    return sum(len(entry.data) for entry in message.entries) + 64 * (1 + len(message.entries))
+    return data_bytes(message.entries) + 64 * (1 + len(message.entries))
 
 
 def _write(out: list[bytes | memoryview], kind: int, data: bytes | memoryview) -> int:

@@ -426,7 +426,6 @@ class Node:
                 self._on_role()
                 await nursery.start(self._links.run)
                 await nursery.start(self._driver.run)
-                nursery.start_soon(self._driver.watch_commits)
                 nursery.start_soon(self._keeper.run)
                 log.info("listening for peers", node=self.id, address=address)
                 task_status.started()

@@ -6,6 +6,7 @@ One fsync serves whatever has arrived meanwhile. A disk that is full is tried ag
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
+from time import monotonic
 
 import trio
 
@@ -14,6 +15,7 @@ from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.node.disk_thread import DiskThread
 from wolfscale.node.storage import RaftStorage
 from wolfscale.raft.ready import Ready
+from wolfscale.raft.types import data_bytes
 from wolfscale.wal.errors import WalFull, WalWriteFailed
 
 log = logs.logger("wolfscale.node.driver")
@@ -80,22 +82,23 @@ class ReadyWriter:
     @property
     def writing_for(self) -> float:
         """Seconds for which the write that is under way has lasted; 0 when there is none."""
-        return 0.0 if self._writing_since is None else trio.current_time() - self._writing_since
+        return 0.0 if self._writing_since is None else monotonic() - self._writing_since
 
     def put(self, ready: Ready) -> None:
         """Queue a Ready behind those that are waiting."""
         self._queue.append(ready)
-        self.queued_bytes += _data_bytes(ready)
+        self.queued_bytes += data_bytes(ready.entries)
 
     def write(self) -> bool:
         """Begin to write what has gathered; true when the disk was not needed for it."""
         if self._writing or not self._queue:
             return False
         self._writing, self._queue = list(self._queue), deque()
-        if any(ready.needs_persist for ready in self._writing):
-            self._writing_since = trio.current_time()
-            self._persist()
-            return False
+        for ready in self._writing:
+            if ready.needs_persist:
+                self._writing_since = monotonic()
+                self._persist()
+                return False
         self._finish()
         return True
 
@@ -138,9 +141,6 @@ class ReadyWriter:
         written, self._writing = self._writing, []
         self._writing_since = None
         self.ticks = 0
-        self.queued_bytes -= sum(map(_data_bytes, written))
+        for ready in written:
+            self.queued_bytes -= data_bytes(ready.entries)
         self._on_written(written)
-
-
-def _data_bytes(ready: Ready) -> int:
-    return sum(len(entry.data) for entry in ready.entries)

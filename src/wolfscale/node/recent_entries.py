@@ -3,7 +3,7 @@
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 
-from wolfscale.raft.types import Entry
+from wolfscale.raft.types import Entry, data_bytes
 
 _ENTRY_OVERHEAD_BYTES = 256
 """What the objects of an entry take beside its data, about."""
@@ -41,7 +41,7 @@ class RecentEntries:
         if place < 0 or place > len(self.entries):
             self.clear(entries[0].index)
         elif place < len(self.entries):
-            self._bytes -= sum(_cost(entry) for entry in self.entries[place:])
+            self._bytes -= _cost(self.entries[place:])
             del self.entries[place:]
             del self._keys[place:]
         greatest = self._keys[-1] if self._keys else self._dropped_key
@@ -49,7 +49,7 @@ class RecentEntries:
             greatest = max(greatest, key)
             self._keys.append(greatest)
         self.entries += entries
-        self._bytes += sum(map(_cost, entries))
+        self._bytes += _cost(entries)
 
     def take(self, first: int, last: int, max_bytes: int) -> list[Entry]:
         """The entries from `first` to `last`, as many as fit but one at least; `first` is among them."""
@@ -61,6 +61,11 @@ class RecentEntries:
                 break
             end += 1
         return self.entries[start:end]
+
+    def greatest_key(self, index: int) -> int:
+        """The greatest key of the entries up to one that is among them, as far as seen; else 0."""
+        place = index - self.first
+        return self._keys[place] if 0 <= place < len(self._keys) else 0
 
     def floor_key(self, key: int) -> tuple[int, int]:
         """The index and key of the entry with the greatest key at most `key`; zeros when there is none."""
@@ -81,7 +86,7 @@ class RecentEntries:
         max_bytes -= max_bytes // 8
         dropped = 0
         while size > max_bytes and dropped < len(self.entries) and self.first + dropped <= durable_index:
-            size -= _cost(self.entries[dropped])
+            size -= len(self.entries[dropped].data) + _ENTRY_OVERHEAD_BYTES
             dropped += 1
         self._drop(dropped)
 
@@ -92,12 +97,12 @@ class RecentEntries:
     def _drop(self, count: int) -> None:
         if not count:
             return
-        self._bytes -= sum(_cost(entry) for entry in self.entries[:count])
+        self._bytes -= _cost(self.entries[:count])
         self._dropped_key = self._keys[count - 1]
         del self.entries[:count]
         del self._keys[:count]
         self.first += count
 
 
-def _cost(entry: Entry) -> int:
-    return len(entry.data) + _ENTRY_OVERHEAD_BYTES
+def _cost(entries: Sequence[Entry]) -> int:
+    return data_bytes(entries) + len(entries) * _ENTRY_OVERHEAD_BYTES

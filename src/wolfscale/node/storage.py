@@ -18,7 +18,7 @@ from wolfscale.node.recent_entries import RecentEntries
 from wolfscale.node.statistics import DiskStatistics
 from wolfscale.raft.codec import decode_membership, encode_membership
 from wolfscale.raft.errors import BadMessage, LogCompacted
-from wolfscale.raft.types import Entry, EntryKind, HardState, Index, LogBase, Membership, Term
+from wolfscale.raft.types import Entry, EntryKind, HardState, Index, LogBase, Membership, Term, data_bytes
 from wolfscale.wal import (
     Files,
     OsFiles,
@@ -214,7 +214,7 @@ class RaftStorage:
             raise LogCompacted(first, self._base.index) from error
         result = [_entry(record) for record in records]
         following = Index(first + len(result))
-        left = max_bytes - sum(len(entry.data) for entry in result)
+        left = max_bytes - data_bytes(result)
         if following < recent_first or following > last or left <= 0:
             return result
         with self._lock:
@@ -240,6 +240,11 @@ class RaftStorage:
         """The index of the entry with the greatest key that is at most `key`; None when the log has none."""
         index, _ = self._floor(key)
         return Index(index) if index else None
+
+    def recent_key(self, index: int) -> int:
+        """The greatest key of the entries up to an index; 0 where memory does not tell."""
+        with self._lock:
+            return self._recent.greatest_key(index)
 
     def _floor(self, key: int) -> tuple[int, int]:
         with self._lock:
@@ -309,7 +314,7 @@ class RaftStorage:
                     base=base,
                     keys=keys,
                     durable_limit=durable_limit,
-                    data_bytes=sum(len(entry.data) for entry in entries),
+                    data_bytes=data_bytes(entries),
                 )
             )
             self._durable_index = min(self._durable_index, durable_limit)

@@ -114,26 +114,25 @@ class Listener:
         """
         engine = Engine(self._backends.views)
 
-        with contextlib.closing(engine):
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(engine.run)
-                nursery.start_soon(self._idle_sessions.run)
-                nursery.start_soon(self._spare_connections.run)
-                if self._server_connections:
-                    nursery.start_soon(self._held_connections.run)
-                nursery.start_soon(self._fence)
-                nursery.start_soon(self._end_silent)
-                nursery.start_soon(self._let_apply)
-                task_status.started()
-                with self._accepting:
-                    await accept_clients(
-                        sockets, engine, lambda stream: nursery.start_soon(self._on_client, stream, engine)
-                    )
-                while self.statistics.sessions:
-                    for session in list(self._sessions.values()):
-                        session.leave()
-                    await trio.sleep(DRAIN_LOOK_SECONDS)
-                nursery.cancel_scope.cancel()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(engine.run)
+            nursery.start_soon(self._idle_sessions.run)
+            nursery.start_soon(self._spare_connections.run)
+            if self._server_connections:
+                nursery.start_soon(self._held_connections.run)
+            nursery.start_soon(self._fence)
+            nursery.start_soon(self._end_silent)
+            nursery.start_soon(self._let_apply)
+            task_status.started()
+            with self._accepting:
+                await accept_clients(
+                    sockets, engine, lambda stream: nursery.start_soon(self._on_client, stream, engine)
+                )
+            while self.statistics.sessions:
+                for session in list(self._sessions.values()):
+                    session.leave()
+                await trio.sleep(DRAIN_LOOK_SECONDS)
+            nursery.cancel_scope.cancel()
 
     def drain(self) -> None:
         """Take no more clients, and end each session as soon as nothing of it is under way."""

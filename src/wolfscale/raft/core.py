@@ -89,7 +89,7 @@ class Raft:
         self.defers_commits = False
         """A leader tells of a commit with the next append, or when `tell_commits` was called; not at once."""
         self.tells_last_commit = False
-        """It tells at once all the same when the log holds nothing that is not committed."""
+        """It tells at once all the same when the log holds nothing that is not committed; not standbys."""
         self.reports_commits = True
         """A commit index that has moved makes a Ready of its own; else the owner looks at it."""
         self.sparing = self._state.sparing
@@ -218,8 +218,8 @@ class Raft:
         """
         state, log = self._state, self._state.log
         if self._leadership is not None:
-            tells = self._tells_commits or (self.tells_last_commit and state.commit_index == log.last_index)
-            self._leadership.flush(defers_commits=self.defers_commits and not tells)
+            defers = self.defers_commits and not self._tells_commits
+            self._leadership.flush(defers_commits=defers, tells_last_commit=self.tells_last_commit)
         self._tells_commits = False
         hard_state = state.hard_state if state.hard_state is not self._told_hard_state else None
         role = self._role_summary()

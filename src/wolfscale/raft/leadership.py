@@ -22,7 +22,7 @@ from wolfscale.raft.quorum import majority, reached_by_majority
 from wolfscale.raft.readindex import ReadQueue
 from wolfscale.raft.ready import PeerStatus
 from wolfscale.raft.state import State
-from wolfscale.raft.types import Entry, EntryKind, Index, Membership, NodeId, Suffrage
+from wolfscale.raft.types import Entry, EntryKind, Index, Membership, NodeId, Suffrage, data_bytes
 
 
 class Leadership:
@@ -252,7 +252,10 @@ class Leadership:
     def awaits_disk(self) -> bool:
         """Whether this member's own disk may be what the next commit waits for."""
         persisted = self._state.log.persisted_index
-        return not self._voting or any(progress.match_index > persisted for progress in self._voting)
+        for progress in self._voting:
+            if progress.match_index > persisted:
+                return True
+        return not self._voting
 
     def _majority_index(self) -> Index:
         durable = [progress.match_index for progress in self._voting]
@@ -295,27 +298,32 @@ class Leadership:
 
     # Sending
 
-    def flush(self, *, defers_commits: bool = False) -> None:
+    def flush(self, *, defers_commits: bool = False, tells_last_commit: bool = False) -> None:
         """Send each member what it lacks and its window lets through, and the commit index when it moved.
 
         Args:
             defers_commits: send no message for the commit index alone.
+            tells_last_commit: send one all the same when nothing is left to commit, but not to standbys.
         """
-        state, log = self._state, self._state.log
+        state, log, sparing = self._state, self._state.log, self._state.sparing
         if self._reads.begin_round():
             # Who has asked will wait for its own log to get there.
-            state.sparing.end()
+            sparing.end()
             self._send_heartbeats()
             self._release_reads()
-        base_index = log.base.index
+        base_index, commit_index = log.base.index, state.commit_index
+        is_last = tells_last_commit and commit_index == log.last_index
         for id, progress in self._progress.items():
-            if id in state.sparing.spared and id != self.transfer_to:
+            if id in sparing.spared and id != self.transfer_to:
                 continue
-            last_index = log.last_index if progress.votes else state.commit_index
+            last_index = log.last_index if progress.votes else commit_index
             if progress.next_index <= base_index and progress.stream is not Stream.INSTALL:
                 progress.need_base()
             if progress.stream is Stream.REPLICATE:
-                self._stream_to(id, progress, last_index, defers_commits=defers_commits)
+                tells = not defers_commits or (is_last and id not in sparing.standbys)
+                is_owed = progress.nudged or (tells and progress.sent_commit < commit_index)
+                if is_owed or progress.next_index <= last_index:
+                    self._stream_to(id, progress, last_index, is_owed=is_owed)
             elif progress.paused:
                 continue
             elif progress.stream is Stream.INSTALL:
@@ -324,13 +332,12 @@ class Leadership:
                 self._send_append(id, progress, last_index)
         self._shared.clear()
 
-    def _stream_to(self, id: NodeId, progress: Progress, last_index: Index, *, defers_commits: bool) -> None:
-        sent = False
+    def _stream_to(self, id: NodeId, progress: Progress, last_index: Index, *, is_owed: bool) -> None:
+        """Send what the window lets through; if that is nothing, an Append that `is_owed` has no entries."""
         while progress.next_index <= last_index and not progress.full:
             self._send_append(id, progress, last_index)
-            sent = True
-        tells = progress.sent_commit < self._state.commit_index and not defers_commits
-        if not sent and (progress.nudged or tells):
+            is_owed = False
+        if is_owed:
             self._send_append(id, progress, Index(0))
         progress.nudged = False
 
@@ -360,7 +367,7 @@ class Leadership:
                 commit_index=state.commit_index,
                 entries=entries,
             )
-            self._shared[key] = append, sum(len(entry.data) for entry in entries)
+            self._shared[key] = append, data_bytes(entries)
         append, size = self._shared[key]
         state.send(id, append)
         progress.sent_commit = state.commit_index

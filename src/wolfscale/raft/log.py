@@ -12,7 +12,7 @@ from typing import Protocol
 
 from wolfscale.errors import InvariantError
 from wolfscale.raft.errors import LogCompacted
-from wolfscale.raft.types import Entry, Index, LogBase, Term
+from wolfscale.raft.types import Entry, Index, LogBase, Term, data_bytes
 
 
 class LogReader(Protocol):
@@ -99,7 +99,7 @@ class RaftLog:
             if not handed_out or handed_out[0].index != first:
                 raise InvariantError(f"the log's owner gave no entry {first} of {first}..{last}")
             reached = handed_out[-1].index
-            max_bytes -= sum(len(entry.data) for entry in handed_out)
+            max_bytes -= data_bytes(handed_out)
             if reached < self._offset - 1 or last < self._offset or max_bytes <= 0:
                 return tuple(handed_out)
             return (*handed_out, *self._tail_from(self._offset, last, max_bytes, at_least=0))

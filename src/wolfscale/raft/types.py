@@ -1,5 +1,6 @@
 """The values that Raft speaks of: terms, entries, members and what must survive a crash."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import Enum, IntEnum
 from typing import NewType
@@ -54,6 +55,14 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     term: Term
     kind: EntryKind
     data: bytes
+
+
+def data_bytes(entries: Iterable[Entry]) -> int:
+    """How much data the entries have together."""
+    size = 0
+    for entry in entries:  # faster than `sum` for the one or two of a commit
+        size += len(entry.data)
+    return size
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

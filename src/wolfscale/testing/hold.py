@@ -195,6 +195,10 @@ class LogView:
         """The term of an entry."""
         return self._log.entries[index - 1].term
 
+    def recent_sequence(self, index: int) -> int:
+        """None is kept at hand; see `ReplicatedLog`."""
+        return 0
+
     def find_sequence(self, sequence: int) -> int | None:
         """Where a group ends."""
         return self._log.find_sequence(sequence)

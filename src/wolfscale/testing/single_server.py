@@ -94,6 +94,10 @@ class MemoryLog:
         """The term of an entry."""
         return self.entries[index - 1].term
 
+    def recent_sequence(self, index: int) -> int:
+        """None is kept at hand; see `ReplicatedLog`."""
+        return 0
+
     def find_sequence(self, sequence: int) -> int | None:
         """Where the group with a sequence number ends."""
         return next(

@@ -131,21 +131,34 @@ def encode_batch(
     first_index: int,
     previous_key: int,
     last_key: int,
-) -> bytes:
-    """A batch with that body, for its place at `offset` of segment `number`."""
+) -> tuple[BatchHeader, bytes]:
+    """A batch with that body, for its place at `offset` of segment `number`: its header, and its bytes."""
     stored = raw
     if compress:
         compressed = lz4.block.compress(raw, store_size=False)
         if len(compressed) < len(raw):
             stored = compressed
             flags |= BatchFlags.COMPRESSED
-    fields = (
-        crc32(stored), flags, 0, 0, len(stored), len(raw), count, kinds,
+    body_checksum = crc32(stored)
+    checked = _BATCH_HEADER.pack(
+        BATCH_MAGIC, 0, body_checksum, flags, 0, 0, len(stored), len(raw), count, kinds,
         append, first_index, previous_key, last_key,
-    )  # fmt: skip
-    checked = _BATCH_HEADER.pack(BATCH_MAGIC, 0, *fields)[_CHECKED_FROM:]
+    )[_CHECKED_FROM:]  # fmt: skip
     checksum = crc32(checked, crc32(_PLACE.pack(number, offset)))
-    return b"".join((BATCH_MAGIC, checksum.to_bytes(4, "little"), checked, stored))
+    header = BatchHeader(
+        offset=offset,
+        flags=flags,
+        stored_bytes=len(stored),
+        raw_bytes=len(raw),
+        body_checksum=body_checksum,
+        count=count,
+        kinds=kinds,
+        append=append,
+        first_index=first_index,
+        previous_key=previous_key,
+        last_key=last_key,
+    )
+    return header, b"".join((BATCH_MAGIC, checksum.to_bytes(4, "little"), checked, stored))
 
 
 def decode_batch_header(data: bytes | memoryview, at: int, number: int, offset: int) -> BatchHeader | None:
@@ -228,7 +241,7 @@ def encode_append(
             kinds |= kind_bit(record.kind)
             last_key = record.key or last_key
             end += 1
-        data = encode_batch(
+        header, data = encode_batch(
             number=number,
             offset=offset,
             flags=flags,
@@ -241,8 +254,6 @@ def encode_append(
             previous_key=previous_key,
             last_key=last_key,
         )
-        header = decode_batch_header(data, 0, number, offset)
-        assert header is not None
         headers.append(header)
         parts.append(data)
         offset += len(data)

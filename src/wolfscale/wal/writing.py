@@ -102,7 +102,7 @@ class SegmentWriter:
         if segment is None or segment.closed:
             return
         raw = self.index.encode()
-        data = encode_batch(
+        _, data = encode_batch(
             number=segment.number,
             offset=segment.size,
             flags=BatchFlags.STARTS_APPEND | BatchFlags.SUMMARY,

@@ -11,7 +11,7 @@ import struct
 import msgspec
 
 from wolfscale.mysql.binlog.errors import BinlogError
-from wolfscale.mysql.binlog.header import HEADER_BYTES, LENGTH_OFFSET
+from wolfscale.mysql.binlog.header import HEADER_BYTES, TYPE_AND_LENGTH
 from wolfscale.mysql.constants import MAX_PACKET_PAYLOAD
 from wolfscale.mysql.framing import HEADER_BYTES as PACKET_HEADER_BYTES
 from wolfscale.mysql.framing import header
@@ -27,9 +27,13 @@ _EOF = 0xFE
 _ERROR = 0xFF
 _PREFIX_BYTES = 1
 _SEMI_SYNC_PREFIX_BYTES = 3
-_UINT32 = struct.Struct("<I")
+_LONGEST_IN_PACKET = MAX_PACKET_PAYLOAD - _PREFIX_BYTES
 _EVENT_PACKET = struct.Struct("<IB")
 """A packet's header, length and number in one, and what stands before an event."""
+_FLAGGED_PACKET = struct.Struct("<IHB")
+"""The same of a semi-synchronous primary: two bytes that are always `_FLAGGED_MARK`, and the flag."""
+_FLAGGED_MARK = _OK | _SEMI_SYNC_MAGIC << 8
+_LONGEST_FLAGGED = PART_BYTES - _SEMI_SYNC_PREFIX_BYTES
 
 
 class EventPart(msgspec.Struct, frozen=True, gc=False):
@@ -80,10 +84,10 @@ class DumpDecoder:
         """
         buffer = b"".join((self._rest, data))
         parts: list[EventPart] = []
-        position = 0
         available = len(buffer)
         prefix, semi_sync = self._prefix_bytes, self._semi_sync
-        while True:
+        position = _take_flagged(buffer, parts) if semi_sync and not (self._left or self._continues) else 0
+        while position < available:
             if self._left or self._continues:
                 taken = self._take_part(buffer, position, parts)
                 if taken == 0:
@@ -149,6 +153,23 @@ class DumpDecoder:
         self.ended = True
 
 
+def _take_flagged(buffer: bytes, parts: list[EventPart]) -> int:
+    """Take the whole, short events of a semi-synchronous primary that come first: all of a usual commit.
+
+    Returns:
+        where anything else begins.
+    """
+    position, available = 0, len(buffer)
+    while (start := position + _FLAGGED_PACKET.size) <= available:
+        packet_header, mark, flag = _FLAGGED_PACKET.unpack_from(buffer, position)
+        end = position + PACKET_HEADER_BYTES + (packet_header & MAX_PACKET_PAYLOAD)
+        if mark != _FLAGGED_MARK or end > available or not HEADER_BYTES <= end - start <= _LONGEST_FLAGGED:
+            break
+        parts.append(EventPart(buffer[start:end], True, True, flag == _ACKNOWLEDGE))
+        position = end
+    return position
+
+
 class DumpEncoder:
     """Turns events into the packets of a dump; they may arrive cut anywhere.
 
@@ -180,37 +201,41 @@ class DumpEncoder:
             self._pending = b""
         view = memoryview(data)
         position, end = 0, len(view)
-        sequence = self.sequence
         while position < end:
             if self._event_left:
-                self.sequence = sequence
                 position = self._continue_event(view, position, out)
-                sequence = self.sequence
                 continue
-            left = end - position
-            if left < HEADER_BYTES:
+            position = self._put_whole(view, position, out)
+            if end - position < HEADER_BYTES:
                 self._pending = bytes(view[position:])
                 break
-            (length,) = _UINT32.unpack_from(view, position + LENGTH_OFFSET)
+            _, length = TYPE_AND_LENGTH.unpack_from(view, position)
             if length < HEADER_BYTES:
                 raise BinlogError(f"an event claims to be {length} bytes long")
-            if length <= left and length < MAX_PACKET_PAYLOAD - _PREFIX_BYTES:
-                out.append(_EVENT_PACKET.pack(length + _PREFIX_BYTES | (sequence & 0xFF) << 24, _OK))
-                out.append(view[position : position + length])
-                sequence += 1
-                position += length
-                continue
             if length <= PART_BYTES:
                 self._pending = bytes(view[position:])
                 break
-            self.sequence = sequence
             self._event_left = length
             self._begin_packet(length + _PREFIX_BYTES, out)
             out.append(b"\0")
             self._packet_left -= _PREFIX_BYTES
-            sequence = self.sequence
-        self.sequence = sequence & 0xFF
+        self.sequence &= 0xFF
         return b"".join(out)
+
+    def _put_whole(self, view: memoryview, position: int, out: list[bytes | memoryview]) -> int:
+        """Put out the events that are whole and fit into a packet each; returns where the next begins."""
+        sequence, size = self.sequence, len(view)
+        last, read, pack = size - HEADER_BYTES, TYPE_AND_LENGTH.unpack_from, _EVENT_PACKET.pack
+        while position <= last:
+            length = read(view, position)[1]
+            end = position + length
+            if end > size or not HEADER_BYTES <= length < _LONGEST_IN_PACKET:
+                break
+            out += (pack(length + _PREFIX_BYTES | (sequence & 0xFF) << 24, _OK), view[position:end])
+            sequence += 1
+            position = end
+        self.sequence = sequence
+        return position
 
     def _begin_packet(self, left: int, out: list[bytes | memoryview]) -> None:
         """Begin a packet of a payload of which `left` bytes are still to come."""

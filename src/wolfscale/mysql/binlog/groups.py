@@ -10,9 +10,11 @@ that does not look like the last one is believed, and such a group never counts 
 """
 
 import zlib
+from collections.abc import Iterable
 
 import msgspec
 
+from wolfscale.mysql.binlog.dump import EventPart
 from wolfscale.mysql.binlog.errors import BinlogError, ChecksumMismatch
 from wolfscale.mysql.binlog.events import (
     NOT_PLAIN_FLAGS,
@@ -25,10 +27,19 @@ from wolfscale.mysql.binlog.events import (
 )
 from wolfscale.mysql.binlog.format import BinlogFormat, ChecksumAlgorithm, parse_format_description
 from wolfscale.mysql.binlog.gtid import Gtid
-from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, HEADER, HEADER_BYTES, EventType, check_checksum
+from wolfscale.mysql.binlog.header import (
+    CHECKSUM_BYTES,
+    CRC32_RESIDUE,
+    HEADER,
+    HEADER_BYTES,
+    TYPE_AND_LENGTH,
+    EventType,
+    check_checksum,
+)
 
 SLICE_BYTES = 1 << 20
 _HEADER_POSITIONS = 1 << 32
+_SHORTEST = HEADER_BYTES + CHECKSUM_BYTES
 
 # Plain integers: an enum member is looked up twice as slowly, and this happens for every event.
 _QUERY = int(EventType.QUERY)
@@ -181,6 +192,27 @@ class GroupAssembler:
         """Whether the events that come now have a CRC32."""
         return self._checksums
 
+    def receive_all(self, parts: Iterable[EventPart]) -> list[GroupSlice]:
+        """Take what a dump has brought; raises as `receive`."""
+        slices: list[GroupSlice] = []
+        for part in parts:
+            data, group = part.data, self._group
+            size = len(data)
+            # Most are rows and their tables: intact ones need only be kept, anything else is looked at.
+            if group is not None and part.first and part.last and not part.acknowledge and size >= _SHORTEST:
+                event_type, length = TYPE_AND_LENGTH.unpack_from(data)
+                if (
+                    event_type in _NEVER_ENDS
+                    and length == size
+                    and group.size + size <= self._slice_bytes
+                    and zlib.crc32(data) == CRC32_RESIDUE
+                ):
+                    group.parts.append(data)
+                    group.size += size
+                    continue
+            slices += self.receive(data, first=part.first, last=part.last, acknowledge=part.acknowledge)
+        return slices
+
     def receive(
         self, data: bytes, *, first: bool = True, last: bool = True, acknowledge: bool = False
     ) -> list[GroupSlice]:
@@ -204,16 +236,6 @@ class GroupAssembler:
                 raise BinlogError(f"an event of {len(data)} bytes claims to be {length} bytes long")
             if self._checksums or event_type == EventType.FORMAT_DESCRIPTION:
                 check_checksum(data)
-            group = self._group
-            if (
-                event_type in _NEVER_ENDS
-                and not acknowledge
-                and group is not None
-                and group.size + length <= self._slice_bytes
-            ):
-                group.parts.append(data)
-                group.size += length
-                return []
             if event_type in _CONTROL:
                 self._control(event_type, data)
                 return []

@@ -11,8 +11,9 @@ from enum import IntEnum, IntFlag
 
 from wolfscale.mysql.binlog.errors import BinlogError, ChecksumMismatch
 
+TYPE_AND_LENGTH = struct.Struct("<4xB4xI")
 HEADER_BYTES = 19
-_CRC32_RESIDUE = 0x2144DF1C
+CRC32_RESIDUE = 0x2144DF1C
 """The CRC32 of whatever ends with its own CRC32, little-endian."""
 CHECKSUM_BYTES = 4
 LENGTH_OFFSET = 9
@@ -120,7 +121,7 @@ def check_checksum(event: bytes | bytearray | memoryview) -> None:
         ChecksumMismatch: they differ.
         BinlogError: the event is too short to have a checksum.
     """
-    if zlib.crc32(event) == _CRC32_RESIDUE and len(event) >= HEADER_BYTES + CHECKSUM_BYTES:
+    if zlib.crc32(event) == CRC32_RESIDUE and len(event) >= HEADER_BYTES + CHECKSUM_BYTES:
         return
     end = len(event) - CHECKSUM_BYTES
     if end < HEADER_BYTES:

@@ -58,11 +58,7 @@ class Held(Protocol):
 
 
 class Engine:
-    """Owns the epoll.
-
-    To be closed after the last session has ended, and not by whatever cancels `run`: sessions are cancelled
-    in no order.
-    """
+    """Has the lanes' sockets served, and tells responses that are held when to look again."""
 
     def __init__(self, views: Views) -> None:
         self._views = views
@@ -74,10 +70,6 @@ class Engine:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._release)
             await self._loop.run()
-
-    def close(self) -> None:
-        """Close the epoll; no lane may be left."""
-        self._loop.close()
 
     async def _release(self) -> None:
         """Let responses go whose GTID the log has committed by now."""

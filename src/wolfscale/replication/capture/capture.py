@@ -217,12 +217,8 @@ class Capture:
         by_flag = self.statistics.ends_by_flag
 
         def take(data: bytes) -> None:
-            slices: list[GroupSlice] = []
             try:
-                for part in decoder.feed(data):
-                    slices += assembler.receive(
-                        part.data, first=part.first, last=part.last, acknowledge=part.acknowledge
-                    )
+                slices = assembler.receive_all(decoder.feed(data))
             except ServerError as error:
                 if error.errno == Errno.MASTER_FATAL_ERROR_READING_BINLOG:
                     raise BinlogGap(start, error.message) from error

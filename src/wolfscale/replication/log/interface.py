@@ -61,6 +61,9 @@ class ReplicatedLog(Protocol):
     def term_at(self, index: int) -> int:
         """The term of the entry at an index, committed or not."""
 
+    def recent_sequence(self, index: int) -> int:
+        """The GTID sequence of the newest complete group up to an index; 0: entries must be read for it."""
+
     def find_sequence(self, sequence: int) -> int | None:
         """The index of the last fragment of the group of that GTID sequence, if it is complete.
 

@@ -71,8 +71,9 @@ class CommittedSequence:
         """The sequence; 0 while no group is committed."""
         commit_index = self._log.commit_index
         if commit_index != self._seen_index:
-            found = _newest_end(self._log, commit_index, above=self._seen_index)
-            self._seen_index = commit_index
-            if found is not None:
+            if recent := self._log.recent_sequence(commit_index):
+                self._sequence = recent
+            elif (found := _newest_end(self._log, commit_index, above=self._seen_index)) is not None:
                 self._sequence = sequence_of(found.data)
+            self._seen_index = commit_index
         return self._sequence
