@@ -1,6 +1,5 @@
 """The relay engine over real servers: what it carries, in what order, and what ends it."""
 
-import contextlib
 import os
 import socket
 import struct
@@ -47,6 +46,21 @@ async def known(client: RawClient, *texts: str) -> None:
     """Have each text classified, and the connections open that it needs."""
     for text in texts:
         await client.query(text)
+
+
+async def test_writes_are_carried_while_the_proxy_keeps_found_rows(servers: Pair) -> None:
+    """After a question of its own, as behind a deadlock: a session that never reads has it for good."""
+    write, asking = "UPDATE t SET v = v WHERE id = 1", "SELECT FOUND_ROWS()"
+    async with cluster(servers) as proxy, raw_client(proxy) as client:
+        statistics = proxy.listener.statistics
+        await known(client, write, asking, READ.format(1), "BEGIN", "SELECT * FROM seq_1_to_7")
+        await known(client, "SET @a = CONCAT('x', RAND())", write)
+        relayed = statistics.relayed_statements
+        await known(client, write, "COMMIT", write)
+        assert statistics.relayed_statements >= relayed + 2
+        assert (await client.query(asking))[-2][1:] == b"7"
+        await known(client, "SELECT * FROM seq_1_to_7", "SET @a = CONCAT('y', RAND())", write, READ.format(1))
+        assert (await client.query(asking))[-2][1:] == b"1"
 
 
 @EACH_CLIENT
@@ -478,31 +492,28 @@ async def test_session_under_tls_is_carried_like_a_plain_one(servers: Pair) -> N
             secured = await start_tls(far, credentials.server, server_side=True)
             await proxy.listener._on_client(secured, engine)
 
-        with contextlib.closing(engine):
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(serve)
-                nursery.start_soon(engine.run)
-                secured = await start_tls(
-                    near, credentials.client, server_side=False, server_hostname=HOSTNAME
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(serve)
+            nursery.start_soon(engine.run)
+            secured = await start_tls(near, credentials.client, server_side=False, server_hostname=HOSTNAME)
+            client = RawClient(
+                await Connection.connect(
+                    stream=secured,
+                    user="app",
+                    password=PASSWORD,
+                    database="demo",
+                    capabilities=MODERN_CLIENT,
                 )
-                client = RawClient(
-                    await Connection.connect(
-                        stream=secured,
-                        user="app",
-                        password=PASSWORD,
-                        database="demo",
-                        capabilities=MODERN_CLIENT,
-                    )
-                )
-                relayed = proxy.listener.statistics.relayed_statements
-                for _ in range(3):
-                    assert (await client.query(READ.format(1)))[-2][1:] == b"one"
-                    assert sum(map(len, await client.query(BIG.format(20)))) > 20_000_000
-                await client.packets.send_raw(query(READ.format(2)) * 500)
-                for _ in range(500):
-                    assert (await client.answer(Command.QUERY))[-2][1:] == b"two"
-                assert proxy.listener.statistics.relayed_statements == relayed + 506
-                await client.send(QUIT)
-                await _until(lambda: proxy.listener.statistics.sessions == 1)
-                await secured.aclose()
-                nursery.cancel_scope.cancel()
+            )
+            relayed = proxy.listener.statistics.relayed_statements
+            for _ in range(3):
+                assert (await client.query(READ.format(1)))[-2][1:] == b"one"
+                assert sum(map(len, await client.query(BIG.format(20)))) > 20_000_000
+            await client.packets.send_raw(query(READ.format(2)) * 500)
+            for _ in range(500):
+                assert (await client.answer(Command.QUERY))[-2][1:] == b"two"
+            assert proxy.listener.statistics.relayed_statements == relayed + 506
+            await client.send(QUIT)
+            await _until(lambda: proxy.listener.statistics.sessions == 1)
+            await secured.aclose()
+            nursery.cancel_scope.cancel()

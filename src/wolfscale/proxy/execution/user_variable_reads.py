@@ -73,6 +73,14 @@ class UserVariableReads:
         return self._earlier.counts is not None or self._waits
 
     @property
+    def keeps_only_found_rows(self) -> bool:
+        """Whether it is active for FOUND_ROWS() alone: what neither asks for it nor sets it needs no look."""
+        counts = self._earlier.counts
+        if counts is None or counts.found_rows is None or self._waits:
+            return False
+        return counts == StatementCounts(found_rows=counts.found_rows)
+
+    @property
     def waits(self) -> bool:
         """Whether user variables are still to be read from the leader's connection."""
         return self._waits

@@ -24,6 +24,7 @@ class Destinations:
         writer: the leader's connection; None: likewise.
         leader_reads: the leader answers reads too.
         follows: a read must have seen what the node's sessions were told.
+        found_rows_kept: the proxy has the value of FOUND_ROWS(), so a statement that sets it is the task's.
     """
 
     __slots__ = (
@@ -32,6 +33,7 @@ class Destinations:
         "_mode",
         "_runner",
         "follows",
+        "found_rows_kept",
         "leader_reads",
         "preparable",
         "reader",
@@ -49,6 +51,7 @@ class Destinations:
         self.writer: BackendConnection | None = None
         self.leader_reads = False
         self.follows = False
+        self.found_rows_kept = False
 
     def look(self, views: Views) -> None:
         """Find them; to be done again when the view, or something of the session, has changed."""
@@ -65,7 +68,8 @@ class Destinations:
         self.reader = self.writer = None
         settled = facts.local_transaction and facts.snapshot is not Snapshot.EACH_READ
         self.follows = consistency.level is Level.NODE and not settled
-        if runner.user_variable_reads.is_active:
+        self.found_rows_kept = runner.user_variable_reads.is_active
+        if self.found_rows_kept and not runner.user_variable_reads.keeps_only_found_rows:
             # The task has to look at each text until FOUND_ROWS() and the warnings are another statement's.
             self.leader_reads = False
             return

@@ -185,6 +185,8 @@ class FastPath:
             return self._pong()
         else:
             return HAND_OVER
+        if destinations.found_rows_kept and (statement.asks or not statement.keeps_found_rows):
+            return HAND_OVER
         if statement.kind is _READ and not destinations.leader_reads:
             if self._wrote:
                 self._look()
