@@ -1,5 +1,6 @@
 """The applied tracker on a real replica."""
 
+import math
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 
@@ -22,6 +23,7 @@ from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.replication.log.positions import CommittedSequence
+from wolfscale.replication.mariadb import demand
 from wolfscale.replication.mariadb.applied import AppliedTracker
 from wolfscale.testing.mariadb import ScratchMariaDB
 
@@ -133,8 +135,11 @@ async def test_tracker_connects_again_after_the_replica_was_restarted(servers: S
             await tracker.wait_applied(513)
 
 
-async def test_nobody_waits_for_a_group_that_takes_long_after_their_own(servers: Servers) -> None:
+async def test_nobody_waits_for_a_group_that_takes_long_after_their_own(
+    servers: Servers, monkeypatch: pytest.MonkeyPatch
+) -> None:
     primary, replica, log = servers
+    monkeypatch.setattr(demand, "DEMAND_SECONDS", math.inf)
     tracker, committed = AppliedTracker(connector(replica), log), CommittedSequence(log)
     async with (
         capturing(primary, log, start=Gtid(domain=0, server_id=TERM, sequence=513)),
@@ -143,6 +148,7 @@ async def test_nobody_waits_for_a_group_that_takes_long_after_their_own(servers:
         await follow(replica, feed, position=f"0-{TERM}-513")
         await run(primary, "CREATE TABLE t.locked (i INT)")
         await run(replica, f"SELECT MASTER_GTID_WAIT('0-{TERM}-514')", "STOP SLAVE SQL_THREAD")
+        feed.applied_demand.renew()
         await run(primary, "INSERT INTO t.a VALUES (-2)", "INSERT INTO t.locked VALUES (1)")
         with trio.fail_after(LIMIT_SECONDS):
             await log.changes.wait_until(lambda: committed.value == 516)

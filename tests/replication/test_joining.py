@@ -1,5 +1,6 @@
 """Small transactions that reach a replica as one: which are joined, and that its data is the primary's."""
 
+import math
 import random
 import struct
 from contextlib import nullcontext, suppress
@@ -27,6 +28,7 @@ from wolfscale.mysql.binlog.header import EventType, build_event
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.feed.joining import JOINED_BYTES, joined
 from wolfscale.replication.log.group_reader import LoggedGroup
+from wolfscale.replication.mariadb import demand
 from wolfscale.testing.mariadb import ScratchMariaDB
 
 
@@ -121,7 +123,8 @@ UNSEEN_BY_CHECKSUMS = (
 
 
 @pytest.mark.mariadb
-async def test_replica_has_the_same_data_after_fewer_transactions_unless_told_otherwise():
+async def test_replica_has_the_same_data_after_fewer_transactions_unless_told_otherwise(monkeypatch):
+    monkeypatch.setattr(demand, "DEMAND_SECONDS", math.inf)
     log, dice = MemoryLog(term=TERM), random.Random(1)
     with ScratchMariaDB(arguments=PRIMARY) as primary:
         async with capturing(primary, log) as capture:
@@ -131,10 +134,12 @@ async def test_replica_has_the_same_data_after_fewer_transactions_unless_told_ot
                     with suppress(ServerError):  # a key that is taken, a parent that is missing
                         await client.query(dice.choice(CHANGES).format(dice.randrange(5), dice.randrange(5)))
         last = capture.acknowledged.sequence
-        for joins in (True, False):
+        for joins, awaited in ((True, False), (False, False), (False, True)):
             with ScratchMariaDB(arguments=replica_arguments()) as replica:
                 async with feeding(log) as feed:
-                    with nullcontext() if joins else feed.one_by_one():
+                    if awaited:
+                        feed.applied_demand.renew()
+                    with nullcontext() if joins or awaited else feed.one_by_one():
                         await follow(replica, feed)
                         await applied(replica, last)
                 assert await checksums(replica, "t") == await checksums(primary, "t")

@@ -44,6 +44,8 @@ class Feed:
     Attributes:
         changes: notified when `address`, `connected` or `served` has moved.
         demand: renewed by who waits for the replica; else it is served a little later, and more at a time.
+        applied_demand: by who waits until it has applied a certain group, which is not to be held up by a
+            later one: none are joined then.
         statistics: counters.
     """
 
@@ -73,6 +75,7 @@ class Feed:
         """
         self.changes = Changes()
         self.demand = Demand()
+        self.applied_demand = Demand(self.demand)
         self.statistics = FeedStatistics()
         self._gate = Gate(before_not_plain, after_not_plain)
         self._applies = applies
@@ -214,7 +217,7 @@ class Feed:
                 may_serve=self._may_serve,
                 heartbeat_seconds=questions.heartbeat_seconds,
                 non_blocking=bool(request.flags & NON_BLOCKING),
-                joins=lambda: self._joins,
+                joins=lambda: self._joins and not self.applied_demand.lasts,
             )
             await dump.run()
             nursery.cancel_scope.cancel()

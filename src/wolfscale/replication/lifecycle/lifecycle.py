@@ -33,7 +33,6 @@ from wolfscale.replication.lifecycle.statistics import LifecycleStatistics
 from wolfscale.replication.lifecycle.step_choice import StepChoice
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.demand import Demand
 from wolfscale.replication.mariadb.held_up import HeldUp
 from wolfscale.replication.mariadb.process import Account
 from wolfscale.replication.members.cluster import Cluster
@@ -84,7 +83,7 @@ class Lifecycle:
         """How many long commands proxies are passing on to this primary; a planned demotion lets them end."""
         self.feed_demand = feed.demand
         """To be renewed while somebody may notice how far this MariaDB is."""
-        self.applied_demand = Demand(feed.demand)
+        self.applied_demand = feed.applied_demand
         """To be renewed by who waits until it has applied something: only then is it asked at once."""
         self._cluster = cluster
         self._database = database
