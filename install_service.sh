@@ -295,6 +295,8 @@ TimeoutStopSec=120
 OOMPolicy=continue
 LimitNOFILE=262144
 TasksMax=16384
+# A proxy's worker serves all clients by one thread, and raises its priority above that of MariaDB's many.
+LimitNICE=-10
 UMask=0027
 NoNewPrivileges=yes
 ProtectClock=yes

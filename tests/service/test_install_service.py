@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from wolfscale.app.proxies.priority import NICE
+
 pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -94,6 +96,7 @@ def test_unit_of_a_node_stops_it_gently_and_starts_it_again(config: Path) -> Non
     assert unit["StartLimitIntervalSec"] == "0"
     assert unit["After"] == unit["Wants"] == "network-online.target"
     assert int(unit["LimitNOFILE"]) >= 65536
+    assert int(unit["LimitNICE"]) == NICE
     assert unit["NoNewPrivileges"] == "yes"
 
 

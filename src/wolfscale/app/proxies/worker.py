@@ -12,6 +12,7 @@ from wolfscale import logs
 from wolfscale.app.proxies.client_tls import client_tls
 from wolfscale.app.proxies.leader_session import open_leader_session, open_log
 from wolfscale.app.proxies.peer_sessions import PeerSessions, serve_passed_on
+from wolfscale.app.proxies.priority import go_ahead
 from wolfscale.app.proxies.worker_options import WorkerOptions, decoded
 from wolfscale.event_loop import EventLoop
 from wolfscale.huge_pages import keep_in_huge_pages
@@ -97,6 +98,7 @@ async def _run(options: WorkerOptions) -> None:
                 nursery.start_soon(_follow_server, control.views)
             nursery.start_soon(keep_in_huge_pages)
             nursery.start_soon(_drain_when_told, listener)
+            go_ahead()
             await listener.serve([clients])
             # The node ends this process, with other nodes' sessions, when it leads no more.
             await control.request("drained")
