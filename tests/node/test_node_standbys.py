@@ -9,6 +9,7 @@ import trio.testing
 from node_cluster import cluster, committed_everywhere, propose
 
 from wolfscale.app.node.standby import announce_standby, spare_standbys
+from wolfscale.changes import Changes
 from wolfscale.replication.mariadb.demand import Demand
 from wolfscale.replication.members.notice import MemberNotice, encode_notice
 
@@ -18,7 +19,7 @@ async def test_node_is_a_standby_without_clients_and_takes_that_back_at_once():
     announcement, clients, told = SimpleNamespace(standby=False), [1], []
     lifecycle = SimpleNamespace(feed_demand=Demand(), tell_peers=lambda: told.append(announcement.standby))
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(announce_standby, lifecycle, announcement, lambda: bool(clients))
+        nursery.start_soon(announce_standby, lifecycle, announcement, lambda: bool(clients), Changes())
         await trio.sleep(10)
         assert not announcement.standby
         clients.clear()
@@ -26,7 +27,27 @@ async def test_node_is_a_standby_without_clients_and_takes_that_back_at_once():
         assert announcement.standby
         lifecycle.feed_demand.renew()
         await trio.testing.wait_all_tasks_blocked()
-        assert told == [False]
+        assert told == [True, False]
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.autojump
+async def test_node_whose_clients_stop_reading_is_a_standby_at_once_unless_one_has_just_waited():
+    announcement, paused, feed = SimpleNamespace(standby=False), Changes(), Demand()
+    lifecycle = SimpleNamespace(feed_demand=feed, applied_demand=Demand(feed), tell_peers=lambda: None)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(announce_standby, lifecycle, announcement, lambda: False, paused)
+        for demand, standby in ((lifecycle.applied_demand, False), (feed, True)):
+            for _ in range(5):
+                demand.renew()
+                await trio.sleep(0.3)
+            paused.notify()
+            await trio.testing.wait_all_tasks_blocked()
+            assert announcement.standby is standby
+        assert not feed.lasts
+        lifecycle.applied_demand.renew()
+        await trio.testing.wait_all_tasks_blocked()
+        assert not announcement.standby
         nursery.cancel_scope.cancel()
 
 

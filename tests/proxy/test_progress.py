@@ -59,14 +59,15 @@ def test_what_a_killed_process_waited_for_is_forgotten_by_its_successor() -> Non
     assert not node.is_awaited()
 
 
-def test_node_without_clients_is_of_no_interest_until_something_waits() -> None:
+def test_node_sees_clients_and_waiting_tasks_of_any_process() -> None:
     descriptor = shared_memory(2)
     numbers = SharedNumbers(descriptor)
     node, worker = Progress(numbers), Progress(SharedNumbers(descriptor), 1)
     os.close(descriptor)
-    assert not node.is_of_interest()
+    assert not node.has_clients()
+    assert not node.is_awaited()
     numbers.clients[1] = 1
-    assert node.is_of_interest()
+    assert node.has_clients()
     numbers.clients[1] = 0
     worker.begin_waiting()
-    assert node.is_of_interest()
+    assert node.is_awaited()

@@ -278,7 +278,11 @@ class _Member:
             nursery.start_soon(self._keep_log_short, self._parts.lifecycle)
             nursery.start_soon(spare_standbys, self._node)
             nursery.start_soon(
-                announce_standby, self._parts.lifecycle, self._announcement, self._publisher.is_used
+                announce_standby,
+                self._parts.lifecycle,
+                self._announcement,
+                self._publisher.is_used,
+                self._publisher.local_reads.changes,
             )
             nursery.start_soon(
                 functools.partial(

@@ -1,4 +1,4 @@
-"""Standbys: followers that no client uses. Each says so itself, and may be sent the log in batches."""
+"""Standbys: followers at which no client reads. Each says so itself, and may be sent the log in batches."""
 
 from collections.abc import Callable
 
@@ -6,6 +6,7 @@ import trio
 
 from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.node.cluster import NodeCluster
+from wolfscale.changes import Changes
 from wolfscale.node.node import Node
 from wolfscale.raft.types import NodeId, Suffrage
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
@@ -13,21 +14,27 @@ from wolfscale.replication.mariadb.demand import DEMAND_SECONDS
 
 
 async def announce_standby(
-    lifecycle: Lifecycle, announcement: Announcement, is_used: Callable[[], bool]
+    lifecycle: Lifecycle, announcement: Announcement, is_used: Callable[[], bool], paused: Changes
 ) -> None:
     """Tell the peers whether this node is a standby, until cancelled; at once when it ceases to be one.
 
     Args:
         lifecycle: knows whether anybody waits for the MariaDB beside the node.
         announcement: goes to the peers.
-        is_used: whether the node has clients.
+        is_used: whether clients may read at the node.
+        paused: notified when its clients have stopped reading there.
     """
     demand = lifecycle.feed_demand
     while True:
-        await trio.sleep(DEMAND_SECONDS)
-        if demand.lasts or is_used():
+        with trio.move_on_after(DEMAND_SECONDS) as look:
+            await paused.wait()
+        # Clients that come and go keep the feed's demand up; those that have paused only did so before.
+        wanted = demand if look.cancelled_caught else lifecycle.applied_demand
+        if wanted.lasts or is_used():
             continue
+        demand.end()
         announcement.standby = True
+        lifecycle.tell_peers()
         await demand.wait()
         announcement.standby = False
         lifecycle.tell_peers()

@@ -10,6 +10,7 @@ from contextlib import ExitStack, contextmanager
 import msgspec
 import trio
 
+from wolfscale.app.proxies.local_reads import LocalReads
 from wolfscale.changes import Changes
 from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.progress import Progress
@@ -43,6 +44,8 @@ class ViewPublisher:
         """For proxies elsewhere, which have no MariaDB beside them and reach the nodes' as peers."""
         if lifecycle is not None:
             self.views.on_waits_for_server = lifecycle.applied_demand.renew
+        self.local_reads = LocalReads()
+        """Is told what the node's proxies report."""
         self._node = node
         self._database = database
         self._lifecycle = lifecycle
@@ -64,8 +67,12 @@ class ViewPublisher:
                     nursery.start_soon(self._follow, changes)
 
     def is_used(self) -> bool:
-        """Whether the node has clients, its own or those of a proxy elsewhere."""
-        return self._followers > 0 or self._progress.is_of_interest()
+        """Whether clients may read at this node, its own or those of a proxy elsewhere."""
+        return self._followers > 0 or self._is_of_interest()
+
+    def _is_of_interest(self) -> bool:
+        progress = self._progress
+        return progress.is_awaited() or (progress.has_clients() and not self.local_reads.have_paused)
 
     @contextmanager
     def followed(self) -> Iterator[None]:
@@ -98,7 +105,7 @@ class ViewPublisher:
         if self._lifecycle is not None:
             if self._followers:
                 self._lifecycle.applied_demand.renew()
-            elif self._progress.is_of_interest():
+            elif not self._node.is_leader and self._is_of_interest():
                 self._lifecycle.feed_demand.renew()
 
     def _note(self) -> None:

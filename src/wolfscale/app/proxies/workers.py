@@ -340,6 +340,7 @@ class Workers:
                 )
             case "report" if number != REMOTE:
                 self._reports[number] = {str(key): int(value) for key, value in arguments["counters"].items()}
+                self._publisher.local_reads.note(self.status().counters)
             case "peer_sessions" if number != REMOTE:
                 self._handover.note(number, int(arguments["open"]))
             case "drained" if number != REMOTE:

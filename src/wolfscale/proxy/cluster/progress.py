@@ -81,6 +81,6 @@ class Progress:
         """Whether a process waits for a change; None: whether any does."""
         return any(self._waiting) if place is None else self._waiting[place] > 0
 
-    def is_of_interest(self) -> bool:
-        """Whether anybody may notice how far the node's MariaDB is: a process that waits, or any client."""
-        return any(self._waiting) or any(self._clients)
+    def has_clients(self) -> bool:
+        """Whether any process has."""
+        return any(self._clients)
