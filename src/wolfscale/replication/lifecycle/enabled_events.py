@@ -8,6 +8,7 @@ import contextlib
 
 import trio
 
+from wolfscale.changes import Changes
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
 
@@ -20,6 +21,7 @@ class EnabledEvents:
     def __init__(self, events: ScheduledEvents) -> None:
         self._events = events
         self._lock = trio.Lock()
+        self._changes = Changes()
         self._some_run_once = True
         self._over = False
 
@@ -34,13 +36,14 @@ class EnabledEvents:
                 return
             await self._events.record(await self._events.enabled())
             self._some_run_once = await self._events.some_run_once()
+            self._changes.notify()
 
     async def run(self) -> None:
         """Notice, until cancelled, that an event has run which runs once."""
         while not self._over:
-            if self._some_run_once:
-                with contextlib.suppress(ServerError, ConnectionLost):
-                    await self.record()
+            await self._changes.wait_until(lambda: self._some_run_once)
+            with contextlib.suppress(ServerError, ConnectionLost):
+                await self.record()
             await trio.sleep(LOOK_SECONDS)
 
     async def finish(self) -> None:

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 import trio
 
 from wolfscale import logs
+from wolfscale.changes import Changes
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import identifier, literal
@@ -107,20 +108,22 @@ class GivenValues:
             except ServerError as error:
                 log.warning("MariaDB refuses to set sequences: they may repeat values", reason=str(error))
 
-    async def run(self, written: Callable[[], object]) -> None:
+    async def run(self, written: Callable[[], object], changes: Changes) -> None:
         """Write down, until cancelled, how far the sequences are.
 
         Args:
             written: something else whenever the server has written more.
+            changes: notified then.
 
         Raises:
             OSError: the intent mark cannot be written.
         """
         seen: object = None
         while not self._over:
-            started = trio.current_time()
-            if (now := written()) != seen:
-                seen = now
+            while written() == seen:
+                await changes.wait()
+            started, seen = trio.current_time(), written()
+            if not self._over:
                 await self._record()
             await trio.sleep(max(LOOK_SECONDS, PAUSE * (trio.current_time() - started)))
 

@@ -87,7 +87,7 @@ class PrimaryRole:
         nursery.start_soon(self._enabled_events.run)
         await context.emptied_tables.empty_everywhere()
         await self._given_values.catch_up()
-        nursery.start_soon(self._given_values.run, lambda: capture.acknowledged)
+        nursery.start_soon(self._given_values.run, lambda: capture.acknowledged, capture.changes)
 
     async def create_missing(self) -> None:
         """Create the application's database and first account that the configuration names.
