@@ -10,7 +10,7 @@ from pathlib import Path
 import trio
 
 from bench.report import made_by
-from bench.servers import semi_sync
+from bench.servers import galera, semi_sync
 from bench.sysbench import Endpoint, prepare, run
 from wolfscale.demo.cluster import DemoCluster
 from wolfscale.demo.conditions import level
@@ -18,6 +18,7 @@ from wolfscale.demo.conditions import level
 SCRIPTS = ("oltp_insert", "oltp_write_only")
 NATIVE = "semi-synchronous"
 LEADER, FOLLOWER = "WolfScale, leader's proxy", "WolfScale, follower's proxy"
+GALERA = "Galera"
 PARTS = ("node", "proxy", "MariaDB")
 
 Key = tuple[str, int, str]
@@ -49,16 +50,17 @@ def proxies(cluster: DemoCluster, leader: int) -> list[Endpoint]:
 async def commits(
     cluster: DemoCluster, directory: Path, *, rounds: int, seconds: int, threads: list[int]
 ) -> Commits:
-    """Measure the leader's proxy, a follower's and the native replication by turns."""
+    """Measure the leader's proxy, a follower's, the native replication and Galera by turns."""
     found = Commits({}, {})
     leader = await cluster.wait_writable()
     await cluster.on_writable(["CREATE DATABASE IF NOT EXISTS sbtest"])
-    with semi_sync(directory) as servers:
+    with semi_sync(directory) as servers, galera(directory) as peers:
         systems = [
             servers[0].endpoint(NATIVE),
             *proxies(cluster, leader),
+            peers[0].endpoint(GALERA),
         ]
-        for endpoint in systems[:2]:
+        for endpoint in (*systems[:2], systems[-1]):
             prepare(endpoint)
         await cluster.wait_for(level(*cluster.numbers), "all nodes to be level")
         processes = _processes(cluster, leader)
@@ -72,7 +74,7 @@ async def commits(
                             lambda e=endpoint, s=script, c=count: run(e, s, threads=c, seconds=seconds)  # type: ignore[misc]
                         )
                         found.rates.setdefault(key, []).append(rate)
-                        if endpoint.name != NATIVE:
+                        if endpoint.name == LEADER:
                             used = _seconds_used(processes)
                             cost = {
                                 name: 1000 * (used[name] - before[name]) / (rate * seconds) for name in used
@@ -137,7 +139,7 @@ def section(found: Commits, rounds: int, seconds: int) -> str:
         "|---|---|" + "--:|" * len(threads),
     ]
     for script in SCRIPTS:
-        for system in (NATIVE, LEADER, FOLLOWER):
+        for system in (NATIVE, LEADER, FOLLOWER, GALERA):
             cells = []
             for count in threads:
                 rates = found.rates[script, count, system]
