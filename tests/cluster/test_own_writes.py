@@ -16,6 +16,7 @@ SECONDS = 60.0
 """The test ends here at the latest, with as many reads as were made; the count is printed."""
 LEAST_READS = 200
 SESSIONS = 12
+IMPORTED = 1000
 TABLE = "CREATE OR REPLACE TABLE demo.own (session INT PRIMARY KEY, number INT NOT NULL)"
 
 
@@ -89,3 +90,23 @@ async def _in_thread(
 async def _selects(cluster: ClusterUnderTest, node: int) -> int:
     """How many SELECTs a node's own server has carried out."""
     return int((await cluster.query(node, "SHOW GLOBAL STATUS LIKE 'Com_select'"))[0][1])
+
+
+async def test_what_an_import_has_made_is_there_at_once_through_the_same_follower(cluster):
+    """Its node is a standby by then, and hears of commits later than the client."""
+    leader = await cluster.wait_writable()
+    await cluster.on_writable([TABLE])
+    await cluster.wait_level()
+
+    def import_and_read(node):
+        with cluster.clients.connect(node) as importing, importing.cursor() as cursor:
+            for number in range(IMPORTED):
+                cursor.execute("REPLACE INTO own VALUES (%s, %s)", (number, node))
+            cursor.execute(f"CREATE OR REPLACE DATABASE imported_{node}")
+            with cluster.clients.connect(node, database=f"imported_{node}") as new, new.cursor() as reading:
+                reading.execute("SELECT COUNT(*) FROM demo.own WHERE number = %s", (node,))
+                assert reading.fetchall() == ((IMPORTED,),)
+            cursor.execute(f"DROP DATABASE imported_{node}")
+
+    for node in cluster.followers(leader):
+        await trio.to_thread.run_sync(import_and_read, node)

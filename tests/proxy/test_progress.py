@@ -59,6 +59,15 @@ def test_what_a_killed_process_waited_for_is_forgotten_by_its_successor() -> Non
     assert not node.is_awaited()
 
 
+def test_what_a_client_was_told_is_known_before_the_log_here_has_it() -> None:
+    numbers = SharedNumbers()
+    progress = Progress(numbers)
+    progress.note(term=1, committed=5, applied=5)
+    assert progress.known_sequence == 5
+    numbers.acknowledged[0] = 7
+    assert (progress.known_sequence, progress.committed_sequence) == (7, 5)
+
+
 def test_node_sees_clients_and_waiting_tasks_of_any_process() -> None:
     descriptor = shared_memory(2)
     numbers = SharedNumbers(descriptor)

@@ -12,6 +12,7 @@ class Progress:
     """The numbers, as one process sees them; the node's process writes them."""
 
     __slots__ = (
+        "_acknowledged",
         "_applied",
         "_clients",
         "_committed",
@@ -32,7 +33,7 @@ class Progress:
         self._applied, self._committed = numbers.applied, numbers.committed
         self._committed_by_term = numbers.committed_by_term
         self._newest_term = -1
-        self._clients = numbers.clients
+        self._clients, self._acknowledged = numbers.clients, numbers.acknowledged
         self._waiting, self._place = numbers.waiting, place
         # A process that ended could not say so.
         self._waiting[place] = 0
@@ -46,6 +47,11 @@ class Progress:
     def committed_sequence(self) -> int:
         """The newest GTID sequence that the log has committed, as the node knows."""
         return self._committed[0]
+
+    @property
+    def known_sequence(self) -> int:
+        """The same, or what the node's clients were told if that is more: a standby hears of it later."""
+        return max(self._committed[0], *self._acknowledged)
 
     def is_committed(self, sequence: int, term: int) -> bool:
         """Whether a group that was written in this term is known to be committed.

@@ -44,7 +44,7 @@ async def open_server(backends: Backends, proxy_header: bytes) -> tuple[PacketSt
     """
     backends.reselect_reader()
     views = backends.views
-    committed = views.progress.committed_sequence
+    committed = views.progress.known_sequence
     if views.missed_at_log_in <= views.progress.applied_sequence < committed:
         with trio.move_on_after(BEHIND_SECONDS):
             await views.wait_applied(

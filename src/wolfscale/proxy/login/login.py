@@ -188,11 +188,7 @@ class _LogIn:
         """What the server beside the node greets with, if a connection to it is spare."""
         greeting, views = self._recent_accounts.greeting, self._backends.views
         view, progress = views.current, views.progress
-        if (
-            greeting is None
-            or not view.database_ready
-            or progress.applied_sequence < progress.committed_sequence
-        ):
+        if greeting is None or not view.database_ready or progress.applied_sequence < progress.known_sequence:
             return None
         leads = view.is_leader and view.writable
         self._spare = await self._spare_connections.take_local(self._proxy_header, view.term, leader=leads)
