@@ -3,9 +3,7 @@
 import pytest
 import trio
 
-from wolfscale.replication.mariadb.demand import DEMAND_SECONDS, Demand, Pace
-
-TURN_SECONDS = 0.05
+from wolfscale.replication.mariadb.demand import DEMAND_SECONDS, TURN_SECONDS, Demand, Pace
 
 
 async def _times(pace: Pace, turns: int) -> list[float]:
@@ -18,7 +16,7 @@ async def _times(pace: Pace, turns: int) -> list[float]:
 
 @pytest.mark.autojump
 async def test_turns_are_seldom_while_nobody_waits() -> None:
-    pace = Pace(Demand(), TURN_SECONDS)
+    pace = Pace(Demand())
     assert await _times(pace, 3) == [0, TURN_SECONDS, 2 * TURN_SECONDS]
     await trio.sleep(1)
     began = trio.current_time()
@@ -28,7 +26,7 @@ async def test_turns_are_seldom_while_nobody_waits() -> None:
 @pytest.mark.autojump
 async def test_who_waits_gets_a_turn_at_once_and_the_next_ones_too() -> None:
     demand = Demand()
-    pace = Pace(demand, TURN_SECONDS)
+    pace = Pace(demand)
     await pace.turn()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(pace.turn)

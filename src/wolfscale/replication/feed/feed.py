@@ -34,8 +34,6 @@ log = logs.logger("wolfscale.replication.feed")
 
 HOST = "127.0.0.1"
 MAX_COMMAND_BYTES = 1 << 20
-TURN_SECONDS = 0.1
-"""Between two sends while nobody waits: each costs the node and its server more than a small transaction."""
 
 
 class Feed:
@@ -199,7 +197,7 @@ class Feed:
             self.statistics.dumps += 1
             log.info("a replica follows the feed", position=questions.position)
             reader = GroupReader(self._log, next_index)
-            pace = Pace(self.demand, TURN_SECONDS)
+            pace = Pace(self.demand)
 
             async def wait_more() -> None:
                 await pace.turn()

@@ -30,9 +30,6 @@ one that takes long, as DDL does."""
 
 RETRY_SECONDS = 0.2
 
-TURN_SECONDS = 0.25
-"""Between two questions while nobody waits; then only the status shows the answer."""
-
 
 class AppliedTracker:
     """Follows one replica. One task runs `run`; the rest may be used from any task.
@@ -87,11 +84,12 @@ class AppliedTracker:
 
     async def _follow(self, connection: Connection) -> None:
         self._on_position(await connection.value("SELECT @@GLOBAL.gtid_slave_pos"))
-        pace = Pace(self._demand, TURN_SECONDS)
+        pace = Pace(self._demand)
         while True:
             await pace.turn()
             await self._log.changes.wait_until(self._is_behind)
             target = min(self._committed.value, self._applied_sequence + STEP_GROUPS)
+            # Under a name that stays the same, which the client need not read each time.
             wait = f"MASTER_GTID_WAIT('0-1-{target}', {WAIT_SECONDS})"
             result = await connection.query(f"SELECT {wait} AS waited, @@GLOBAL.gtid_slave_pos")
             self._on_position(result.rows[0][1])

@@ -6,6 +6,10 @@ import trio
 
 from wolfscale.changes import Changes
 
+TURN_SECONDS = 0.1
+"""From one turn to the next while nobody waits: each costs this process and the server as much as applying a
+small transaction. With longer ones the status would show a busy replica as behind."""
+
 DEMAND_SECONDS = 1.0
 """How long after somebody has waited the next one is expected."""
 
@@ -49,15 +53,8 @@ class Demand:
 class Pace:
     """Turns of some work for a replica: each at once while somebody waits for it, else one in a while."""
 
-    def __init__(self, demand: Demand, seconds: float) -> None:
-        """Begin with a turn that is due.
-
-        Args:
-            demand: whether somebody waits.
-            seconds: from one turn to the next while nobody does.
-        """
+    def __init__(self, demand: Demand) -> None:
         self._demand = demand
-        self._seconds = seconds
         self._next_at = -math.inf
 
     async def turn(self) -> None:
@@ -65,4 +62,4 @@ class Pace:
         if not self._demand.lasts and trio.current_time() < self._next_at:
             with trio.move_on_at(self._next_at):
                 await self._demand.wait()
-        self._next_at = trio.current_time() + self._seconds
+        self._next_at = trio.current_time() + TURN_SECONDS
