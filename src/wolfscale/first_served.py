@@ -118,8 +118,8 @@ class Poller(trio.abc.Instrument):
                 # After a single one there is mostly nothing more.
                 if served <= 1 or now >= slice_ends:
                     break
-        if timeout > 0 and not trio_is_ready:
-            # Trio would wait now for as long as it has said.
+        if timeout > 0 and (self._has_tasks or not trio_is_ready):
+            # Trio would wait now for as long as it has said; a handler may have closed what was ready.
             os.eventfd_write(self._bell, 1)
 
     async def _serve_by_task(self) -> None:

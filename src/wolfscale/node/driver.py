@@ -51,7 +51,7 @@ class Driver:
         send: queues a message for a peer; never blocks.
         flush: sends what was queued, as far as there is room.
         on_role: called when role, term, leader or membership have changed.
-        changes: notified then, and soon after the commit index has moved.
+        changes: notified then, and within `NEWS_SECONDS` after the commit index has moved.
 
     Attributes:
         commits: notified as soon as the commit index has moved; for those who have to act on each commit.
