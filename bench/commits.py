@@ -10,7 +10,7 @@ from pathlib import Path
 import trio
 
 from bench.report import made_by
-from bench.servers import galera, semi_sync
+from bench.servers import galera, semi_sync, wait_applied
 from bench.sysbench import Endpoint, prepare, run
 from wolfscale.demo.cluster import DemoCluster
 from wolfscale.demo.conditions import level
@@ -62,12 +62,14 @@ async def commits(
         ]
         for endpoint in (*systems[:2], systems[-1]):
             prepare(endpoint)
-        await cluster.wait_for(level(*cluster.numbers), "all nodes to be level")
         processes = _processes(cluster, leader)
         for _ in range(rounds):
             for script in SCRIPTS:
                 for count in threads:
                     for endpoint in systems:
+                        # What replicas have left to apply is not to slow the next system down.
+                        await trio.to_thread.run_sync(wait_applied, servers)
+                        await cluster.wait_for(level(*cluster.numbers), "all nodes to be level")
                         key = (script, count, endpoint.name)
                         before = _seconds_used(processes)
                         rate = await trio.to_thread.run_sync(

@@ -180,6 +180,14 @@ def semi_sync(directory: Path) -> Iterator[list[Server]]:
             server.stop()
 
 
+def wait_applied(servers: list[Server]) -> None:
+    """Return when the replicas of `semi_sync` have applied what its primary has written."""
+    primary, *replicas = servers
+    [(position,)] = primary.query("SELECT @@gtid_binlog_pos")
+    for replica in replicas:
+        replica.query(f"SELECT MASTER_GTID_WAIT('{position}', {START_SECONDS})")
+
+
 @contextlib.contextmanager
 def galera(directory: Path) -> Iterator[list[Server]]:
     """Three Galera nodes at their defaults on loopback; needs Debian's galera-4 and rsync."""
