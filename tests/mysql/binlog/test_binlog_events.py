@@ -3,7 +3,7 @@ import zlib
 
 import pytest
 from binlog_samples import gtid_event, query_event, recorded_events, sequences, server_ids
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from wolfscale.mysql.binlog.errors import BinlogError, ChecksumMismatch
@@ -54,6 +54,7 @@ def test_event_built_and_parsed_is_the_same(
     check_checksum(event)
 
 
+@example(9, 13)  # a length that is shorter than the header
 @given(st.integers(0, 10_000), st.integers(1, 255))
 def test_event_with_a_flipped_byte_does_not_match_its_checksum(offset: int, flip: int) -> None:
     event = bytearray(build_event(16, b"12345678", server_id=1))

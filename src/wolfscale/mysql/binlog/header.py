@@ -127,11 +127,12 @@ def check_checksum(event: bytes | bytearray | memoryview) -> None:
     if end < HEADER_BYTES:
         raise BinlogError(f"an event of {len(event)} bytes has no room for a header and a checksum")
     (expected,) = _UINT32.unpack_from(event, end)
-    header = parse_header(event)
-    if header.type == EventType.FORMAT_DESCRIPTION and header.flags & EventFlag.BINLOG_IN_USE:
+    # Not `parse_header`: the damage may be in the length.
+    _, event_type, _, _, end_position, flags = HEADER.unpack_from(event)
+    if event_type == EventType.FORMAT_DESCRIPTION and flags & EventFlag.BINLOG_IN_USE:
         # The checksum is that of the closed file, whose flag is not set (MariaDB sql/log_event_server.cc).
         closed = bytearray(event[:end])
         closed[FLAGS_OFFSET] &= ~EventFlag.BINLOG_IN_USE & 0xFF
         if zlib.crc32(closed) == expected:
             return
-    raise ChecksumMismatch(header.type, header.end_position)
+    raise ChecksumMismatch(event_type, end_position)
