@@ -100,6 +100,19 @@ async def test_node_serves_sessions_itself_when_too_many_wait_for_workers(tmp_pa
         assert await asked(one, KIND) == b"node header"
 
 
+async def test_node_serves_a_session_itself_whose_workers_stop_while_it_connects(tmp_path, monkeypatch):
+    async with cluster(tmp_path) as nodes, passing_on(nodes) as (one, handover):
+        reception = one.node.reception
+        is_session = reception._is_session
+
+        async def stopping_meanwhile(*arguments):
+            handover.close()
+            return await is_session(*arguments)
+
+        monkeypatch.setattr(reception, "_is_session", stopping_meanwhile)
+        assert await asked(one, KIND) == b"node header"
+
+
 async def test_status_counts_streams_of_workers(tmp_path: Path) -> None:
     async with cluster(tmp_path) as nodes, passing_on(nodes) as (one, handover):
         before = one.node.status().reception.open_streams

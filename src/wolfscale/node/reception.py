@@ -104,7 +104,9 @@ class Reception:
             if self._handshakes >= MAX_HANDSHAKES:
                 self._turned_away += 1
                 return
-            if self.pass_on is not None and await self._is_session(plain, deadline) and self.pass_on(plain):
+            is_session = self.pass_on is not None and await self._is_session(plain, deadline)
+            # The workers may have been stopped meanwhile.
+            if is_session and self.pass_on is not None and self.pass_on(plain):
                 return
             try:
                 stream = over_tls(plain, self._credentials.server)
