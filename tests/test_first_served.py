@@ -80,6 +80,8 @@ async def test_deadline_passes_while_a_descriptor_is_always_ready() -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(serve, reader, count)
             with trio.fail_after(PATIENCE):
+                while calls < 2:
+                    await trio.sleep(0.01)
                 await trio.sleep(0.01)
             nursery.cancel_scope.cancel()
     finally:
