@@ -10,6 +10,7 @@ from node_cluster import cluster, committed_everywhere, propose
 
 from wolfscale.app.node.standby import announce_standby, spare_standbys
 from wolfscale.changes import Changes
+from wolfscale.node import pending_commits
 from wolfscale.replication.mariadb.demand import Demand
 from wolfscale.replication.members.notice import MemberNotice, encode_notice
 
@@ -66,7 +67,10 @@ async def test_leader_goes_by_what_its_followers_say(tmp_path):
                 assert older.id not in found
 
 
-async def test_overdue_commit_reaches_the_spared_follower_without_a_tick(tmp_path):
+@pytest.mark.parametrize("patience", [0.01, 0.0], ids=["usual", "each commit is late"])
+async def test_overdue_commit_reaches_the_spared_follower_without_a_tick(tmp_path, monkeypatch, patience):
+    monkeypatch.setattr(pending_commits, "LEAST_SECONDS", patience)
+    monkeypatch.setattr(pending_commits, "MOST_SECONDS", patience)
     async with cluster(tmp_path) as nodes:
         await nodes.grow(3, election_timeout=60.0)
         leader = await nodes.leader()

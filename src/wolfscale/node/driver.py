@@ -354,11 +354,13 @@ class Driver:
         self._passing = True
         try:
             disk, sparing = self._disk, self.raft.sparing
-            if sparing.spared and self._pending.overdue_at <= monotonic():
-                sparing.end()
             if not disk.tells:
                 disk.collect()
             self._advance()
+            # Only now: what has been committed in this very pass is not overdue.
+            if sparing.spared and self._pending.overdue_at <= monotonic():
+                sparing.end()
+                self._advance()
             if disk.tells != (self.writer.behind or self.raft.awaits_disk):
                 disk.tells = not disk.tells
                 if disk.tells and disk.collect():
