@@ -2,6 +2,7 @@
 
 import itertools
 import random
+import threading
 from pathlib import Path
 
 import pymysql
@@ -50,8 +51,10 @@ async def test_power_cuts_of_everybody_during_ddl_need_no_hand() -> None:
         with Workload([disks.client_of(n) for n in disks.cluster.numbers], seed=chance.random()) as workload:
             for turn in range(2 if CHAOS else 1):
                 leader = await disks.cluster.wait_writable()
+                began = threading.Event()
                 async with trio.open_nursery() as nursery:
-                    nursery.start_soon(trio.to_thread.run_sync, _run_ddl, disks, leader, turn)
+                    nursery.start_soon(trio.to_thread.run_sync, _run_ddl, disks, leader, turn, began)
+                    await until(began.is_set)
                     await trio.sleep(chance.uniform(0.5, 1.0))
                     await disks.cut_power(*disks.cluster.numbers)
                 await disks.restore_power(*disks.cluster.numbers)
@@ -59,13 +62,12 @@ async def test_power_cuts_of_everybody_during_ddl_need_no_hand() -> None:
                 await disks.check(workload)
 
 
-def _run_ddl(disks: DiskCluster, number: int, turn: int) -> None:
+def _run_ddl(disks: DiskCluster, number: int, turn: int, began: threading.Event) -> None:
     """Run through a node's proxy what is no plain transaction, until the power is gone; blocks."""
     try:
         connection = connect(disks.cluster.node(number).mysql_port)
     except pymysql.MySQLError as error:
         raise AssertionError(f"the proxy of node-{number} lets nobody in: {error}") from error
-    ran = 0
     try:
         with connection.cursor() as cursor:
             for name in itertools.count():
@@ -79,9 +81,9 @@ def _run_ddl(disks: DiskCluster, number: int, turn: int) -> None:
                     f"DROP TABLE made_{turn}_{name}",
                 ):
                     cursor.execute(statement)
-                    ran += 1
+                    began.set()
     except pymysql.MySQLError as error:
-        if not ran:
+        if not began.is_set():
             raise AssertionError(f"no DDL went through: {error}") from error
     finally:
         connection._force_close()  # type: ignore[attr-defined]
