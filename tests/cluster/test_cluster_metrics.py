@@ -180,9 +180,10 @@ async def test_history_shows_commits_and_their_latency_on_every_node(cluster: Cl
             lengths = {len(values) for _, values in data.history.series}
             assert len(lengths) == 1
             assert data.node == f"node-{number}"
-            assert data.statements.leader + data.statements.local > 0
 
 
 def _shows_commits(data: DashboardData) -> bool:
     series = data.history.series
-    return any(series.commits_per_second[-3:]) and any(series.commit_p99_ms[-3:])
+    # A node that has just come back shows the others' commits before its proxy has reported.
+    has_statements = data.statements.leader + data.statements.local > 0
+    return has_statements and any(series.commits_per_second[-3:]) and any(series.commit_p99_ms[-3:])
