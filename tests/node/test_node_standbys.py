@@ -8,7 +8,7 @@ import trio
 import trio.testing
 from node_cluster import cluster, committed_everywhere, propose
 
-from wolfscale.app.node.standby import announce_standby, spare_standbys
+from wolfscale.app.node.standby import announce_standby, hurry_definitions, spare_standbys
 from wolfscale.changes import Changes
 from wolfscale.node import pending_commits
 from wolfscale.replication.mariadb.demand import Demand
@@ -65,6 +65,22 @@ async def test_leader_goes_by_what_its_followers_say(tmp_path):
             one.publish(encode_notice(MemberNotice(standby=standby)))
             while (found := await named.receive()) != expected:
                 assert older.id not in found
+
+
+async def test_definition_is_told_to_a_spared_standby_without_a_tick(tmp_path):
+    async with cluster(tmp_path) as nodes:
+        await nodes.grow(3, election_timeout=60.0)
+        leader, definitions = await nodes.leader(), Changes()
+        standby = next(one for one in nodes.running if one is not leader)
+        await committed_everywhere(nodes.running, await propose(leader, b"1"))
+        nodes.nursery.start_soon(hurry_definitions, leader.node, definitions)
+        raft = leader.node._driver.raft
+        with patch.object(raft, "tick"), patch.object(leader.node._driver, "_tell_of_commits"):
+            leader.node.set_standbys(frozenset({standby.node.id}))
+            raft.sparing.spared.add(standby.node.id)
+            index = await propose(leader, b"2")
+            definitions.notify()
+            await committed_everywhere(nodes.running, index)
 
 
 @pytest.mark.parametrize("patience", [0.01, 0.0], ids=["usual", "each commit is late"])

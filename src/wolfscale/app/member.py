@@ -30,7 +30,7 @@ from wolfscale.app.node.ids import NodeIds, NodePlace
 from wolfscale.app.node.preferred_leader import keep_preferred_leader
 from wolfscale.app.node.removal import Removals, RemovedFromCluster
 from wolfscale.app.node.retention import keep_log_short
-from wolfscale.app.node.standby import announce_standby, spare_standbys
+from wolfscale.app.node.standby import announce_standby, hurry_definitions, spare_standbys
 from wolfscale.app.node.stored_programs import watch_programs
 from wolfscale.app.node.switch_over import SwitchOvers
 from wolfscale.app.observation.metrics.registry import build_registry
@@ -277,6 +277,7 @@ class _Member:
             )
             nursery.start_soon(self._keep_log_short, self._parts.lifecycle)
             nursery.start_soon(spare_standbys, self._node)
+            nursery.start_soon(hurry_definitions, self._node, self._parts.lifecycle.definitions.changes)
             nursery.start_soon(
                 announce_standby,
                 self._parts.lifecycle,

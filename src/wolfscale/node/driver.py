@@ -317,6 +317,12 @@ class Driver:
             self.raft.sparing.allow(standbys)
             self._mark()
 
+    def tell_everybody(self) -> None:
+        """Have all followers sent what they lack and what is committed, standbys too, without a tick."""
+        self.raft.sparing.end()
+        self.raft.tell_commits()
+        self._mark()
+
     async def _tick(self) -> None:
         ticker = Ticker(self._tick_interval, long_stall=self._patience / 2)
         while True:

@@ -242,6 +242,10 @@ class Node:
         """While this lasts, a leader's followers hear of each commit at once; see `Driver`."""
         return self._driver.hurrying_commits(last=last)
 
+    def tell_everybody(self) -> None:
+        """See `Driver.tell_everybody`."""
+        self._driver.tell_everybody()
+
     def set_standbys(self, standbys: frozenset[NodeId]) -> None:
         """Name the followers that may get the log in batches while commits do not wait for them."""
         self._driver.set_standbys(standbys)

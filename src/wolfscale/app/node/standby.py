@@ -40,6 +40,13 @@ async def announce_standby(
         lifecycle.tell_peers()
 
 
+async def hurry_definitions(node: Node, definitions: Changes) -> None:
+    """Tell all followers of each at once, until cancelled: a log-in there may need the account or schema."""
+    while True:
+        await definitions.wait()
+        node.tell_everybody()
+
+
 async def spare_standbys(node: Node) -> None:
     """Tell the node which of its followers are standbys, until cancelled."""
     cluster = NodeCluster(node)

@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 
 import trio
 
+from wolfscale.changes import Changes
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.steps import DatabaseState
 
@@ -25,9 +26,13 @@ class DefinitionPace:
 
     Args:
         peers: the other members.
+
+    Attributes:
+        changes: notified at each `note`.
     """
 
     def __init__(self, peers: Callable[[], Sequence[Peer]]) -> None:
+        self.changes = Changes()
         self._peers = peers
         # Log indexes of the newest such groups, without those that a follower is known to have settled.
         self._unsettled: deque[int] = deque(maxlen=MOST_WAITING)
@@ -35,6 +40,7 @@ class DefinitionPace:
     def note(self, index: int) -> None:
         """A group that is no plain transaction was committed."""
         self._unsettled.append(index)
+        self.changes.notify()
 
     async def turn(self) -> None:
         """Return when a statement that may make another one may begin."""
