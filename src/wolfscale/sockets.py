@@ -224,8 +224,8 @@ class SslSocket(ssl.SSLSocket):
     OpenSSL queues errors by thread. Python 3.13 leaves one of the operating system in the queue, and the next
     operations on *other* connections, which would only have to wait, then fail with it.
 
-    Bytes go to OpenSSL directly: the four calls by which `ssl.SSLSocket` gets there cost a small message as
-    much as its encryption. An end without a farewell is always an error.
+    Bytes go to OpenSSL directly: `ssl.SSLSocket` takes several calls more for each small message.
+    An end without a farewell is always an error.
     """
 
     _sslobj: "ssl.SSLObject | None"

@@ -1,6 +1,6 @@
 """Tells when a node's clients keep the leader busy and read nothing here, as an import or a queue's worker.
 
-To have each of their commits applied here at once would cost a fifth of their speed, for nobody. Their next
+To have each of their commits applied here at once would slow them down, for nobody. Their next
 local read waits for what they have written, as ever, and ends the pause.
 """
 

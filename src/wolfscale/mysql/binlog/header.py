@@ -12,11 +12,11 @@ from enum import IntEnum, IntFlag
 from wolfscale.mysql.binlog.errors import BinlogError, ChecksumMismatch
 
 TYPE_AND_LENGTH = struct.Struct("<4xB4xI")
+"""All of a header that a walk over events needs."""
 HEADER_BYTES = 19
 CRC32_RESIDUE = 0x2144DF1C
 """The CRC32 of whatever ends with its own CRC32, little-endian."""
 CHECKSUM_BYTES = 4
-LENGTH_OFFSET = 9
 FLAGS_OFFSET = 17
 HEADER = struct.Struct("<IBIIIH")
 _UINT32 = struct.Struct("<I")
