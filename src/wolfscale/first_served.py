@@ -126,7 +126,8 @@ class Poller(trio.abc.Instrument):
         with self._by_task:
             while not self.epoll.closed:
                 due_at = min((loop.due_at for loop in self._passing), default=inf)
-                with trio.move_on_after(max(0, due_at - monotonic())):
+                # A task may bring a loop's moment forward meanwhile.
+                with trio.move_on_after(max(0, min(due_at - monotonic(), SLICE_SECONDS))):
                     await trio.lowlevel.wait_readable(self.epoll.fileno())
                 if not self.epoll.closed:
                     self.before_io_wait(0)

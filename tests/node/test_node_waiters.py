@@ -1,9 +1,6 @@
 """Waiting for commits and reads, and the clock."""
 
-import time
-
 import pytest
-import trio
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -77,20 +74,25 @@ async def test_read_that_cannot_be_asked_fails_at_once() -> None:
         await unasked.wait()
 
 
-@pytest.mark.autojump
-async def test_ticker_gives_one_tick_an_interval() -> None:
-    ticker = Ticker(0.1)
-    started = trio.current_time()
-    assert sum([await ticker.due() for _ in range(50)]) == 50
-    assert trio.current_time() - started == pytest.approx(5.0)
-    assert ticker.dropped == 0
+def test_ticker_gives_one_tick_an_interval() -> None:
+    ticker = Ticker(0.25, 100.0)
+    assert sum(ticker.take(ticker.next_at + 0.01) for _ in range(50)) == 50
+    assert (ticker.next_at, ticker.dropped) == (112.75, 0)
 
 
-async def test_ticker_does_not_make_up_for_a_stall(caplog: pytest.LogCaptureFixture) -> None:
-    ticker = Ticker(0.01, long_stall=0.1)
-    await ticker.due()
-    time.sleep(0.2)  # noqa: ASYNC251 (the stall itself)
-    assert await ticker.due() == MAX_TICKS_AT_ONCE
-    assert ticker.dropped >= 10
+def test_ticker_does_not_make_up_for_a_stall(caplog: pytest.LogCaptureFixture) -> None:
+    ticker = Ticker(0.25, 0.0, long_stall=1.0)
+    assert ticker.take(5.0) == MAX_TICKS_AT_ONCE
+    assert (ticker.next_at, ticker.dropped) == (5.25, 18)
     assert "stood still" in caplog.text
-    assert await ticker.due() <= MAX_TICKS_AT_ONCE
+
+
+def test_ticks_that_were_put_off_are_no_stall(caplog: pytest.LogCaptureFixture) -> None:
+    ticker = Ticker(0.25, 0.0, long_stall=1.0)
+    assert ticker.put_off(5) == 1.5
+    assert ticker.take(1.5) == 6
+    ticker.put_off(5)
+    assert ticker.take(2.0) == 2
+    assert (ticker.dropped, caplog.text) == (0, "")
+    ticker.put_off(5)
+    assert ticker.take(60.0) == 5 + MAX_TICKS_AT_ONCE

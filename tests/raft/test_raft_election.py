@@ -354,3 +354,25 @@ def test_stranger_is_answered_and_its_vote_not_counted() -> None:
     stand(cluster, N1, term=2)
     tell(cluster, N1, N4, VoteResponse(term=Term(2), granted=True))
     assert cluster.raft(N1).role is Role.CANDIDATE
+
+
+def test_quiet_ticks_send_nothing_and_end_in_time_for_heartbeats_and_elections():
+    cluster = Cluster(1, sync=True)
+    leader = cluster.settle()
+    cluster.run(10)
+    quiet = set()
+    for _ in range(40):
+        for id in cluster.running:
+            for _ in range(cluster.raft(id).quiet_ticks):
+                quiet.add(id)
+                cluster.tick(id)
+            assert not cluster.network
+        cluster.tick(leader)
+        assert cluster.network
+        cluster.deliver_all()
+    assert (quiet, cluster.leaders) == (set(cluster.running), [leader])
+    follower = next(id for id in cluster.running if id != leader)
+    while not cluster.network:
+        was_quiet = cluster.raft(follower).quiet_ticks
+        cluster.tick(follower)
+    assert not was_quiet

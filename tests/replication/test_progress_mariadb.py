@@ -13,6 +13,7 @@ import trio
 
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection
+from wolfscale.mysql.proxy_protocol import build_local
 from wolfscale.replication.mariadb import watchdog
 from wolfscale.replication.mariadb.held_up import HeldUp
 from wolfscale.replication.mariadb.watchdog import NoProgress, Progress
@@ -112,6 +113,25 @@ async def test_primary_that_does_not_answer_makes_no_progress_whatever_locks_the
     assert raised.value.split(NoProgress)[1] is None
 
 
+async def test_silent_primary_is_spared_marker_rows_only_while_no_session_runs_anything(monkeypatch) -> None:
+    monkeypatch.setattr(watchdog, "LOOKS_PER_MARKER", 2)
+    async with watched_primary() as (node, primary, _, nursery), await _stranger(node, primary) as client:
+        sessions, answers = node.database.sessions, []
+        are_idle = sessions.are_idle
+
+        async def noting() -> bool:
+            answers.append((await are_idle(), primary.capture.captured))
+            return answers[-1][0]
+
+        monkeypatch.setattr(sessions, "are_idle", noting)
+        await until(lambda: sum(idle for idle, _ in answers) >= 2)
+        # Of two looks, one has written a row.
+        assert answers[-1][1].sequence - answers[-2][1].sequence == 1
+        nursery.start_soon(_run, client, "SELECT SLEEP(600)")
+        await until(lambda: not any(idle for idle, _ in answers[-2:]))
+        assert answers[-1][1].sequence - answers[-2][1].sequence == 2
+
+
 @pytest.mark.faults
 async def test_lock_of_a_backup_does_not_hide_a_disk_that_takes_no_writes(
     monkeypatch: pytest.MonkeyPatch,
@@ -130,6 +150,12 @@ async def test_lock_of_a_backup_does_not_hide_a_disk_that_takes_no_writes(
     finally:
         disk.remove()
         shutil.rmtree(place)
+
+
+async def _stranger(node: Node, primary: Primary) -> Connection:
+    await primary.execute("CREATE USER app@localhost")
+    path, header = node.database.socket_path, build_local()
+    return await Connection.connect(user="app", password="", socket_path=path, proxy_header=header)
 
 
 async def _freeze_under_backup(disk: LoopDisk) -> None:

@@ -44,6 +44,7 @@ from wolfscale.app.proxies.node_questions import NodeQuestions
 from wolfscale.app.proxies.session_calls import SessionCalls
 from wolfscale.app.proxies.views import ViewPublisher
 from wolfscale.app.proxies.workers import Workers, bind_clients
+from wolfscale.beat import sleep_a_beat
 from wolfscale.config import Config, parse_address
 from wolfscale.errors import WolfScaleError
 from wolfscale.huge_pages import keep_in_huge_pages
@@ -348,7 +349,7 @@ class _Member:
     async def _announce_witness(self) -> None:
         while True:
             self._node.publish(encode_notice(self._notice()))
-            await trio.sleep(PUBLISH_SECONDS)
+            await sleep_a_beat(PUBLISH_SECONDS)
 
     async def _run_lifecycle(self, lifecycle: Lifecycle, scope: trio.CancelScope, ended: trio.Event) -> None:
         try:

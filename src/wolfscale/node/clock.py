@@ -1,8 +1,6 @@
-"""Raft's ticks from trio's clock, forgiving about a process that was stopped for a while."""
+"""Raft's ticks from the monotonic clock, forgiving about a process that was stopped for a while."""
 
 import math
-
-import trio
 
 from wolfscale import logs
 
@@ -14,38 +12,45 @@ timeout has passed before it has read what waits in its sockets."""
 
 
 class Ticker:
-    """Says how many ticks are due; ticks that a stall swallowed are dropped, not made up for.
+    """Says how many ticks are due; ticks that a stall swallowed are dropped, not made up for (sans-IO).
 
     Args:
         interval: seconds between two ticks.
+        now: the clock's time, in seconds.
         long_stall: seconds; a stall that lasts as long is logged.
+
+    Attributes:
+        next_at: when the next one is due.
+        dropped: ticks that were never given because the process stalled.
     """
 
-    def __init__(self, interval: float, *, long_stall: float = math.inf) -> None:
+    def __init__(self, interval: float, now: float, *, long_stall: float = math.inf) -> None:
+        self.next_at = now + interval
+        self.dropped = 0
         self._interval = interval
         self._long_stall = long_stall
         self._stalls = logs.Repetition()
-        self._next = trio.current_time() + interval
-        self.dropped = 0
-        """Ticks that were never given because the process stalled."""
+        self._put_off = 0
 
-    async def due(self) -> int:
-        """Wait for the next tick and return how many are due: 1, or `MAX_TICKS_AT_ONCE` at most.
+    def put_off(self, ticks: int) -> float:
+        """So many may pass unnoticed, without that being a stall; when the one after them is due."""
+        self._put_off = ticks
+        return self.next_at + ticks * self._interval
 
-        A checkpoint; cancelling it loses at most one tick. For one task only.
-        """
-        await trio.sleep_until(self._next)
-        now = trio.current_time()
-        elapsed = 1 + int((now - self._next) / self._interval)
-        if elapsed <= MAX_TICKS_AT_ONCE:
-            self._next += elapsed * self._interval
+    def take(self, now: float) -> int:
+        """How many are due, once `next_at` has come: `MAX_TICKS_AT_ONCE` at most, beside those put off."""
+        put_off, self._put_off = self._put_off, 0
+        elapsed = 1 + int((now - self.next_at) / self._interval)
+        if elapsed <= put_off + MAX_TICKS_AT_ONCE:
+            self.next_at += elapsed * self._interval
             return elapsed
-        self.dropped += elapsed - MAX_TICKS_AT_ONCE
-        if now - self._next >= self._long_stall and (times := self._stalls.times("stalled")):
+        self.dropped += elapsed - put_off - MAX_TICKS_AT_ONCE
+        stall = now - self.next_at - put_off * self._interval
+        if stall >= self._long_stall and (times := self._stalls.times("stalled")):
             log.warning(
                 "this process stood still: its machine is overloaded, or was paused",
-                seconds=round(now - self._next, 1),
+                seconds=round(stall, 1),
                 times=times,
             )
-        self._next = now + self._interval
-        return MAX_TICKS_AT_ONCE
+        self.next_at = now + self._interval
+        return put_off + MAX_TICKS_AT_ONCE

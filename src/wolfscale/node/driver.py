@@ -1,7 +1,8 @@
 """Runs the Raft core: carries out each Ready's duties in their order, over a disk and a set of links.
 
 Whoever changes the core's state has a pass made at once, and the event loop makes one for all that was ready
-together: Readys are taken, messages sent, a write begun.
+together: Readys are taken, messages sent, a write begun. Ticks are given there too; an idle node lets them
+gather until the next heartbeat.
 """
 
 import contextlib
@@ -78,13 +79,12 @@ class Driver:
         self.commit_index = storage.base.index
         """Committed, and durable here."""
         self.failure: WolfScaleError | OSError | None = None
-        self.dropped_ticks = 0
-        """Ticks that a stall of the process swallowed."""
         self.statistics = RaftStatistics()
         self._elections = Elections(self.statistics)
         self._pending = PendingCommits(self.statistics.commit_seconds)
         self._tick_interval = tick_interval
         self._patience = tick_interval * config.election_ticks
+        self._ticker = Ticker(tick_interval, inf)
         self._handed_on_at = float("-inf")
         self._loop = loop
         loop.after = self._pass
@@ -117,17 +117,20 @@ class Driver:
 
     def step(self, sender: NodeId, messages: Sequence[Message]) -> None:
         """Take a peer's messages."""
+        self._tick()
         for message in messages:
             self._tell(self.raft.step, sender, message)
         self._mark()
 
     def link_up(self, peer: NodeId) -> None:
         """A peer can be reached again."""
+        self._tick()
         self._tell(self.raft.link_up, peer)
         self._mark()
 
     def link_lost(self, peer: NodeId) -> None:
         """A peer's process is gone."""
+        self._tick()
         self._tell(self.raft.link_lost, peer)
         self._mark()
 
@@ -173,6 +176,7 @@ class Driver:
     def transfer_leadership(self, to: NodeId | None) -> None:
         """Begin to hand leadership on; see `Raft.transfer_leadership`."""
         self.check_running()
+        self._tick()
         self.raft.transfer_leadership(to)
         self._mark()
 
@@ -242,12 +246,13 @@ class Driver:
         """
         self._hurry_lone_voter()
         self._disk.start()
+        self._ticker = Ticker(self._tick_interval, monotonic(), long_stall=self._patience / 2)
         self._running = True
         try:
             with self._scope:
                 self._pass()
                 task_status.started()
-                await self._tick()
+                await trio.sleep_forever()
         finally:
             self._stopped = True
             await self._disk.stop()
@@ -271,6 +276,11 @@ class Driver:
     def running(self) -> bool:
         """Whether anything can be asked of this node still."""
         return not self._stopped
+
+    @property
+    def dropped_ticks(self) -> int:
+        """Ticks that a stall of the process swallowed."""
+        return self._ticker.dropped
 
     def check_running(self) -> None:
         """Raise when nothing can be asked of this node any more.
@@ -323,16 +333,16 @@ class Driver:
         self.raft.tell_commits()
         self._mark()
 
-    async def _tick(self) -> None:
-        ticker = Ticker(self._tick_interval, long_stall=self._patience / 2)
-        while True:
-            due = await ticker.due()
-            self.dropped_ticks = ticker.dropped
-            for _ in range(due):
-                self._tell(self.raft.tick)
-            self.writer.tick(due)
-            self._tell_of_commits()
-            self._mark()
+    def _tick(self) -> None:
+        """Give those that are due: before an input, which is not to look older than it is."""
+        now = monotonic()
+        if now < self._ticker.next_at:
+            return
+        due = self._ticker.take(now)
+        for _ in range(due):
+            self._tell(self.raft.tick)
+        self.writer.tick(due)
+        self._tell_of_commits()
 
     def _tell_of_commits(self) -> None:
         """At each tick to the followers. To tasks seldom, unless the commits have ended or are Raft's own."""
@@ -362,6 +372,7 @@ class Driver:
             disk, sparing = self._disk, self.raft.sparing
             if not disk.tells:
                 disk.collect()
+            self._tick()
             self._advance()
             # Only now: what has been committed in this very pass is not overdue.
             if sparing.spared and self._pending.overdue_at <= monotonic():
@@ -371,7 +382,9 @@ class Driver:
                 disk.tells = not disk.tells
                 if disk.tells and disk.collect():
                     self._advance()
-            self._loop.due_at = self._pending.overdue_at if sparing.spared else inf
+            is_idle = self.raft.last_index == self._told_index and not self.writer.busy
+            tick_at = self._ticker.put_off(self.raft.quiet_ticks if is_idle else 0)
+            self._loop.due_at = min(tick_at, self._pending.overdue_at) if sparing.spared else tick_at
         finally:
             self._passing = False
 

@@ -38,8 +38,9 @@ FIRST_RETRY, LAST_RETRY = 0.05, 1.0
 """Seconds between attempts to reach a peer: the first, and what it doubles to."""
 
 OPEN_TIMEOUT = 2.0
-NOTICE_INTERVAL = 1.0
-"""Seconds after which an unchanged notice is sent again, so that its age tells whether a peer lives."""
+NOTICE_INTERVAL = 1.2
+"""Seconds after which an unchanged notice is sent again, so that its age tells whether a peer lives. A node
+that publishes a new one each second never comes to that."""
 
 LOST_STREAMS = 2
 """So many streams in a row on which nothing was acknowledged any more, though each could be opened, are no
@@ -167,6 +168,7 @@ class Links:
         self._members: dict[NodeId, str] = {}
         self._nursery: trio.Nursery | None = None
         self._notice: bytes | None = None
+        self._until_repeated = trio.CancelScope()
         self.address = ""
         """Where peers reach this node; set before `run`."""
 
@@ -178,7 +180,8 @@ class Links:
                 self._update()
                 task_status.started()
                 while True:
-                    await trio.sleep(NOTICE_INTERVAL)
+                    with trio.move_on_after(NOTICE_INTERVAL) as self._until_repeated:
+                        await trio.sleep_forever()
                     self._send_notice()
             finally:
                 self._nursery = None
@@ -254,7 +257,7 @@ class Links:
         stream.close(farewell=False)
 
     def publish(self, notice: bytes) -> None:
-        """Send a notice to every peer, now and every second; a newer one takes its place.
+        """Send a notice to every peer, now and again and again; a newer one takes its place.
 
         Raises:
             ValueError: it is longer than 64 KiB.
@@ -263,6 +266,7 @@ class Links:
             raise ValueError(f"a notice of {len(notice)} bytes (at most {MAX_NOTICE_BYTES})")
         if notice != self._notice:
             self._notice = notice
+            self._until_repeated.deadline = trio.current_time() + NOTICE_INTERVAL
             self._send_notice()
 
     def connected(self, peer: NodeId) -> bool:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 import trio
 
 from wolfscale import logs
+from wolfscale.beat import sleep_a_beat
 from wolfscale.errors import InvariantError
 from wolfscale.node.dialer import SESSION_NAME, describe, format_address, is_secret_mismatch, tune
 from wolfscale.node.errors import FrameError
@@ -92,7 +93,7 @@ class Reception:
     async def end_silent(self) -> None:
         """What a lost machine's clients hold here, such as locks, is given up; runs until cancelled."""
         while True:
-            await trio.sleep(LOOK_SECONDS)
+            await sleep_a_beat(LOOK_SECONDS)
             for stream in self._streams:
                 end_if_silent(stream)
 

@@ -11,6 +11,7 @@ import msgspec
 import trio
 
 from wolfscale import logs
+from wolfscale.beat import sleep_a_beat
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
@@ -198,7 +199,7 @@ class Listener:
     async def _end_silent(self) -> None:
         """A machine can be lost to this one alone: then no new term ends the wait for its answers."""
         while True:
-            await trio.sleep(LOOK_SECONDS)
+            await sleep_a_beat(LOOK_SECONDS)
             for session in self._sessions.values():
                 if session.idle_since is None:
                     session.connections.end_silent()

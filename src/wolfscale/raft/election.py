@@ -65,6 +65,14 @@ class Election:
             return True
         return state.leader is not None and self._elapsed < state.config.election_ticks
 
+    @property
+    def quiet_ticks(self) -> int:
+        """Those up to the leader's next heartbeat, while the timeout is further away than two of them."""
+        config = self._state.config
+        left = min(self._timeout, config.election_ticks) - self._elapsed
+        is_far = self._state.leader is not None and left > 2 * config.heartbeat_ticks
+        return config.heartbeat_ticks if is_far else 0
+
     def tick(self) -> None:
         """Count one tick of a member that does not lead."""
         self._elapsed += 1

@@ -20,6 +20,11 @@ class Following:
         self._repeated = False
         """Whether it was asked for again, and is owed."""
 
+    @property
+    def owes_answer(self) -> bool:
+        """Whether the next tick has something to send."""
+        return self._repeated
+
     def tick(self) -> None:
         """Let one tick of time pass."""
         if self._repeated:

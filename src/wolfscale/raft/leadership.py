@@ -161,6 +161,14 @@ class Leadership:
 
     # Time
 
+    @property
+    def quiet_ticks(self) -> int:
+        """Those before the next heartbeat, unless a hand-over or a spared member waits for one."""
+        state = self._state
+        if self.transfer_to is not None or state.sparing.spared:
+            return 0
+        return state.config.heartbeat_ticks - self._heartbeat_elapsed - 1
+
     def tick(self) -> bool:
         """Count one tick; False when no majority has been heard from for an election timeout."""
         state = self._state

@@ -96,9 +96,9 @@ class NodeCluster:
     def peers(self) -> Sequence[Peer]:
         """The other members heard from recently."""
         now = trio.current_time()
-        peers = []
+        peers, notices = [], self._node.notices
         for member in self._node.membership.members:
-            notice = self._node.notices.get(member.id)
+            notice = notices.get(member.id)
             if member.id == self._node.id or notice is None or now - notice.received_at > FRESH_SECONDS:
                 continue
             if not self._node.connected(member.id):

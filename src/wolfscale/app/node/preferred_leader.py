@@ -5,6 +5,7 @@ import trio
 from wolfscale import logs
 from wolfscale.app.node.cluster import NodeCluster
 from wolfscale.app.node.switch_over import SwitchOvers
+from wolfscale.beat import sleep_a_beat
 from wolfscale.node.node import Node
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.members.candidates import successor
@@ -30,7 +31,7 @@ async def keep_preferred_leader(
     cluster = NodeCluster(node)
     waiting, since = "", 0.0
     while True:
-        await trio.sleep(LOOK_SECONDS)
+        await sleep_a_beat(LOOK_SECONDS)
         peers = cluster.peers() if lifecycle.writable else ()
         better = successor(peer for peer in peers if peer.notice.priority > priority)
         found = better.id if better is not None else ""

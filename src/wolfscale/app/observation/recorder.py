@@ -11,6 +11,7 @@ from wolfscale.api.models import ProxyStatus
 from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.observation.events import EventLog
 from wolfscale.app.observation.history import INTERVAL_SECONDS, Samples
+from wolfscale.beat import next_beat
 from wolfscale.histogram import counts_between, quantile
 from wolfscale.node.node import Node
 from wolfscale.node.storage import RaftStorage
@@ -145,15 +146,16 @@ async def take_regularly(take: Callable[[], None], miss: Callable[[int], None]) 
 
     Those are told of before the next call: the process was stopped or starved, or the clock jumped.
     """
-    due = trio.current_time()
+    take()
+    due = next_beat(INTERVAL_SECONDS)
     while True:
+        await trio.sleep_until(due)
         missed = int((trio.current_time() - due) // INTERVAL_SECONDS)
         if missed > 0:
             miss(missed)
             due += missed * INTERVAL_SECONDS
         take()
         due += INTERVAL_SECONDS
-        await trio.sleep_until(due)
 
 
 class Rates:

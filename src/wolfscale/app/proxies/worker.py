@@ -1,6 +1,7 @@
 """A proxy worker process: `python -m wolfscale.app.proxies.worker`, started by the node alone."""
 
 import contextlib
+import copy
 import os
 import signal
 import socket
@@ -14,6 +15,7 @@ from wolfscale.app.proxies.leader_session import open_leader_session, open_log
 from wolfscale.app.proxies.peer_sessions import PeerSessions, serve_passed_on
 from wolfscale.app.proxies.priority import go_ahead
 from wolfscale.app.proxies.worker_options import WorkerOptions, decoded
+from wolfscale.beat import sleep_a_beat
 from wolfscale.event_loop import EventLoop
 from wolfscale.huge_pages import keep_in_huge_pages
 from wolfscale.node.dialer import Dialer
@@ -124,14 +126,14 @@ async def _report(control: ControlClient, statistics: Statistics) -> None:
 
     A node that stands still for a while is told later: that it is gone is seen where its messages are read.
     """
-    told: dict[str, int] = {}
+    told = None
     while True:
-        counters = statistics.as_dict()
-        if counters != told:
+        if statistics != told:
             with contextlib.suppress(ControlLost):
-                await control.request("report", counters=counters)
-                told = counters
-        await trio.sleep(REPORT_SECONDS)
+                now = copy.copy(statistics)
+                await control.request("report", counters=now.as_dict())
+                told = now
+        await sleep_a_beat(REPORT_SECONDS)
 
 
 async def _serve_peers(peers: socket.socket, credentials: Credentials, control: ControlClient) -> None:

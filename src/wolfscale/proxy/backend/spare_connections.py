@@ -14,6 +14,7 @@ from dataclasses import dataclass
 
 import trio
 
+from wolfscale.beat import sleep_a_beat
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.proxy_protocol import client_address
@@ -208,7 +209,7 @@ class SpareConnections:
         self._runs = True
         try:
             while True:
-                await trio.sleep(STEP_SECONDS)
+                await sleep_a_beat(STEP_SECONDS)
                 await self._close_until(time.monotonic())
         finally:
             self._runs = False

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from typing import Protocol
 
-import trio
+from wolfscale.beat import sleep_a_beat
 
 STEP_SECONDS = 0.25
 """Between two looks."""
@@ -59,7 +59,7 @@ class HeldConnections:
     async def run(self) -> None:
         """Look until cancelled."""
         while True:
-            await trio.sleep(STEP_SECONDS)
+            await sleep_a_beat(STEP_SECONDS)
             self.check(time.monotonic())
 
     def check(self, now: float) -> None:

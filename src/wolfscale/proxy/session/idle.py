@@ -14,6 +14,8 @@ from typing import Protocol
 
 import trio
 
+from wolfscale.beat import sleep_a_beat
+
 STEP_SECONDS = 0.25
 """Between two looks: MariaDB is no more than this ahead."""
 
@@ -89,5 +91,5 @@ class IdleSessions:
         """Check until cancelled."""
         async with trio.open_nursery() as self._nursery:
             while True:
-                await trio.sleep(STEP_SECONDS)
+                await sleep_a_beat(STEP_SECONDS)
                 self.check(time.monotonic())

@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable
 import trio
 
 from wolfscale import logs
+from wolfscale.beat import sleep_a_beat
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.replication.feed.barriers import FeedBarriers
 from wolfscale.replication.feed.feed import Feed
@@ -275,7 +276,7 @@ class Lifecycle:
     async def _publish_regularly(self) -> None:
         while True:
             self.tell_peers()
-            await trio.sleep(PUBLISH_SECONDS)
+            await sleep_a_beat(PUBLISH_SECONDS)
 
     async def stop(self) -> None:
         """End the database in good order; `run` must have been cancelled before.

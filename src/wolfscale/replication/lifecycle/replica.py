@@ -1,11 +1,13 @@
 """The server as a replica: attached to the feed, with the tasks that run meanwhile."""
 
+import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import trio
 
 from wolfscale import logs
+from wolfscale.beat import next_beat, sleep_a_beat
 from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.replication.errors import DatabaseUnavailable, Superseded
@@ -100,7 +102,7 @@ class ReplicaRole:
         self._committed = committed
         self._held_up = context.held_up
         self._emptied_tables = context.emptied_tables
-        self._row_searches = RowSearches(database, context.barriers)
+        self._row_searches = RowSearches(database, context.barriers, self.tracker.is_behind)
 
     @asynccontextmanager
     async def running(self, applied: Changes, *, watch: bool) -> AsyncIterator[None]:
@@ -124,7 +126,7 @@ class ReplicaRole:
             nursery.start_soon(watch_process, self._database)
             nursery.start_soon(watch_answers, self._database)
             if watch:
-                nursery.start_soon(watch_replica, self._database)
+                nursery.start_soon(watch_replica, self._database, self.tracker)
                 nursery.start_soon(self._watch_lineage)
             yield
             nursery.cancel_scope.cancel()
@@ -134,7 +136,7 @@ class ReplicaRole:
         try:
             while True:
                 applied = self.tracker.applied_sequence
-                await trio.sleep(LOCKS_SECONDS)
+                await sleep_a_beat(LOCKS_SECONDS)
                 holders = None
                 if self.tracker.applied_sequence == applied < self._committed.value:
                     applier = await self._database.replica.applier_connection_id()
@@ -153,7 +155,7 @@ class ReplicaRole:
 
     async def _watch_lineage(self) -> None:
         while newest_lineage(self._cluster.peers()) <= self._records.current.lineage:
-            await trio.sleep(RETRY_SECONDS)
+            await sleep_a_beat(RETRY_SECONDS)
         raise Superseded
 
     async def _ask_for_vote(self) -> None:
@@ -190,10 +192,11 @@ async def watch_process(database: Database) -> None:
     """
     missed = 0
     while missed < SOCKET_MISSES:
-        with trio.move_on_after(SOCKET_SECONDS):
+        with trio.move_on_at(next_beat(SOCKET_SECONDS)):
             await database.wait_exit()
             raise DatabaseUnavailable("its process ended by itself or was killed; the node starts it again")
-        missed = 0 if await trio.Path(database.socket_path).exists() else missed + 1
+        # No disk is waited for: the path of a socket that is listened on stays in the kernel's memory.
+        missed = 0 if os.access(database.socket_path, os.F_OK) else missed + 1
     raise DatabaseUnavailable(
         f"somebody has deleted its socket {database.socket_path}, without which nobody can connect to it; "
         "the node kills it and starts it again"

@@ -8,11 +8,13 @@ from contextlib import suppress
 import trio
 
 from wolfscale import logs
+from wolfscale.beat import sleep_a_beat
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lost_rows import pass_lost_rows
+from wolfscale.replication.mariadb.applied import AppliedTracker
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.replica_threads import ReplicaStatus
 
@@ -62,7 +64,7 @@ class ReplicaBroken(WolfScaleError):
         )
 
 
-async def watch_replica(database: Database) -> None:
+async def watch_replica(database: Database, tracker: AppliedTracker) -> None:
     """Run while the replica's threads are well, and restart them after what passes by itself.
 
     Raises:
@@ -99,7 +101,12 @@ async def watch_replica(database: Database) -> None:
                 pause = SOON_SECONDS
             else:
                 raise ReplicaBroken(errno, message)
-            await trio.sleep(pause)
+            applied = tracker.applied_sequence
+            await sleep_a_beat(pause)
+            # One that goes on applying is well, and need not be asked.
+            while not errno and applied < tracker.applied_sequence:
+                applied = tracker.applied_sequence
+                await sleep_a_beat(CHECK_SECONDS)
             pause = min(2 * pause, CHECK_SECONDS)
 
 
@@ -123,15 +130,15 @@ async def watch_answers(database: Database) -> None:
                         waits, missed = True, 0
                         await connection.ping()
                         waits = False
-                        await trio.sleep(ASK_SECONDS)
+                        await sleep_a_beat(ASK_SECONDS)
             waits = False
-            await trio.sleep(ASK_SECONDS)
+            await sleep_a_beat(ASK_SECONDS)
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(ask)
         while missed < MISSES:
             # One after the other: what passes while this process stands still says nothing about the server.
-            await trio.sleep(ASK_SECONDS)
+            await sleep_a_beat(ASK_SECONDS)
             missed += waits
         raise DatabaseUnavailable(
             f"it has not answered for {MISSES * ASK_SECONDS:.0f} s; the node kills it and starts it again"

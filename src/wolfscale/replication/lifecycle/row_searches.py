@@ -8,13 +8,14 @@ The index is this server's own, and nothing that copies a table's definition may
 definition while it is there.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final
 
 import trio
 
 from wolfscale import logs
+from wolfscale.beat import sleep_a_beat
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.replication.feed.barriers import FeedBarriers
@@ -49,15 +50,17 @@ _BY_PREFIX: Final = frozenset(
 class RowSearches:
     """Watches what one replica applies."""
 
-    def __init__(self, database: Database, barriers: FeedBarriers) -> None:
+    def __init__(self, database: Database, barriers: FeedBarriers, is_behind: Callable[[], bool]) -> None:
         """Prepare; nothing runs yet.
 
         Args:
             database: the server.
             barriers: keep definitions back.
+            is_behind: whether the log has something that is not known to be applied.
         """
         self._database = database
         self._barriers = barriers
+        self._is_behind = is_behind
         self._indexed_after: str | None = None
         self._refused: set[tuple[str, str]] = set()
 
@@ -79,7 +82,10 @@ class RowSearches:
     async def _watch(self) -> None:
         before, since = "", trio.current_time()
         while True:
-            await trio.sleep(LOOK_SECONDS if self._indexed_after is None else LOOK_SECONDS / 10)
+            await sleep_a_beat(LOOK_SECONDS if self._indexed_after is None else LOOK_SECONDS / 10)
+            if self._indexed_after is None and not self._is_behind():
+                before = ""
+                continue
             position = str(await self._database.position())
             if self._indexed_after not in {None, position}:
                 await self._drop_indexes()

@@ -2,8 +2,7 @@
 
 import contextlib
 
-import trio
-
+from wolfscale.beat import sleep_a_beat
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.lifecycle.condition import SERVING, Condition
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
@@ -34,7 +33,7 @@ class SettingsKeeper:
         """Look for changed settings after more was applied, in case the primary's node could not say so."""
         seen: tuple[object, ...] = ()
         while True:
-            await trio.sleep(LOOK_SECONDS)
+            await sleep_a_beat(LOOK_SECONDS)
             now = self._condition.applied_sequence, self._versions.known()
             if now == seen or self._condition.reported_state not in SERVING:
                 continue

@@ -87,7 +87,7 @@ class AppliedTracker:
         pace = Pace(self._demand)
         while True:
             await pace.turn()
-            await self._log.changes.wait_until(self._is_behind)
+            await self._log.changes.wait_until(self.is_behind)
             target = min(self._committed.value, self._applied_sequence + STEP_GROUPS)
             # Under a name that stays the same, which the client need not read each time.
             wait = f"MASTER_GTID_WAIT('0-1-{target}', {WAIT_SECONDS})"
@@ -101,5 +101,6 @@ class AppliedTracker:
             self._applied_sequence = sequence
             self.changes.notify()
 
-    def _is_behind(self) -> bool:
+    def is_behind(self) -> bool:
+        """Whether the log has committed something that is not known to be applied."""
         return self._applied_sequence < self._committed.value

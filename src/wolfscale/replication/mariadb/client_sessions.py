@@ -77,6 +77,12 @@ class ClientSessions:
         ).rows
         return {OpenTransaction(int(row[0] or 0), row[1] or "", row[2] or "") for row in rows}
 
+    async def are_idle(self) -> bool:
+        """Whether no session runs anything, but for the node's own."""
+        own = f"({literal(self._own_user)}, 'system user', 'event_scheduler')"
+        running = f"FROM information_schema.processlist WHERE command <> 'Sleep' AND user NOT IN {own}"
+        return not (await self._query(f"SELECT id {running} LIMIT 1")).rows
+
     async def is_in_transaction(self, connection_id: int) -> bool:
         """Whether a session has one of these."""
         return any(open.connection_id == connection_id for open in await self.open_transactions())

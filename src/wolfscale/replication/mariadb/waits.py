@@ -7,6 +7,7 @@ from contextlib import contextmanager
 import trio
 
 from wolfscale import logs
+from wolfscale.beat import sleep_a_beat
 
 log = logs.logger("wolfscale.replication.waits")
 
@@ -89,7 +90,7 @@ class Waits:
             if wait is not None:
                 await wait.look()
                 self._write(wait)
-            await trio.sleep(LOOK_SECONDS)
+            await sleep_a_beat(LOOK_SECONDS)
 
     def _long(self) -> Wait | None:
         shown = self._clock() - SHOWN_AFTER_SECONDS

@@ -3,7 +3,8 @@
 A MariaDB that answers `SELECT 1` but cannot commit (stopped, stalled disk) is as dead as a crashed one.
 So a primary that has sent the capture nothing and written next to nothing for a while is asked to commit a
 marker row; what counts is that the row reaches the capture, or that a large commit ahead of it moves on.
-Whether a quorum then acknowledges it is not MariaDB's doing.
+Whether a quorum then acknowledges it is not MariaDB's doing. Each such row has all members sync their disks,
+so after a long silence most are left out, as long as the server says that no session could be waiting.
 
 A server that may not commit is another matter: while a backup holds its lock all writers wait, the marker row
 among them, and go on when it ends. So a row that does not come is no proof yet: the server is asked whether a
@@ -11,11 +12,11 @@ session is in its way. One that does not answer is dead.
 """
 
 from contextlib import suppress
-from pathlib import Path
 
 import trio
 
 from wolfscale import logs
+from wolfscale.beat import sleep_a_beat
 from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection, Result
@@ -31,6 +32,8 @@ log = logs.logger("wolfscale.replication.progress")
 
 POLL_SECONDS = 0.1
 MARKER_RETRY_SECONDS = 0.5
+LOOKS_PER_MARKER = 5
+"""After so many looks in a row at a silent server, one in so many writes a marker row in any case."""
 DISK_SECONDS = 30.0
 """A disk that a backup is written to may keep others waiting for seconds."""
 
@@ -72,6 +75,7 @@ class Progress:
         self._changes = Changes()
         self._marks = False
         self._over = False
+        self._silent_looks = 0
 
     async def run(self) -> None:
         """Run until the primary stops making progress.
@@ -104,11 +108,23 @@ class Progress:
         capture = self._capture
         while True:
             seen = self._captured(), self._written_mebibytes()
-            await trio.sleep(self._seconds)
+            await sleep_a_beat(self._seconds)
             moved = seen != (self._captured(), self._written_mebibytes())
             waits_for_quorum = capture.captured != capture.acknowledged
-            if not moved and not waits_for_quorum and not self._over:
+            if moved or waits_for_quorum or self._over:
+                self._silent_looks = 0
+                continue
+            self._silent_looks += 1
+            may_rest = self._silent_looks > LOOKS_PER_MARKER and self._silent_looks % LOOKS_PER_MARKER
+            if not (may_rest and await self._is_unused()) and not self._over:
                 return
+
+    async def _is_unused(self) -> bool:
+        """Whether the server answers at once, and runs nothing."""
+        # Not on the connection that is kept open, which would be lost if no answer came.
+        with trio.move_on_after(self._seconds / 10), suppress(ServerError, ConnectionLost):
+            return await self._database.sessions.are_idle()
+        return False
 
     async def _until_captured(self) -> None:
         """Wait until something reaches the capture; that may take long while a session is in the way."""
@@ -155,7 +171,7 @@ class Progress:
     async def _watch_disk(self) -> None:
         """See that a server that may not commit could: a backup that reads from a dead disk never ends."""
         while True:
-            await trio.sleep(self._seconds)
+            await sleep_a_beat(self._seconds)
             if self._held_up.lasts:
                 with trio.move_on_after(DISK_SECONDS) as limit:
                     await write_unnamed_file(self._database.data_directory)
@@ -168,10 +184,11 @@ class Progress:
     def _written_mebibytes(self) -> int:
         """What the server has written so far, in whole MiB (`wchar`, proc(5)); 0 when that cannot be read."""
         try:
-            text = Path(f"/proc/{self._database.process_id}/io").read_text(encoding="ascii")
+            with open(f"/proc/{self._database.process_id}/io", "rb", buffering=0) as counters:
+                words = counters.read().split()
         except OSError:
             return 0
-        return next(int(line.split()[1]) for line in text.splitlines() if line.startswith("wchar:")) >> 20
+        return int(words[words.index(b"wchar:") + 1]) >> 20
 
     async def _write_marker(self) -> None:
         failures = logs.Repetition()

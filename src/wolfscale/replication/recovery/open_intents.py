@@ -4,8 +4,7 @@ A proxy says when such a statement begins and ends. One that dies says nothing a
 MariaDB may still be executing: so an intent counts as open until the server no longer knows the session.
 """
 
-import trio
-
+from wolfscale.beat import sleep_a_beat
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
@@ -78,7 +77,7 @@ class OpenIntents:
             ServerError, ConnectionLost: the server refused or is gone.
         """
         while True:
-            await trio.sleep(SWEEP_SECONDS)
+            await sleep_a_beat(SWEEP_SECONDS)
             if not self._open:
                 continue
             known = await self._database.sessions.ids()

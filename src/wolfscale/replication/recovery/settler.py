@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
+from wolfscale.beat import sleep_a_beat
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.replication.errors import WritebackLost
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition, order
@@ -67,7 +68,7 @@ class Settler:
         """
         while True:
             await self.settle()
-            await trio.sleep(ROUND_SECONDS)
+            await sleep_a_beat(ROUND_SECONDS)
 
     async def settle(self) -> None:
         """Take one round: settle what was read a round earlier. Does nothing where nothing has moved.

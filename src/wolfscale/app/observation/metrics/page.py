@@ -106,7 +106,7 @@ they need a `read` token ([http-access.md](http-access.md#tokens)):
 
 Counters begin at 0 when the node's process starts. Only the leader has current values of
 `wolfscale_peer_match_index`, `wolfscale_raft_commit_seconds` and `wolfscale_capture_*`. An idle
-leader commits a marker row about once a second, to prove that its MariaDB can, so rates are never
+leader commits a marker row every 2 to 10 s, to prove that its MariaDB can, so rates are never
 quite zero.
 
 This page is written by `make reference`; change `src/wolfscale/app/observation/metrics/` instead.
