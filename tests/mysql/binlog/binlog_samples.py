@@ -14,6 +14,8 @@ from pathlib import Path
 from hypothesis import strategies as st
 
 from wolfscale.mysql.binlog.header import build_event, parse_header
+from wolfscale.mysql.constants import MAX_PACKET_PAYLOAD
+from wolfscale.mysql.framing import pieces
 
 RECORDED = Path(__file__).parent / "recorded.bin"
 
@@ -61,3 +63,14 @@ def transaction(sequence: int, *sizes: int, flags2: int = 0x0C) -> list[bytes]:
 
 server_ids = st.integers(0, 0xFFFFFFFF)
 sequences = st.integers(1, 0xFFFFFFFFFFFFFFFF)
+
+
+def packets(events: list[bytes], *, flags: list[int] | None = None, sequence: int = 1) -> bytes:
+    """A semi-synchronous primary's packets."""
+    out = bytearray()
+    for event, flag in zip(events, flags or [0] * len(events), strict=True):
+        payload = b"\0\xef" + bytes((flag,)) + event
+        for piece in pieces(payload, sequence):
+            out += piece
+        sequence += len(payload) // MAX_PACKET_PAYLOAD + 1
+    return bytes(out)

@@ -2,7 +2,7 @@ import contextlib
 import struct
 
 import pytest
-from binlog_samples import recorded_events, rows_event
+from binlog_samples import packets, recorded_events, rows_event
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -12,19 +12,7 @@ from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.header import HEADER, build_event
 from wolfscale.mysql.constants import MAX_PACKET_PAYLOAD
 from wolfscale.mysql.errors import RemoteProtocolError, ServerError
-from wolfscale.mysql.framing import pieces
 from wolfscale.mysql.results import build_error
-
-
-def packets(events: list[bytes], *, flags: list[int] | None = None, sequence: int = 1) -> bytes:
-    """A semi-synchronous primary's packets."""
-    out = bytearray()
-    for event, flag in zip(events, flags or [0] * len(events), strict=True):
-        payload = b"\0\xef" + bytes((flag,)) + event
-        for piece in pieces(payload, sequence):
-            out += piece
-        sequence += len(payload) // MAX_PACKET_PAYLOAD + 1
-    return bytes(out)
 
 
 def decoded(data: bytes, step: int, decoder: DumpDecoder | None = None) -> list[tuple[bytes, bool]]:

@@ -30,10 +30,6 @@ _SEMI_SYNC_PREFIX_BYTES = 3
 _LONGEST_IN_PACKET = MAX_PACKET_PAYLOAD - _PREFIX_BYTES
 _EVENT_PACKET = struct.Struct("<IB")
 """A packet's header, length and number in one, and what stands before an event."""
-_FLAGGED_PACKET = struct.Struct("<IHB")
-"""The same of a semi-synchronous primary: two bytes that are always `_FLAGGED_MARK`, and the flag."""
-_FLAGGED_MARK = _OK | _SEMI_SYNC_MAGIC << 8
-_LONGEST_FLAGGED = PART_BYTES - _SEMI_SYNC_PREFIX_BYTES
 
 
 class EventPart(msgspec.Struct, frozen=True, gc=False):
@@ -75,6 +71,11 @@ class DumpDecoder:
         self._first = False
         self._acknowledge = False
 
+    @property
+    def is_between_events(self) -> bool:
+        """Whether nothing of the next one has come."""
+        return not (self._rest or self._left or self._continues)
+
     def feed(self, data: bytes | bytearray) -> list[EventPart]:
         """Take bytes, give the events and parts of events that they complete.
 
@@ -86,7 +87,7 @@ class DumpDecoder:
         parts: list[EventPart] = []
         available = len(buffer)
         prefix, semi_sync = self._prefix_bytes, self._semi_sync
-        position = _take_flagged(buffer, parts) if semi_sync and not (self._left or self._continues) else 0
+        position = 0
         while position < available:
             if self._left or self._continues:
                 taken = self._take_part(buffer, position, parts)
@@ -151,23 +152,6 @@ class DumpDecoder:
             beginning = payload[:16].hex(" ")
             raise BinlogError(f"a packet that begins with {beginning or 'nothing'} is no binlog event")
         self.ended = True
-
-
-def _take_flagged(buffer: bytes, parts: list[EventPart]) -> int:
-    """Take the whole, short events of a semi-synchronous primary that come first: all of a usual commit.
-
-    Returns:
-        where anything else begins.
-    """
-    position, available = 0, len(buffer)
-    while (start := position + _FLAGGED_PACKET.size) <= available:
-        packet_header, mark, flag = _FLAGGED_PACKET.unpack_from(buffer, position)
-        end = position + PACKET_HEADER_BYTES + (packet_header & MAX_PACKET_PAYLOAD)
-        if mark != _FLAGGED_MARK or end > available or not HEADER_BYTES <= end - start <= _LONGEST_FLAGGED:
-            break
-        parts.append(EventPart(buffer[start:end], True, True, flag == _ACKNOWLEDGE))
-        position = end
-    return position
 
 
 class DumpEncoder:

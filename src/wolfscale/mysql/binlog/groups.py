@@ -10,11 +10,9 @@ that does not look like the last one is believed, and such a group never counts 
 """
 
 import zlib
-from collections.abc import Iterable
 
 import msgspec
 
-from wolfscale.mysql.binlog.dump import EventPart
 from wolfscale.mysql.binlog.errors import BinlogError, ChecksumMismatch
 from wolfscale.mysql.binlog.events import (
     NOT_PLAIN_FLAGS,
@@ -29,17 +27,14 @@ from wolfscale.mysql.binlog.format import BinlogFormat, ChecksumAlgorithm, parse
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import (
     CHECKSUM_BYTES,
-    CRC32_RESIDUE,
     HEADER,
     HEADER_BYTES,
-    TYPE_AND_LENGTH,
     EventType,
     check_checksum,
 )
 
 SLICE_BYTES = 1 << 20
 _HEADER_POSITIONS = 1 << 32
-_SHORTEST = HEADER_BYTES + CHECKSUM_BYTES
 
 # Plain integers: an enum member is looked up twice as slowly, and this happens for every event.
 _QUERY = int(EventType.QUERY)
@@ -63,22 +58,14 @@ _CONTROL = frozenset(
 )
 _ENDS_GROUP = frozenset({EventType.XID, EventType.XA_PREPARE})
 _ENDS_STANDALONE = frozenset({EventType.QUERY, EventType.QUERY_COMPRESSED, EventType.EXECUTE_LOAD_QUERY})
-_NEVER_ENDS = frozenset(
-    map(
-        int,
-        (
-            EventType.TABLE_MAP,
-            EventType.WRITE_ROWS,
-            EventType.UPDATE_ROWS,
-            EventType.DELETE_ROWS,
-            EventType.ANNOTATE_ROWS,
-        ),
-    )
-)
-"""Nothing about these matters but their bytes; most events are of them."""
 _ENDING_STATEMENTS = (b"COMMIT", b"ROLLBACK")
 _ENDING_XA_STATEMENTS = (b"XA COMMIT", b"XA ROLLBACK")
 _FRAME_STATEMENTS = (b"BEGIN", b"COMMIT", b"ROLLBACK")
+
+
+def is_transactional(flags2: int) -> bool:
+    """Whether a group with these flags is a plain transaction if it ends in Xid."""
+    return flags2 & _TELLING_FLAGS == _TRANSACTIONAL
 
 
 class GroupEnd(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -192,26 +179,10 @@ class GroupAssembler:
         """Whether the events that come now have a CRC32."""
         return self._checksums
 
-    def receive_all(self, parts: Iterable[EventPart]) -> list[GroupSlice]:
-        """Take what a dump has brought; raises as `receive`."""
-        slices: list[GroupSlice] = []
-        for part in parts:
-            data, group = part.data, self._group
-            size = len(data)
-            # Most are rows and their tables: intact ones need only be kept, anything else is looked at.
-            if group is not None and part.first and part.last and not part.acknowledge and size >= _SHORTEST:
-                event_type, length = TYPE_AND_LENGTH.unpack_from(data)
-                if (
-                    event_type in _NEVER_ENDS
-                    and length == size
-                    and group.size + size <= self._slice_bytes
-                    and zlib.crc32(data) == CRC32_RESIDUE
-                ):
-                    group.parts.append(data)
-                    group.size += size
-                    continue
-            slices += self.receive(data, first=part.first, last=part.last, acknowledge=part.acknowledge)
-        return slices
+    @property
+    def awaits_usual_group(self) -> bool:
+        """Whether none is open, and the next has checksums and positions that fit into its headers."""
+        return self._group is None and self._checksums and self.format is not None and not self._long_file_end
 
     def receive(
         self, data: bytes, *, first: bool = True, last: bool = True, acknowledge: bool = False
@@ -318,7 +289,7 @@ class GroupAssembler:
             ends = self._take_query(group, head, event_type, whole=whole)
         elif group.flags2 & _STANDALONE and event_type in _ENDS_STANDALONE:
             ends = True
-        plain = event_type == _XID and group.flags2 & _TELLING_FLAGS == _TRANSACTIONAL
+        plain = event_type == _XID and is_transactional(group.flags2)
         if acknowledge and not ends:
             self.ends_by_flag += 1
             ends = True

@@ -19,11 +19,11 @@ import trio
 from wolfscale import logs
 from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
-from wolfscale.mysql.binlog.dump import DumpDecoder
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.events import Statement
 from wolfscale.mysql.binlog.groups import GroupAssembler, GroupEnd, GroupSlice
 from wolfscale.mysql.binlog.gtid import Gtid
+from wolfscale.mysql.binlog.primary_dump import PrimaryDump
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
@@ -212,13 +212,13 @@ class Capture:
                 await self._read(dump, start)
 
     async def _read(self, dump: Dump, start: Gtid | None) -> None:
-        decoder = DumpDecoder()
-        assembler = GroupAssembler()
+        reader = PrimaryDump()
+        decoder, assembler = reader.decoder, reader.assembler
         by_flag = self.statistics.ends_by_flag
 
         def take(data: bytes) -> None:
             try:
-                slices = assembler.receive_all(decoder.feed(data))
+                slices = reader.feed(data)
             except ServerError as error:
                 if error.errno == Errno.MASTER_FATAL_ERROR_READING_BINLOG:
                     raise BinlogGap(start, error.message) from error

@@ -1,0 +1,114 @@
+"""From the bytes of a semi-synchronous primary's dump to slices of groups.
+
+Nearly all groups are small transactions of rows, and a client waits for each: those are read in one walk.
+Whatever is anything else, or damaged, is left from its beginning to `DumpDecoder` and `GroupAssembler`.
+"""
+
+import struct
+from zlib import crc32
+
+from wolfscale.mysql.binlog.dump import DumpDecoder
+from wolfscale.mysql.binlog.groups import GroupAssembler, GroupEnd, GroupSlice, is_transactional
+from wolfscale.mysql.binlog.gtid import Gtid
+from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, CRC32_RESIDUE, HEADER_BYTES, EventType
+
+SMALL_BYTES = 1 << 16
+"""Of a transaction's packets. Until its end has come, they are walked again each time."""
+
+_PACKET = struct.Struct("<HBxHB4xB4xI")
+"""A packet's length, in two parts; the mark and the flag before its event; that one's type and length."""
+_BEGINNING = struct.Struct("<5xIII2xQIB")
+"""Of a Gtid event: server id, length, end position; sequence, domain, flags."""
+_END_POSITION = struct.Struct("<13xI")
+_MARK = 0xEF00
+_BEFORE_EVENT = 7
+_SHORTEST = HEADER_BYTES + CHECKSUM_BYTES
+_LAST_BEGIN = (1 << 32) - SMALL_BYTES
+"""From here on, positions in a file may not fit into an event's header."""
+_GTID, _XID = int(EventType.GTID), int(EventType.XID)
+_OF_ROWS = frozenset(
+    map(int, (EventType.TABLE_MAP, EventType.WRITE_ROWS, EventType.UPDATE_ROWS, EventType.DELETE_ROWS))
+)
+
+
+class PrimaryDump:
+    """Reads one connection's (sans-IO).
+
+    Attributes:
+        decoder: knows whether the dump has ended.
+        assembler: knows the file and the format of the events.
+    """
+
+    def __init__(self) -> None:
+        self.decoder = DumpDecoder()
+        self.assembler = GroupAssembler()
+        self._beginning = b""
+        """Of what may become a small transaction."""
+        self._is_between = False
+        """Whether the next byte begins a packet between two groups of the usual kind."""
+
+    def feed(self, data: bytes) -> list[GroupSlice]:
+        """The slices that these bytes complete.
+
+        Raises:
+            ServerError: the primary ended the dump with an error.
+            BinlogError: the bytes are no dump, or damaged.
+        """
+        slices: list[GroupSlice] = []
+        if self._is_between:
+            data = self._beginning + data
+            at, may_go_on = self._take_small(data, slices)
+            self._beginning = data = data[at:]
+            if may_go_on:
+                return slices
+            self._beginning = b""
+        assembler = self.assembler
+        for part in self.decoder.feed(data):
+            slices += assembler.receive(
+                part.data, first=part.first, last=part.last, acknowledge=part.acknowledge
+            )
+        self._is_between = self.decoder.is_between_events and assembler.awaits_usual_group
+        return slices
+
+    def _take_small(self, data: bytes, slices: list[GroupSlice]) -> tuple[int, bool]:
+        """Take those that come first; where they end, and whether the rest may become another."""
+        began = at = 0
+        events: list[bytes] = []
+        size, read = len(data), _PACKET.unpack_from
+        while at + _PACKET.size <= size:
+            low, high, mark, flag, kind, length = read(data, at)
+            start = at + _BEFORE_EVENT
+            at = start + length
+            if high or mark != _MARK or low != length + 3 or length < _SHORTEST or at - began > SMALL_BYTES:
+                return began, False
+            if at > size:
+                return began, True
+            event = data[start:at]
+            if crc32(event) != CRC32_RESIDUE:
+                return began, False
+            if not flag and (kind in _OF_ROWS if events else kind == _GTID):
+                events.append(event)
+                continue
+            piece = self._slice_of(events, event, flag == 1) if kind == _XID and events else None
+            if piece is None:
+                return began, False
+            slices.append(piece)
+            began, events = at, []
+        # An error, or the end of the dump, may be shorter than any event.
+        return began, at + 4 >= size or not data[at + 4]
+
+    def _slice_of(self, events: list[bytes], xid: bytes, acknowledge: bool) -> GroupSlice | None:
+        if len(events[0]) < _BEGINNING.size:
+            return None
+        server_id, length, position, sequence, domain, flags2 = _BEGINNING.unpack_from(events[0])
+        if position - length >= _LAST_BEGIN or not is_transactional(flags2):
+            return None
+        end = GroupEnd(
+            plain=True,
+            file=self.assembler.file,
+            end_position=_END_POSITION.unpack_from(xid)[0],
+            acknowledge=acknowledge,
+            statement=None,
+        )
+        gtid = Gtid(domain=domain, server_id=server_id, sequence=sequence)
+        return GroupSlice(gtid=gtid, flags2=flags2, number=0, data=b"".join((*events, xid)), end=end)
