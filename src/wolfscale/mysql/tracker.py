@@ -17,6 +17,8 @@ The rules, for every command (MariaDB documentation, "Result Set Packets" and sq
 This is on a proxy's hot path: the states are plain integers and the common packets are read in place.
 """
 
+import struct
+
 from wolfscale.mysql.buffer import PacketBuffer
 from wolfscale.mysql.constants import MAX_PACKET_PAYLOAD, Capability, Command, Status
 from wolfscale.mysql.errors import LocalProtocolError, RemoteProtocolError
@@ -38,6 +40,11 @@ _ENDLESS = 9  # a dump; never a tracker's state
 _MORE_RESULTS = int(Status.MORE_RESULTS_EXISTS)
 _CURSOR_EXISTS = int(Status.CURSOR_EXISTS)
 _CURSOR_OR_MORE = _CURSOR_EXISTS | _MORE_RESULTS
+_CHANGED_OR_MORE = int(Status.SESSION_STATE_CHANGED) | _MORE_RESULTS
+_SHORT = 250
+"""The greatest number that takes one byte."""
+_SHORT_OK = struct.Struct("<IxBBHH")
+"""An OK packet whose numbers are such, from its header to its warnings."""
 
 _UNUSUAL: dict[int, int] = {
     Command.QUIT: _DONE,
@@ -202,15 +209,20 @@ class ResponseTracker(ResponseStatus):
                 self.rows = self.done = True
                 self._state = _DONE
                 return len(data)
-        if len(data) > start + 4:
-            header, first = read_start(data, start)
-            if not first and start + 4 + (header & 0xFFFFFF) == len(data):
+        size = len(data)
+        if size >= start + _SHORT_OK.size and not data[start + 4]:
+            header, rows, insert_id, status, warnings = _SHORT_OK.unpack_from(data, start)
+            if start + 4 + (header & 0xFFFFFF) == size:
                 # One OK, as a write gives.
-                self._on_ok(data, start + 4, len(data))
-                self._result_ended()
+                if rows > _SHORT or insert_id > _SHORT or status & _CHANGED_OR_MORE:
+                    self._on_ok(data, start + 4, size)
+                    self._result_ended()
+                else:
+                    self.affected_rows, self.last_insert_id = rows, insert_id
+                    self.status, self.warnings, self._state = status, warnings, _DONE
                 self.awaiting_client = False
                 self.done = self._state == _DONE
-                return len(data)
+                return size
         pos = self._walk(data, self._plain_result(data, start, len(data)))
         self.done = self._state == _DONE and not self._skip and not self._continued
         if head is not None and self.done and self.rows and not self.changes and not self.error:

@@ -277,7 +277,7 @@ def executed_in_place(data: bytes, prepared: Prepared, connection: BackendConnec
     None when it takes more than that: it is not prepared there, types must be repeated, a cursor is asked
     for, long data were sent. Nothing is changed then.
     """
-    number = int.from_bytes(data[5:9], "little")
+    number = prepared.handle
     own = connection.statement_ids.get(number)
     if own is None or len(data) < 4 + EXECUTE_HEAD_BYTES or data[9] or prepared.long_data or prepared.failure:
         return None

@@ -80,6 +80,7 @@ class FastPath:
         "_settings",
         "_statistics",
         "_tracker",
+        "_turned",
         "_views",
         "_wrote",
         "command",
@@ -119,6 +120,8 @@ class FastPath:
         self._may_lag = runner.bounds.max_lag > 0
         self._wrote = False
         """Whether the leader has answered since the destinations were looked for."""
+        self._turned = False
+        """Whether a transaction has begun or ended since."""
         self._begins: bytes | None = None
         self._preparing = Preparing(prepared)
         self._postponing = Postponing(runner, client_capabilities)
@@ -187,9 +190,10 @@ class FastPath:
             return HAND_OVER
         if destinations.found_rows_kept and (statement.asks or not statement.keeps_found_rows):
             return HAND_OVER
-        if statement.kind is _READ and not destinations.leader_reads:
-            if self._wrote:
-                self._look()
+        kind = statement.kind
+        if kind is _READ and (self._turned or (self._wrote and not destinations.leader_reads)):
+            self._look()
+        if kind is _READ and not destinations.leader_reads:
             connection = destinations.reader
             progress = self._views.progress
             if destinations.follows and self._consistency.is_behind(progress.applied_sequence):
@@ -199,17 +203,20 @@ class FastPath:
         else:
             connection = destinations.writer if statement.relayable else None
         if connection is None:
-            return self._set(data[5:]) if statement.kind is _SETTINGS and code == _QUERY else HAND_OVER
+            return self._set(data[5:]) if kind is _SETTINGS and code == _QUERY else HAND_OVER
         if code == _STMT_PREPARE:
             if not self._preparing.begin(statement, data[5:]):
                 return HAND_OVER
             statement = preparing(statement)
-        elif statement.kind is _TRANSACTION and not self._facts.in_transaction:
+            kind = statement.kind
+        elif kind is _TRANSACTION and not self._facts.in_transaction:
             text = data[5:] if prepared is None else prepared.sql
             ok = self._postponing.control(connection, statement, text)
             if ok is not None:
-                return self._answer_postponed(connection, ok)
-        if statement.kind is not _READ:
+                self._note_turn()
+                self._count(connection)
+                return self._answer(ok)
+        if kind is not _READ:
             connection.committed_before = self._views.progress.committed_sequence
         if prepared is not None:
             executed = executed_in_place(data, prepared, connection)
@@ -220,9 +227,7 @@ class FastPath:
         else:
             self._asked = data
         self.data = data
-        self._begins = (
-            beginning(statement, data[4:]) if code == _QUERY and statement.kind is _TRANSACTION else None
-        )
+        self._begins = beginning(statement, data[4:]) if kind is _TRANSACTION and code == _QUERY else None
         self.begin(code, statement, connection)
         if connection.postponed:
             self._postponed_answers = PostponedAnswers(connection, len(connection.postponed))
@@ -246,8 +251,15 @@ class FastPath:
 
     def _look(self) -> None:
         self._seen = self._views.current
-        self._wrote = False
+        self._wrote = self._turned = False
         self._destinations.look(self._views)
+
+    def _note_turn(self) -> None:
+        """A transaction has begun or ended: that matters to writes only if the leader takes no new ones."""
+        view = self._views.current
+        self._turned = True
+        if view.ending or not view.writable:
+            self._seen = None
 
     def _pong(self) -> Verdict:
         """The proxy is alive; of what lives on the leader's server, that has to say so itself."""
@@ -267,10 +279,8 @@ class FastPath:
             ok = self._postponing.use(connection, sql)
         elif destinations.writer is not None and len(sql) < LONGEST_SET_BYTES:
             ok = self._postponing.set_autocommit(destinations.writer, sql)
-        return HAND_OVER if ok is None else self._answer_postponed(connection, ok)
-
-    def _answer_postponed(self, connection: BackendConnection, ok: bytes) -> Verdict:
-        """A statement is answered that its server gets later."""
+        if ok is None:
+            return HAND_OVER
         self._seen = None
         self._count(connection)
         return self._answer(ok)
@@ -416,7 +426,7 @@ class FastPath:
         if before == (facts.in_transaction, facts.autocommit):
             self._wrote = True
         else:
-            self._seen = None
+            self._note_turn()
         return self._done()
 
     def release(self) -> Verdict:
