@@ -11,7 +11,11 @@ from select import EPOLLIN
 
 import trio
 
+from wolfscale.channels import Channel
 from wolfscale.first_served import Handler, Poller, poller_of_this_run
+
+Descriptor = int | Channel
+"""A channel is served by the loop of its link."""
 
 
 class EventLoop:
@@ -32,8 +36,11 @@ class EventLoop:
         self._ended = trio.Event()
         self._failure: BaseException | None = None
 
-    def watch(self, descriptor: int, handler: Handler, mask: int = EPOLLIN) -> None:
+    def watch(self, descriptor: Descriptor, handler: Handler, mask: int = EPOLLIN) -> None:
         """Call the handler whenever the descriptor is ready; in place of what was watched there before."""
+        if isinstance(descriptor, Channel):
+            descriptor.watch(handler, mask)
+            return
         poller = self._poller
         if poller is not None:
             if descriptor in self._watched:
@@ -43,10 +50,22 @@ class EventLoop:
             poller.handlers[descriptor] = handler, self
         self._watched[descriptor] = handler, mask
 
-    def forget(self, descriptor: int) -> None:
+    @property
+    def is_crowded(self) -> bool:
+        """Whether other handlers are called in the same turn, with which something could be done together."""
+        return self._poller is not None and self._poller.crowded
+
+    def call_soon(self, handler: Handler) -> None:
+        """Call it once, when all that is ready now has been served; not at all unless `run` lasts."""
+        if self._poller is not None:
+            self._poller.soon[handler] = self
+
+    def forget(self, descriptor: Descriptor) -> None:
         """Watch it no more; to be called before it is closed."""
         poller = self._poller
-        if self._watched.pop(descriptor, None) is not None and poller is not None:
+        if isinstance(descriptor, Channel):
+            descriptor.forget()
+        elif self._watched.pop(descriptor, None) is not None and poller is not None:
             del poller.handlers[descriptor]
             poller.epoll.unregister(descriptor)
 
@@ -83,7 +102,7 @@ class EventLoop:
         self.stop()
 
 
-async def serve(descriptor: int, handler: Callable[[], bool | None]) -> None:
+async def serve(descriptor: Descriptor, handler: Callable[[], bool | None]) -> None:
     """Call the handler whenever a descriptor is readable, until it returns true or this is cancelled.
 
     It runs outside of any task and must not block. What it raises is raised here.

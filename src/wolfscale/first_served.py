@@ -42,11 +42,15 @@ class Poller(trio.abc.Instrument):
     Attributes:
         epoll: has the loops' descriptors.
         handlers: what is called for each of them, and whose it is.
+        crowded: whether several descriptors were ready together in the newest turn.
+        soon: what is called once before the next wait, and whose it is.
     """
 
     def __init__(self) -> None:
         self.epoll = epoll()
         self.handlers: dict[int, tuple[Handler, Loop]] = {}
+        self.crowded = False
+        self.soon: dict[Handler, Loop] = {}
         self._loops: list[Loop] = []
         self._passing: tuple[Loop, ...] = ()
         self._has_tasks = False
@@ -92,13 +96,15 @@ class Poller(trio.abc.Instrument):
         poll, handlers, passing = self.epoll.poll, self.handlers, self._passing
         now = monotonic()
         until, slice_ends = now + timeout, inf if timeout > 0 else now + SLICE_SECONDS
+        if self.soon:
+            self._call_soon()
         while True:
-            wake_at = until
+            wake_at = now if self.soon or self._has_tasks else until
             for loop in passing:
                 loop.serving = True
                 wake_at = min(wake_at, loop.due_at)
             events = poll(wake_at - now if wake_at > now else 0, EVENTS)
-            served = 0
+            served, self.crowded = 0, len(events) > 1
             for descriptor, _mask in events:
                 if descriptor == self._trio_descriptor:
                     trio_is_ready = True
@@ -110,6 +116,8 @@ class Poller(trio.abc.Instrument):
                         handler()
                     except BaseException as error:
                         owner.fail(error)
+            if self.soon:
+                self._call_soon()
             if passing:
                 _pass(passing, served)
             now = monotonic()
@@ -121,6 +129,15 @@ class Poller(trio.abc.Instrument):
         if timeout > 0 and (self._has_tasks or not trio_is_ready):
             # Trio would wait now for as long as it has said; a handler may have closed what was ready.
             os.eventfd_write(self._bell, 1)
+
+    def _call_soon(self) -> None:
+        """What these ask for themselves comes after the descriptors' next turn."""
+        soon, self.soon = self.soon, {}
+        for handler, owner in soon.items():
+            try:
+                handler()
+            except BaseException as error:
+                owner.fail(error)
 
     async def _serve_by_task(self) -> None:
         with self._by_task:

@@ -1,8 +1,8 @@
 """A trio stream over a non-blocking socket that others than trio may read and write as well.
 
 The proxy's relay engine works on the socket itself, between two turns of the task that owns the stream;
-trio's own streams do not give their socket away. The socket may be a plain one, an `ssl.SSLSocket`, or a
-`TlsSocket`, which tell "not now" by exceptions of their own.
+trio's own streams do not give their socket away. The socket may be a plain one, a `Channel`, an
+`ssl.SSLSocket`, or a `TlsSocket`; the last two tell "not now" by exceptions of their own.
 """
 
 import contextlib
@@ -10,12 +10,14 @@ import math
 import socket
 import ssl
 import struct
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
+from select import EPOLLIN, EPOLLOUT
 from typing import Any
 
 import trio
 
-from wolfscale.event_loop import serve
+from wolfscale.channels import Channel
+from wolfscale.event_loop import Descriptor, serve
 from wolfscale.tls_socket import RECEIVE_BYTES, TlsSocket
 
 NOT_NOW = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
@@ -45,7 +47,7 @@ class NonblockingStream(trio.abc.Stream):
 
     __slots__ = ("_first", "_turns", "on_closing", "socket", "torn_if_cancelled")
 
-    def __init__(self, sock: "socket.socket | TlsSocket") -> None:
+    def __init__(self, sock: socket.socket | TlsSocket | Channel) -> None:
         """Take over a connected socket."""
         sock.setblocking(False)
         self.socket = sock
@@ -57,6 +59,17 @@ class NonblockingStream(trio.abc.Stream):
     @property
     def plain_socket(self) -> socket.socket:
         """The socket that has addresses and options, whatever runs over it."""
+        inner = self._inner
+        return inner.carrier.plain_socket if isinstance(inner, Channel) else inner
+
+    @property
+    def descriptor(self) -> Descriptor:
+        """What an `EventLoop` watches."""
+        inner = self._inner
+        return inner if isinstance(inner, Channel) else inner.fileno()
+
+    @property
+    def _inner(self) -> socket.socket | Channel:
         return self.socket.plain if isinstance(self.socket, TlsSocket) else self.socket
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
@@ -73,9 +86,9 @@ class NonblockingStream(trio.abc.Stream):
             try:
                 return sock.recv(size)
             except (BlockingIOError, ssl.SSLWantReadError):
-                await self._wait(trio.lowlevel.wait_readable)
+                await self._wait(EPOLLIN)
             except ssl.SSLWantWriteError:
-                await self._wait(trio.lowlevel.wait_writable)
+                await self._wait(EPOLLOUT)
             except OSError as error:
                 raise self._broken(error) from error
 
@@ -103,7 +116,7 @@ class NonblockingStream(trio.abc.Stream):
             take(data)
             return until()
 
-        await serve(self.socket.fileno(), take_some)
+        await serve(self.descriptor, take_some)
 
     def send_first(self, data: bytes) -> None:
         """Have this sent together with what is sent first, where the other side needs it no sooner."""
@@ -126,9 +139,9 @@ class NonblockingStream(trio.abc.Stream):
                 try:
                     sent += sock.send(view[sent:])
                 except (BlockingIOError, ssl.SSLWantWriteError):
-                    await self._wait(trio.lowlevel.wait_writable)
+                    await self._wait(EPOLLOUT)
                 except ssl.SSLWantReadError:
-                    await self._wait(trio.lowlevel.wait_readable)
+                    await self._wait(EPOLLIN)
                 except OSError as error:
                     raise self._broken(error) from error
 
@@ -146,16 +159,16 @@ class NonblockingStream(trio.abc.Stream):
                 sock.do_handshake()
                 return
             except ssl.SSLWantReadError:
-                await self._wait(trio.lowlevel.wait_readable)
+                await self._wait(EPOLLIN)
             except ssl.SSLWantWriteError:
-                await self._wait(trio.lowlevel.wait_writable)
+                await self._wait(EPOLLOUT)
             except OSError as error:
                 raise self._broken(error) from error
 
     async def wait_send_all_might_not_block(self) -> None:
         """Wait until there is room to send."""
         await self._begin()
-        await self._wait(trio.lowlevel.wait_writable)
+        await self._wait(EPOLLOUT)
 
     async def send_eof(self) -> None:
         """Say that nothing follows; of no effect under TLS."""
@@ -190,7 +203,8 @@ class NonblockingStream(trio.abc.Stream):
             return
         if self.on_closing is not None:
             self.on_closing()
-        trio.lowlevel.notify_closing(self.socket.fileno())
+        if isinstance(descriptor := self.descriptor, int):
+            trio.lowlevel.notify_closing(descriptor)
         if farewell and isinstance(self.socket, ssl.SSLSocket | TlsSocket):
             # Sends the farewell, and then wants to hear the peer's, which nobody waits for.
             with contextlib.suppress(OSError, ValueError):
@@ -205,12 +219,17 @@ class NonblockingStream(trio.abc.Stream):
         else:
             await trio.lowlevel.checkpoint_if_cancelled()
 
-    async def _wait(self, until: Callable[[int], Awaitable[None]]) -> None:
+    async def _wait(self, mask: int) -> None:
         self._turns = 0
-        descriptor = self.socket.fileno()
-        if descriptor == -1:
+        if self.socket.fileno() == -1:
             raise trio.ClosedResourceError("the stream was closed by this side")
-        await until(descriptor)
+        descriptor = self.descriptor
+        if isinstance(descriptor, Channel):
+            await descriptor.wait(mask)
+        elif mask == EPOLLIN:
+            await trio.lowlevel.wait_readable(descriptor)
+        else:
+            await trio.lowlevel.wait_writable(descriptor)
 
     def _broken(self, error: OSError) -> trio.BrokenResourceError | trio.ClosedResourceError:
         if self.socket.fileno() == -1:
@@ -320,7 +339,7 @@ async def start_tls(
     """Continue a stream under TLS; the plain one is of no use any more.
 
     Args:
-        stream: over a plain socket.
+        stream: not under a `TlsSocket` yet.
         context: the certificate, and what is asked of the other side.
         server_side: which side this is.
         server_hostname: whom a client wants to reach.
@@ -329,7 +348,7 @@ async def start_tls(
     Raises:
         trio.BrokenResourceError: the handshake failed; the stream is closed.
     """
-    assert isinstance(stream.socket, socket.socket)
+    assert not isinstance(stream.socket, TlsSocket)
     secured = NonblockingStream(
         TlsSocket(
             stream.socket, context, server_side=server_side, server_hostname=server_hostname, first=first

@@ -4,6 +4,8 @@ import contextlib
 import socket
 import ssl
 
+from wolfscale.channels import Channel
+
 RECEIVE_BYTES = 1 << 16
 
 
@@ -19,7 +21,7 @@ class TlsSocket:
 
     def __init__(
         self,
-        sock: socket.socket,
+        sock: socket.socket | Channel,
         context: ssl.SSLContext,
         *,
         server_side: bool,
@@ -55,7 +57,7 @@ class TlsSocket:
         return self._socket.fileno()
 
     @property
-    def plain(self) -> socket.socket:
+    def plain(self) -> socket.socket | Channel:
         """The socket underneath, for its addresses and options."""
         return self._socket
 

@@ -1,5 +1,6 @@
 """A proxy without a MariaDB follows nodes that are streams in memory, and its sessions choose among them."""
 
+import contextlib
 import logging
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
@@ -90,10 +91,13 @@ class Network:
         except* ControlLost:
             pass
 
+    def turn(self, _address: str, _kind: str):
+        return contextlib.nullcontext()
+
     async def open_nonblocking_stream(
-        self, address: str, kind: str, header: bytes, **_options: object
+        self, address: str, kind: str, header: bytes = b"", **_options: object
     ) -> "Opened":
-        if kind == "confirmed-session":
+        if kind in ("shared-session", "confirmed-session"):
             raise StreamRefused(address, "a node that does not know it")
         self.opened.append((address, kind, header))
         return Opened()

@@ -3,6 +3,7 @@
 import socket
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ import trio
 from wolfscale.app.proxies.session_relay import relay_session
 from wolfscale.event_loop import EventLoop
 from wolfscale.node import Credentials
+from wolfscale.node.shared_link import SharedLink
 from wolfscale.node.tls import HOSTNAME
 from wolfscale.proxy.cluster.confirmed_socket import Heads
 from wolfscale.sockets import NonblockingStream, over_tls
@@ -20,9 +22,14 @@ MEGABYTES = bytes(range(251)) * 20_000
 LIMIT_SECONDS = 60
 
 
+@pytest.fixture(params=["a stream of its own", "a channel"])
+def relayed(request: pytest.FixtureRequest, tmp_path: Path):
+    return partial(_relayed, tmp_path, request.param == "a channel")
+
+
 @asynccontextmanager
-async def relayed(
-    directory: Path, committed: Callable[[], int] | None = None
+async def _relayed(
+    directory: Path, shared: bool, committed: Callable[[], int] | None = None
 ) -> AsyncIterator[tuple[NonblockingStream, trio.SocketStream]]:
     """Both ends of a session: what the peer's proxy has, and what the server has accepted."""
     path = directory / "server.sock"
@@ -40,11 +47,21 @@ async def relayed(
                 await peer.do_handshake()
             async with trio.open_nursery() as nursery:
                 await nursery.start(loop.run)
-                nursery.start_soon(relay_session, loop, leaders, str(path), HEADER, committed)
+
+                def serve(header: bytes, stream: NonblockingStream) -> None:
+                    nursery.start_soon(relay_session, loop, stream, str(path), header, committed)
+
+                links = [SharedLink(loop, peer), SharedLink(loop, leaders, serve)] if shared else []
+                if shared:
+                    peer = links[0].open(HEADER)
+                else:
+                    serve(HEADER, leaders)
                 accepted, _ = await listener.accept()
                 async with peer, trio.SocketStream(accepted) as server:
                     assert await received(server, len(HEADER)) == HEADER
                     yield peer, server
+                for link in links:
+                    link.close()
                 nursery.cancel_scope.cancel()
 
 
@@ -55,8 +72,8 @@ async def received(stream: trio.abc.ReceiveStream, size: int) -> bytes:
     return bytes(data)
 
 
-async def test_megabytes_go_both_ways_at_once(tmp_path: Path) -> None:
-    async with relayed(tmp_path) as ends, trio.open_nursery() as nursery:
+async def test_megabytes_go_both_ways_at_once(relayed) -> None:
+    async with relayed() as ends, trio.open_nursery() as nursery:
 
         async def check(stream: trio.abc.ReceiveStream) -> None:
             assert await received(stream, len(MEGABYTES)) == MEGABYTES
@@ -66,8 +83,8 @@ async def test_megabytes_go_both_ways_at_once(tmp_path: Path) -> None:
             nursery.start_soon(check, end)
 
 
-async def test_answer_that_nobody_reads_does_not_keep_the_next_command_back(tmp_path: Path) -> None:
-    async with relayed(tmp_path) as (peer, server), trio.open_nursery() as nursery:
+async def test_answer_that_nobody_reads_does_not_keep_the_next_command_back(relayed) -> None:
+    async with relayed() as (peer, server), trio.open_nursery() as nursery:
         nursery.start_soon(server.send_all, MEGABYTES)
         for command in (b"one", b"two"):
             await peer.send_all(command)
@@ -75,9 +92,9 @@ async def test_answer_that_nobody_reads_does_not_keep_the_next_command_back(tmp_
         assert await received(peer, len(MEGABYTES)) == MEGABYTES
 
 
-async def test_each_answer_says_what_is_committed_by_then(tmp_path: Path) -> None:
+async def test_each_answer_says_what_is_committed_by_then(relayed) -> None:
     numbers = iter(range(5, 100))
-    async with relayed(tmp_path, lambda: next(numbers)) as (peer, server):
+    async with relayed(lambda: next(numbers)) as (peer, server):
         heads = Heads()
         for sequence in (5, 6):
             await server.send_all(b"OK")
@@ -89,16 +106,16 @@ async def test_each_answer_says_what_is_committed_by_then(tmp_path: Path) -> Non
         assert await received(server, 8) == b"as it is"
 
 
-async def test_last_words_arrive_before_the_end(tmp_path: Path) -> None:
-    async with relayed(tmp_path) as (peer, server):
+async def test_last_words_arrive_before_the_end(relayed) -> None:
+    async with relayed() as (peer, server):
         await server.send_all(MEGABYTES[:100_000])
         await server.aclose()
         assert await received(peer, 100_000) == MEGABYTES[:100_000]
         assert await peer.receive_some() == b""
 
 
-async def test_server_hears_of_a_client_that_is_gone(tmp_path: Path) -> None:
-    async with relayed(tmp_path) as (peer, server):
+async def test_server_hears_of_a_client_that_is_gone(relayed) -> None:
+    async with relayed() as (peer, server):
         await peer.aclose()
         assert await server.receive_some() == b""
 

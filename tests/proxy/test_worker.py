@@ -12,7 +12,6 @@ from raw_client import raw_client
 from wolfscale import logs
 from wolfscale.app.proxies import worker
 from wolfscale.app.proxies.worker_options import WorkerOptions
-from wolfscale.node.dialer import Dialer
 from wolfscale.proxy.cluster.control_stream import serve_control
 from wolfscale.proxy.cluster.node_backends import open_local_socket
 from wolfscale.proxy.cluster.progress import Progress
@@ -39,11 +38,11 @@ async def test_worker_serves_what_its_control_stream_tells_and_ends_with_it(
             seen.append(name)
         return await node.account_rows(arguments["user"]) if name == "accounts" else None
 
-    async def open_leader(_dialer: Dialer, view: View, proxy_header: bytes) -> trio.abc.Stream:
+    async def open_leader(_links: object, view: View, proxy_header: bytes) -> trio.abc.Stream:
         assert view.writable
         return await node.open_leader(proxy_header)
 
-    monkeypatch.setattr(worker, "open_leader_session", open_leader)
+    monkeypatch.setattr(worker.LeaderLinks, "open", open_leader)
     listening = socket.create_server(("127.0.0.1", 0))
     node.address = listening.getsockname()
     proxy_end, node_end = socket.socketpair()

@@ -5,7 +5,7 @@ import os
 import socket
 import ssl
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass, field
 from typing import TypeVar
 
@@ -132,14 +132,7 @@ class Dialer:
 
         Raises: as `open_stream`.
         """
-        began = trio.current_time()
-        async with self._turns[address, kind]:
-            waited = trio.current_time() - began
-            if trio.current_effective_deadline() - trio.current_time() < min(waited, timeout):
-                # Its caller would give up in the middle. Where all have waited so long, none would succeed.
-                raise Unreachable(address, "too many connections are being opened to it at once")
-            if waited >= timeout and self._reached.get((address, kind), began) <= began:
-                raise Unreachable(address, f"no connection to it could be opened for {waited:.0f} s")
+        async with self.turn(address, kind, timeout):
             with _bounded(address, timeout):
                 transport = await _connect(address)
                 tune(transport.socket, kind)
@@ -153,9 +146,25 @@ class Dialer:
                     )
                 except trio.BrokenResourceError as error:
                     raise _lost(address, error) from error
-                taken = await self._greet(stream, address, Hello(kind=kind, header=header))
+                return await self._greet(stream, address, Hello(kind=kind, header=header))
+
+    @contextlib.asynccontextmanager
+    async def turn(self, address: str, kind: str, timeout: float = OPEN_TIMEOUT) -> AsyncIterator[None]:
+        """Wait for the turn to open something that may take so many seconds, and have it.
+
+        Raises:
+            Unreachable: there is no time left for it, or those before have all failed for as long.
+        """
+        began = trio.current_time()
+        async with self._turns[address, kind]:
+            waited = trio.current_time() - began
+            if trio.current_effective_deadline() - trio.current_time() < min(waited, timeout):
+                # Its caller would give up in the middle. Where all have waited so long, none would succeed.
+                raise Unreachable(address, "too many connections are being opened to it at once")
+            if waited >= timeout and self._reached.get((address, kind), began) <= began:
+                raise Unreachable(address, f"no connection to it could be opened for {waited:.0f} s")
+            yield
             self._reached[address, kind] = trio.current_time()
-            return taken
 
     async def _greet(self, stream: _StreamT, address: str, hello: Hello) -> _StreamT:
         taken = False

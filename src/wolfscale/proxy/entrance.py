@@ -9,6 +9,7 @@ from select import EPOLLIN
 import trio
 
 from wolfscale import logs
+from wolfscale.event_loop import Descriptor
 from wolfscale.proxy.relay.engine import Engine
 from wolfscale.sockets import NonblockingStream
 
@@ -34,7 +35,7 @@ async def accept_clients(
     """
     full = logs.Repetition()
 
-    def accept(listening: socket.socket, descriptor: int) -> None:
+    def accept(listening: socket.socket, descriptor: Descriptor) -> None:
         try:
             accepted, _ = listening.accept()
         except (BlockingIOError, ConnectionError):

@@ -16,6 +16,7 @@ from wolfscale.app.proxies.session_relay import relay_session
 from wolfscale.changes import Changes
 from wolfscale.event_loop import EventLoop
 from wolfscale.node.reception import Reception
+from wolfscale.node.shared_link import SharedLink
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.sockets import NonblockingStream
 
@@ -54,6 +55,24 @@ class PeerSessions:
             return
         committed = partial(self._views.progress.committed_in, self._views.current.term)
         await self._relay(header, stream, committed)
+
+    async def serve_shared(self, kind: str, _header: bytes, stream: NonblockingStream) -> None:
+        """On the leader's MariaDB, each on a channel of the stream."""
+
+        async def serve_one(header: bytes, channel: NonblockingStream) -> None:
+            try:
+                await self.serve_confirmed(kind, header, channel)
+            except trio.BrokenResourceError as error:
+                log.debug("a stream ended", kind=kind, reason=str(error))
+            finally:
+                channel.close()
+
+        async with trio.open_nursery() as nursery:
+            link = SharedLink(self._loop, stream, lambda *opened: nursery.start_soon(serve_one, *opened))
+            try:
+                await link.ended.wait()
+            finally:
+                link.close()
 
     async def serve_reading(self, _kind: str, header: bytes, stream: NonblockingStream) -> None:
         """On this node's, which the proxy keeps to reads as one beside it does."""

@@ -1,7 +1,7 @@
 """The leader's end of a follower's client session: bytes between a peer stream and MariaDB's socket.
 
-A follower's proxy opens a stream of kind `confirmed-session` whose header is the PROXY protocol header that
-MariaDB shall read first; an older one, of kind `session`. Nothing is parsed here; a session that ends on
+A follower's proxy opens a channel whose header is the PROXY protocol header that MariaDB shall read first; an
+older one, a stream of kind `confirmed-session` or `session`. Nothing is parsed here; a session that ends on
 either side ends on both.
 """
 
@@ -55,7 +55,7 @@ class _End:
 
     def __init__(self, stream: NonblockingStream) -> None:
         self.socket = stream.socket
-        self.descriptor = stream.socket.fileno()
+        self.descriptor = stream.descriptor
         self.unsent: memoryview | bytes = b""
         self.mask = 0
         self.other = self
@@ -108,10 +108,13 @@ class _Session:
                     return
                 if other.committed is not None:
                     data = confirmed(data, other.committed())
-                other.unsent = memoryview(data)
-                _send(other)
+                other.unsent = data
+                sent = other.socket.send(data)
+                other.unsent = b"" if sent == len(data) else memoryview(data)[sent:]
+                if other.unsent:
+                    _send(other)
         except NOT_NOW:
-            pass  # there is nothing to receive
+            pass  # there is nothing to receive, or no room
         except OSError:
             self._end()
             return

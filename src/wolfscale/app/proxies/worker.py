@@ -11,7 +11,8 @@ import trio
 
 from wolfscale import logs
 from wolfscale.app.proxies.client_tls import client_tls
-from wolfscale.app.proxies.leader_session import open_leader_session, open_log
+from wolfscale.app.proxies.leader_links import KIND, LeaderLinks
+from wolfscale.app.proxies.leader_session import open_log
 from wolfscale.app.proxies.peer_sessions import PeerSessions, serve_passed_on
 from wolfscale.app.proxies.priority import go_ahead
 from wolfscale.app.proxies.worker_options import WorkerOptions, decoded
@@ -59,6 +60,7 @@ async def _run(options: WorkerOptions) -> None:
     else:
         credentials = Credentials.from_secret(options.secret, options.name)
     dialer = Dialer(credentials)
+    leader_links = LeaderLinks(dialer)
     clients = socket.socket(fileno=options.listen_descriptor)
     peers = socket.socket(fileno=options.peers_descriptor)
     control_socket = socket.socket(fileno=options.control_descriptor)
@@ -72,7 +74,7 @@ async def _run(options: WorkerOptions) -> None:
     async def open_leader(view: View, proxy_header: bytes) -> trio.abc.Stream:
         if view.is_leader:
             return await open_local_socket(view, proxy_header)
-        return await open_leader_session(dialer, view, proxy_header)
+        return await leader_links.open(view, proxy_header)
 
     async def open_own_log(view: View, request: bytes) -> trio.abc.Stream:
         return await open_log(dialer, view.address, request)
@@ -80,6 +82,7 @@ async def _run(options: WorkerOptions) -> None:
     try:
         async with stream, trio.open_nursery() as nursery:
             await nursery.start(control.run)
+            nursery.start_soon(leader_links.run)
             listener = Listener(
                 ControlledBackends(control, open_leader, open_own_log),
                 bounds=Bounds(
@@ -142,6 +145,7 @@ async def _serve_peers(peers: socket.socket, credentials: Credentials, control: 
     sessions = PeerSessions(loop, control.views)
     reception = Reception(credentials)
     reception.handle("confirmed-session", sessions.serve_confirmed)
+    reception.handle(KIND, sessions.serve_shared)
     reception.handle("read-session", sessions.serve_reading)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(loop.run)

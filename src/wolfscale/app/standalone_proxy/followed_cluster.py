@@ -13,6 +13,7 @@ import msgspec
 import trio
 
 from wolfscale import logs
+from wolfscale.app.proxies.leader_links import LeaderLinks
 from wolfscale.node.dialer import Dialer
 from wolfscale.node.errors import NodeError, StreamRefused
 from wolfscale.proxy.cluster.control_stream import ControlClient, Handler
@@ -105,6 +106,7 @@ class FollowedCluster:
         self.handler: Handler | None = None
         """Answers what a node asks the proxy."""
         self.dialer = dialer
+        self.leader_links = LeaderLinks(dialer)
         self._peers = tuple(peers)
         self._limits = limits or Limits()
         self._quiet = quiet
@@ -121,6 +123,7 @@ class FollowedCluster:
         """Follow the cluster's nodes until cancelled."""
         scopes: dict[str, trio.CancelScope] = {}
         async with trio.open_nursery() as nursery:
+            nursery.start_soon(self.leader_links.run)
             nursery.start_soon(self._look_regularly)
             while True:
                 members = self.views.current.peers

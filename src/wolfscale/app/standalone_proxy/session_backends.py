@@ -10,7 +10,7 @@ from contextlib import contextmanager
 import msgspec
 import trio
 
-from wolfscale.app.proxies.leader_session import open_leader_session, open_log
+from wolfscale.app.proxies.leader_session import open_log
 from wolfscale.app.standalone_proxy.followed_cluster import FollowedCluster, FollowedNode
 from wolfscale.mysql.binlog.log_request import LogRequest
 from wolfscale.node.errors import NodeError
@@ -142,4 +142,4 @@ class SessionBackends:
 
     async def open_leader(self, proxy_header: bytes) -> trio.abc.Stream:
         """A stream to the leader's MariaDB, which gets the PROXY header first."""
-        return await open_leader_session(self._cluster.dialer, self._cluster.views.current, proxy_header)
+        return await self._cluster.leader_links.open(self._cluster.views.current, proxy_header)

@@ -9,6 +9,7 @@ from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.mysql.handshake import Greeting, HandshakeResponse, build_tls_request
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.sockets import NonblockingStream, start_tls
+from wolfscale.tls_socket import TlsSocket
 
 
 def _unverified() -> ssl.SSLContext:
@@ -34,12 +35,11 @@ async def begin_tls(packets: PacketStream, greeting: Greeting, response: Handsha
         build_tls_request(response.capabilities, response.max_packet_bytes, response.collation)
     )
     stream = packets.stream
-    if isinstance(stream, NonblockingStream) and stream.socket is stream.plain_socket:
+    if isinstance(stream, NonblockingStream) and not isinstance(stream.socket, TlsSocket):
         try:
             packets.stream = await start_tls(stream, _unverified(), server_side=False)
         except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
             raise ConnectionLost(f"MariaDB's TLS handshake failed: {error}") from error
     else:
-        # TLS within the link's: the relay engine does not carry that, the session's task does.
         await packets.start_tls(_unverified(), server_side=False)
     return int(Capability.SSL)

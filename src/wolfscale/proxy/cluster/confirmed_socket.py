@@ -6,6 +6,7 @@ leader puts a head before everything that its MariaDB sends. The other direction
 
 import struct
 
+from wolfscale.channels import Carrier, Channel
 from wolfscale.sockets import NonblockingStream, SslSocket
 
 _HEAD = struct.Struct(">QI")
@@ -78,7 +79,24 @@ class ConfirmedSocket(SslSocket):
                 return data
 
 
+class ConfirmedChannel(Channel):
+    """The same of a link that sessions share."""
+
+    __slots__ = ("heads",)
+
+    def __init__(self, carrier: Carrier, number: int) -> None:
+        super().__init__(carrier, number)
+        self.heads = Heads()
+
+    def recv(self, size: int) -> bytes:
+        """As `Channel`."""
+        while data := super().recv(size):
+            if data := self.heads.feed(data):
+                break
+        return data
+
+
 def heads_of(stream: object) -> Heads | None:
     """What the leader says with its answers on a stream; None: nothing."""
     sock = stream.socket if isinstance(stream, NonblockingStream) else None
-    return sock.heads if isinstance(sock, ConfirmedSocket) else None
+    return sock.heads if isinstance(sock, ConfirmedSocket | ConfirmedChannel) else None

@@ -17,7 +17,7 @@ from typing import Protocol
 
 import trio
 
-from wolfscale.event_loop import EventLoop
+from wolfscale.event_loop import Descriptor, EventLoop
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.sockets import NonblockingStream
@@ -45,7 +45,7 @@ class Arrival(Enum):
     """Nothing has come: the task was called by `Lane.call_idle_task`."""
 
 
-Handler = Callable[[int], None]
+Handler = Callable[[Descriptor], None]
 """Called with the descriptor that is ready."""
 
 
@@ -78,11 +78,11 @@ class Engine:
             for response in list(self._held):
                 response.on_view()
 
-    def watch(self, descriptor: int, mask: int, handler: Handler) -> None:
+    def watch(self, descriptor: Descriptor, mask: int, handler: Handler) -> None:
         """Call the handler whenever the descriptor is ready; in place of what was watched there before."""
         self._loop.watch(descriptor, partial(handler, descriptor), mask)
 
-    def forget(self, descriptor: int) -> None:
+    def forget(self, descriptor: Descriptor) -> None:
         """Watch it no more; before it is closed."""
         self._loop.forget(descriptor)
 
@@ -111,6 +111,6 @@ class BackendSocket:
         self.stream = stream
         self.receive = stream.socket.recv
         self.send = stream.socket.send
-        self.descriptor = stream.socket.fileno()
+        self.descriptor = stream.descriptor
         self.watched = False
         stream.on_closing = lambda: on_closing(self)

@@ -5,6 +5,7 @@ from select import EPOLLIN, EPOLLOUT
 
 import trio
 
+from wolfscale.event_loop import Descriptor
 from wolfscale.mysql.framing import read_header
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import BackendConnection
@@ -155,7 +156,7 @@ class Lane:
 
     # The client has sent something.
 
-    def on_client(self, _descriptor: int) -> None:
+    def on_client(self, _descriptor: Descriptor) -> None:
         """The client's socket is readable."""
         # Not `self._receive(...)`: a slot is read fast as an attribute, but not as the method of a call.
         receive = self._receive
@@ -244,7 +245,7 @@ class Lane:
 
     # A back end has sent something, or has room again.
 
-    def on_backend(self, descriptor: int) -> None:
+    def on_backend(self, descriptor: Descriptor) -> None:
         """A back end's socket is readable; or writable, if that was waited for."""
         end = self._end
         if end is None or end.descriptor != descriptor or self._holding:
@@ -392,7 +393,7 @@ class Lane:
         self._outbound = self._outbound[sent:]
         return not self._outbound
 
-    def _on_room(self, _descriptor: int) -> None:
+    def _on_room(self, _descriptor: Descriptor) -> None:
         """The client takes more; the response goes on."""
         if not self._send_outbound():
             return
@@ -407,7 +408,7 @@ class Lane:
         mask = EPOLLIN | EPOLLOUT if self._request else EPOLLIN
         self._engine.watch(end.descriptor, mask, self.on_backend)
 
-    def _on_room_at_the_end(self, _descriptor: int) -> None:
+    def _on_room_at_the_end(self, _descriptor: Descriptor) -> None:
         if self._send_outbound():
             self._turn_away()
             self._guarded(self._next)

@@ -1,0 +1,121 @@
+"""The links over which a proxy's sessions reach the leader's MariaDB, many on each."""
+
+from dataclasses import dataclass, field
+from select import EPOLLIN
+
+import trio
+
+from wolfscale.app.proxies.leader_session import open_leader_session
+from wolfscale.event_loop import EventLoop
+from wolfscale.node.dialer import OPEN_TIMEOUT, Dialer
+from wolfscale.node.errors import NodeError, StreamRefused, Unreachable
+from wolfscale.node.shared_link import SharedLink
+from wolfscale.proxy.cluster.confirmed_socket import ConfirmedChannel
+from wolfscale.proxy.cluster.view import View
+from wolfscale.sockets import NonblockingStream
+
+KIND = "shared-session"
+SESSIONS = 100
+"""On one link. Each is served by one of the leader's workers, so that many sessions are spread over all."""
+
+
+@dataclass(slots=True, kw_only=True)
+class _Leader:
+    """The leader of one term.
+
+    Attributes:
+        shares: false if it takes a stream for each session only: it is older, or runs no proxy.
+        dialing: held while a link is opened.
+        failure: of the newest attempt that has failed.
+    """
+
+    address: str
+    term: int
+    links: list[SharedLink] = field(default_factory=list)
+    shares: bool = True
+    dialing: trio.Lock = field(default_factory=trio.Lock)
+    failure: NodeError | None = None
+
+    def link_with_room(self) -> SharedLink | None:
+        return next(
+            (link for link in self.links if link.takes_channels and len(link.channels) < SESSIONS), None
+        )
+
+
+class LeaderLinks:
+    """Those of one process."""
+
+    def __init__(self, dialer: Dialer) -> None:
+        self._dialer = dialer
+        self._loop = EventLoop()
+        self._leader = _Leader(address="", term=0)
+        self._links: list[SharedLink] = []
+
+    async def run(self) -> None:
+        """Serve them until cancelled; then close all."""
+        try:
+            await self._loop.run()
+        finally:
+            for link in self._links:
+                link.close()
+
+    async def open(self, view: View, proxy_header: bytes) -> trio.abc.Stream:
+        """Open a stream to the leader's MariaDB, which gets the PROXY header first.
+
+        Raises:
+            OSError: there is no leader that takes writes, or it cannot be reached.
+        """
+        leader = self._leader_of(view)
+        if leader is not None and leader.shares:
+            try:
+                # Until MariaDB has greeted: thousands that logged in together would all take too long.
+                async with self._dialer.turn(leader.address, "channel"):
+                    link = leader.link_with_room() or await self._dial(leader)
+                    return await _open_channel(link, leader.address, proxy_header)
+            except StreamRefused:
+                leader.shares = False
+            except NodeError as error:
+                raise OSError(str(error)) from error
+        return await open_leader_session(self._dialer, view, proxy_header)
+
+    def _leader_of(self, view: View) -> _Leader | None:
+        """Each term has links of its own: one from before may lead to a machine that has been lost since."""
+        if view.leader_address is None or not view.writable:
+            return None
+        if (view.leader_address, view.term) != (self._leader.address, self._leader.term):
+            for link in self._links:
+                link.retire()
+            self._leader = _Leader(address=view.leader_address, term=view.term)
+        return self._leader
+
+    async def _dial(self, leader: _Leader) -> SharedLink:
+        """Open a link; those who need one at the same time share the attempt, and its failure."""
+        known = leader.failure
+        async with leader.dialing:
+            if link := leader.link_with_room():
+                return link
+            if leader.failure is not None and leader.failure is not known:
+                raise leader.failure
+            try:
+                stream = await self._dialer.open_nonblocking_stream(leader.address, KIND)
+            except NodeError as error:
+                leader.failure = error
+                raise
+            link = SharedLink(self._loop, stream)
+            for links in (leader.links, self._links):
+                links[:] = [*(other for other in links if not other.ended.is_set()), link]
+            return link
+
+
+async def _open_channel(link: SharedLink, address: str, proxy_header: bytes) -> NonblockingStream:
+    stream = link.open(proxy_header, ConfirmedChannel)
+    assert isinstance(stream.socket, ConfirmedChannel)
+    try:
+        with trio.move_on_after(OPEN_TIMEOUT):
+            await stream.socket.wait(EPOLLIN)
+            return stream
+        link.retire()
+        raise Unreachable(address, f"no answer within {OPEN_TIMEOUT:g} s")
+    except BaseException:
+        stream.close()
+        raise

@@ -1,0 +1,116 @@
+"""A proxy's sessions share links to the leader, or have streams of their own to an older one."""
+
+import socket
+from contextlib import asynccontextmanager
+
+import msgspec
+import pytest
+import trio
+from node_cluster import SECRET, cluster
+
+from wolfscale.app.proxies import leader_links
+from wolfscale.app.proxies.leader_links import KIND, LeaderLinks
+from wolfscale.node import Dialer
+from wolfscale.node.shared_link import SharedLink
+from wolfscale.proxy.cluster.confirmed_socket import confirmed, heads_of
+from wolfscale.proxy.cluster.view import View
+
+
+def view_of(address):
+    return View(node="n", term=1, leader="m", leader_address=address, writable=True)
+
+
+@asynccontextmanager
+async def leader(directory, *, shares=True):
+    """Greets each session with its header, but for `silent`; gives our links, a view, and its links."""
+    links = []
+
+    def greet(header, stream):
+        if header != b"silent":
+            stream.socket.send(confirmed(header, 7))
+
+    async def serve_shared(_kind, _header, stream):
+        links.append(link := SharedLink(one.node.loop, stream, greet))
+        await link.ended.wait()
+
+    async def serve_one(_kind, header, stream):
+        greet(header, stream)
+
+    kind, handler = (KIND, serve_shared) if shares else ("confirmed-session", serve_one)
+    async with cluster(directory) as nodes, trio.open_nursery() as nursery:
+        one = await nodes.start(
+            "node-1", bootstrap=True, prepare=lambda node: node.handle_stream(kind, handler)
+        )
+        ours = LeaderLinks(Dialer.from_secret(SECRET, "test"))
+        nursery.start_soon(ours.run)
+        yield ours, view_of(one.node.address), links
+        nursery.cancel_scope.cancel()
+
+
+async def greeted(ours, view, header):
+    stream = await ours.open(view, header)
+    assert await stream.receive_some() == header
+    assert heads_of(stream).committed_sequence == 7
+    return stream
+
+
+async def test_sessions_that_come_together_fill_one_link_after_the_other(tmp_path):
+    async with leader(tmp_path) as (ours, view, links):
+        async with trio.open_nursery() as nursery:
+            for number in range(250):
+                nursery.start_soon(greeted, ours, view, b"%d" % number)
+        assert [len(link.channels) for link in links] == [100, 100, 50]
+
+
+async def test_next_term_has_its_own_link_and_the_old_one_ends_with_its_sessions(tmp_path):
+    async with leader(tmp_path) as (ours, view, links):
+        old = await greeted(ours, view, b"old")
+        await greeted(ours, msgspec.structs.replace(view, term=2), b"new")
+        assert [link.ended.is_set() for link in links] == [False, False]
+        await old.aclose()
+        await links[0].ended.wait()
+
+
+async def test_link_that_was_lost_or_does_not_answer_is_replaced(tmp_path, monkeypatch):
+    async with leader(tmp_path) as (ours, view, links):
+        first = await greeted(ours, view, b"first")
+        links[0].close()
+        with pytest.raises(trio.BrokenResourceError):
+            await first.receive_some()
+        with monkeypatch.context() as patch:
+            patch.setattr(leader_links, "OPEN_TIMEOUT", 0.01)
+            with pytest.raises(OSError, match="no answer"):
+                await ours.open(view, b"silent")
+        await links[1].ended.wait()
+        await greeted(ours, view, b"third")
+
+
+async def test_older_leader_gets_a_stream_for_each_session(tmp_path):
+    async with leader(tmp_path, shares=False) as (ours, view, _):
+        for header in (b"one", b"two"):
+            await (await greeted(ours, view, header)).aclose()
+
+
+async def test_sessions_share_the_failure_to_reach_the_leader():
+    attempts = 0
+
+    async def hang_up(listener):
+        nonlocal attempts
+        while True:
+            accepted, _ = await listener.accept()
+            attempts += 1
+            accepted.close()
+
+    async def fail(view):
+        with pytest.raises(OSError, match="lost"):
+            await ours.open(view, b"")
+
+    ours = LeaderLinks(Dialer.from_secret(SECRET, "test"))
+    with trio.socket.from_stdlib_socket(socket.create_server(("127.0.0.1", 0))) as listener:
+        async with trio.open_nursery() as serving:
+            serving.start_soon(hang_up, listener)
+            async with trio.open_nursery() as nursery:
+                for _ in range(10):
+                    nursery.start_soon(fail, view_of(f"127.0.0.1:{listener.getsockname()[1]}"))
+            serving.cancel_scope.cancel()
+    assert attempts == 1
