@@ -312,7 +312,13 @@ class Rig:
 
     async def differences(self) -> list[str]:
         """Compare everything that the servers hold, and see that all can be read; they must be level."""
-        found = {m.name: await contents(m.database) for m in self.members.values()}
+        while True:
+            newest = self.log.newest_sequence()
+            found = {m.name: await contents(m.database) for m in self.members.values()}
+            if self.log.newest_sequence() == newest:
+                break
+            # The primary has committed a marker row between the servers' answers.
+            await self.level()
         keys = {key for held in found.values() for key in held}
         unreadable = {key for held in found.values() for key, value in held.items() if value == "None"}
         return [f"{key} cannot be read" for key in sorted(unreadable)] + [

@@ -14,6 +14,7 @@ from fault_seeds import CHAOS, chance_from
 from fault_workload import SCHEMA, Workload
 
 from wolfscale.demo.writers import connect
+from wolfscale.mysql.error_numbers import Errno
 from wolfscale.testing.loop_disk import why_unavailable
 
 pytestmark = pytest.mark.faults
@@ -51,18 +52,21 @@ async def test_power_cuts_of_everybody_during_ddl_need_no_hand() -> None:
         with Workload([disks.client_of(n) for n in disks.cluster.numbers], seed=chance.random()) as workload:
             for turn in range(2 if CHAOS else 1):
                 leader = await disks.cluster.wait_writable()
-                began = threading.Event()
+                began, cut = threading.Event(), threading.Event()
                 async with trio.open_nursery() as nursery:
-                    nursery.start_soon(trio.to_thread.run_sync, _run_ddl, disks, leader, turn, began)
+                    nursery.start_soon(trio.to_thread.run_sync, _run_ddl, disks, leader, turn, began, cut)
                     await until(began.is_set)
                     await trio.sleep(chance.uniform(0.5, 1.0))
+                    cut.set()
                     await disks.cut_power(*disks.cluster.numbers)
                 await disks.restore_power(*disks.cluster.numbers)
                 await disks.all_serve()
                 await disks.check(workload)
 
 
-def _run_ddl(disks: DiskCluster, number: int, turn: int, began: threading.Event) -> None:
+def _run_ddl(
+    disks: DiskCluster, number: int, turn: int, began: threading.Event, cut: threading.Event
+) -> None:
     """Run through a node's proxy what is no plain transaction, until the power is gone; blocks."""
     try:
         connection = connect(disks.cluster.node(number).mysql_port)
@@ -80,13 +84,25 @@ def _run_ddl(disks: DiskCluster, number: int, turn: int, began: threading.Event)
                     f"CREATE USER made_{turn}_{name}@localhost",
                     f"DROP TABLE made_{turn}_{name}",
                 ):
-                    cursor.execute(statement)
+                    while _is_deadlocked(cursor, statement) and not cut.is_set():
+                        pass
                     began.set()
     except pymysql.MySQLError as error:
-        if not began.is_set():
-            raise AssertionError(f"no DDL went through: {error}") from error
+        if not cut.is_set():
+            raise AssertionError(f"the DDL has ended before the power did: {error}") from error
     finally:
         connection._force_close()  # type: ignore[attr-defined]
+
+
+def _is_deadlocked(cursor: pymysql.cursors.Cursor, statement: str) -> bool:
+    """Run it; whether it has given way to a writer of the table that it copies."""
+    try:
+        cursor.execute(statement)
+    except pymysql.OperationalError as error:
+        if error.args[0] != Errno.LOCK_DEADLOCK:
+            raise
+        return True
+    return False
 
 
 async def _cut_leader(disks: DiskCluster, workload: Workload, chance: random.Random) -> None:
