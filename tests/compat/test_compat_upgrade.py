@@ -1,0 +1,81 @@
+"""A cluster of the released version is upgraded node by node while clients write through all of them."""
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import trio
+
+from wolfscale.app.node.database_access import admin_connection_info
+from wolfscale.demo.accounts import DATABASE
+from wolfscale.demo.cluster import DemoCluster
+from wolfscale.demo.comparison import compare_servers, judge, written_keys
+from wolfscale.demo.conditions import level, serving
+from wolfscale.demo.plan import ClusterPlan
+from wolfscale.demo.writers import CREATE_TABLE, Writers, connect
+from wolfscale.testing.mariadb import scratch_directory
+
+pytestmark = pytest.mark.compat
+
+RELEASED = "7ecdba3"
+REPOSITORY = Path(__file__).parents[2]
+
+
+def source_of(commit, directory):
+    archive = subprocess.run(
+        ["git", "archive", commit, "src"], cwd=REPOSITORY, capture_output=True, check=True
+    )
+    subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
+    return directory / "src"
+
+
+def write_and_read(port, number):
+    with connect(port) as client, client.cursor() as cursor:
+        cursor.execute("INSERT INTO steps VALUES (%s)", (number,))
+        cursor.execute("SELECT MAX(id) FROM steps")
+        assert cursor.fetchone() == (number,)
+
+
+@pytest.mark.parametrize("leader_first", [True, False], ids=["leader first", "leader last"])
+async def test_rolling_upgrade_loses_nothing_and_copies_nothing(leader_first, tmp_path, monkeypatch):
+    directory = scratch_directory("ws-upgrade-")
+    cluster = DemoCluster(ClusterPlan.with_free_ports(directory / "cluster"), access=admin_connection_info)
+    steps = iter(range(1, 100))
+
+    async def try_every_node():
+        await cluster.wait_for(serving(*cluster.numbers), "all nodes to serve")
+        await cluster.wait_writable()
+        for port in ports:
+            await trio.to_thread.run_sync(write_and_read, port, next(steps))
+        assert await writers.wait_acknowledged(100)
+
+    try:
+        with monkeypatch.context() as released:
+            released.setenv("PYTHONPATH", str(source_of(RELEASED, tmp_path)))
+            asked = [sys.executable, "-c", "import wolfscale; print(wolfscale.__file__)"]
+            assert (await trio.run_process(asked, capture_stdout=True)).stdout.startswith(bytes(tmp_path))
+            await cluster.start()
+        await cluster.on_writable(
+            [f"USE {DATABASE}", CREATE_TABLE, "CREATE TABLE steps (id INT PRIMARY KEY)"]
+        )
+        leader = await cluster.wait_writable()
+        ports = [cluster.node(number).mysql_port for number in cluster.numbers]
+        logged = {number: cluster.node(number).log_path.stat().st_size for number in cluster.numbers}
+        writers = Writers(ports)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(writers.run)
+            for number in sorted(cluster.numbers, key=lambda number: (number == leader) != leader_first):
+                assert await cluster.terminate(number) == 0
+                cluster.launch(number)
+                await try_every_node()
+            writers.stop()
+        await cluster.wait_for(level(*cluster.numbers), "all nodes to be level")
+        assert (await compare_servers(cluster, cluster.numbers)).differences == ()
+        assert judge(writers.record, await written_keys(cluster, leader, DATABASE)) == []
+        for number, since in logged.items():
+            assert b"clone" not in cluster.node(number).log_path.read_bytes()[since:]
+    finally:
+        await cluster.stop()
+    shutil.rmtree(directory)
