@@ -1,7 +1,7 @@
 """`python -m bench`: everything side by side in one run; writes its sections of docs/performance.md.
 
-python -m bench [--rounds 3] [--seconds 8] [--threads 1,16,64] [--dry-run]
-    [--only commits|large|everyday|disks|throughput|outages|relay|levels|connections]
+python -m bench [--rounds 3] [--seconds 8] [--threads 1,16,64] [--minutes 5] [--dry-run]
+    [--only commits|large|everyday|disks|throughput|outages|relay|levels|connections|footprint]
 """
 
 import argparse
@@ -16,7 +16,7 @@ from pathlib import Path
 
 import trio
 
-from bench import commits, connections, disks, everyday, large, levels, relay
+from bench import commits, connections, disks, everyday, footprint, large, levels, relay
 from bench.connections import BASE
 from bench.outages import longest_gap
 from bench.report import made_by, write_sections
@@ -29,6 +29,7 @@ from wolfscale.demo.plan import ClusterPlan, Settings
 
 SECTIONS = (
     *("commits", "large", "everyday", "disks", "throughput", "outages", "relay", "levels", "connections"),
+    "footprint",
 )
 SCRIPTS = ("oltp_point_select", "oltp_write_only", "oltp_insert")
 PEER_PACKAGES = ("sysbench", "galera-4", "rsync", "haproxy", "gcc", "libc6-dev")
@@ -44,6 +45,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=8)
     parser.add_argument("--threads", default="1,16,64")
+    parser.add_argument("--minutes", type=int, default=5, help="of load, for the footprint")
     parser.add_argument("--only", choices=SECTIONS)
     parser.add_argument("--dry-run", action="store_true", help="print the sections only")
     arguments = parser.parse_args()
@@ -78,6 +80,9 @@ def main() -> None:
             sections.append(levels.section(trio.run(reading, directory, rounds, seconds), rounds, seconds))
         if only in (None, "connections"):
             sections.append(connections.section(trio.run(connecting, directory, rounds), rounds))
+        if only in (None, "footprint"):
+            taken = trio.run(enduring, directory, arguments.minutes)
+            sections.append(footprint.section(*taken, arguments.minutes))
         print("\n".join(sections))
         if not arguments.dry_run:
             write_sections(*sections)
@@ -221,6 +226,12 @@ async def connecting(directory: Path, rounds: int) -> connections.Found:
     """Measure new connections, and thousands of open ones."""
     async with _running(directory / "wolfscale-connections", connections.settings(range(1, 4))) as cluster:
         return await connections.connections(cluster, directory, rounds=rounds)
+
+
+async def enduring(directory: Path, minutes: int) -> tuple[dict[str, footprint.Footprint], int]:
+    """Measure what nodes take while idle, and under long load."""
+    async with _running(directory / "wolfscale-footprint") as cluster:
+        return await footprint.footprint(cluster, minutes=minutes)
 
 
 def throughput_section(rates: Rates, rounds: int, seconds: int) -> str:

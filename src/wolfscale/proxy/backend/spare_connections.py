@@ -1,7 +1,7 @@
 """Connections to MariaDB whose sessions have ended, for those that begin.
 
-A new connection is much for a client that connects for each request: to another node's server it costs two
-TLS handshakes, to the one beside the node a thread there and a greeting to wait for. So an ended session
+A new connection is much for a client that connects for each request: it costs a thread of the server's,
+and a greeting to wait for, from another node's with a journey there. So an ended session
 leaves its own here for some seconds, and a session whose client comes from the same address takes it over. It
 logs in on it as any client does with COM_CHANGE_USER: account, password and grants are looked at anew.
 """
