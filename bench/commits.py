@@ -1,9 +1,7 @@
 """Commits beside MariaDB's own semi-synchronous replication: how many a second, and what each costs whom."""
 
-import os
 import statistics
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -14,6 +12,7 @@ from bench.servers import galera, semi_sync, wait_applied
 from bench.sysbench import Endpoint, prepare, run
 from wolfscale.demo.cluster import DemoCluster
 from wolfscale.demo.conditions import level
+from wolfscale.demo.processes import processor_seconds
 
 SCRIPTS = ("oltp_insert", "oltp_write_only")
 NATIVE = "semi-synchronous"
@@ -114,14 +113,7 @@ def _name(pid: int) -> str:
 
 
 def _seconds_used(processes: Mapping[str, Iterable[int]]) -> dict[str, float]:
-    return {name: sum(_seconds(pid) for pid in pids) for name, pids in processes.items()}
-
-
-def _seconds(pid: int) -> float:
-    with suppress(OSError):
-        fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-    return 0.0
+    return {name: sum(map(processor_seconds, pids)) for name, pids in processes.items()}
 
 
 def _clients(count: int) -> str:

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import trio
 
-from bench.commits import children, proxies
+from bench.commits import proxies
 from bench.sysbench import prepare, run
-from wolfscale.demo.cluster import DemoCluster
+from wolfscale.demo.cluster import DemoCluster, Part
 from wolfscale.demo.conditions import level
 from wolfscale.demo.processes import processor_seconds
 
@@ -41,8 +41,8 @@ async def footprint(cluster: DemoCluster, *, minutes: int) -> tuple[dict[str, Fo
     await cluster.wait_for(level(*cluster.numbers), "all nodes to be level")
     processes = {}
     for number in cluster.numbers:
-        name, node = "leader" if number == leader else f"follower {number}", cluster.process_id(number)
-        [worker] = set(children(node)) - set(cluster.mariadb_process_ids(number))
+        name = "leader" if number == leader else f"follower {number}"
+        node, worker = cluster.process_ids(number, Part.NODE)
         processes |= {f"{name}: node": node, f"{name}: proxy": worker}
     await trio.sleep(SETTLE_SECONDS)
     before = {name: processor_seconds(pid) for name, pid in processes.items()}

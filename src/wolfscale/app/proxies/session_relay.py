@@ -108,13 +108,10 @@ class _Session:
                     return
                 if other.committed is not None:
                     data = confirmed(data, other.committed())
-                other.unsent = data
-                sent = other.socket.send(data)
-                other.unsent = b"" if sent == len(data) else memoryview(data)[sent:]
-                if other.unsent:
-                    _send(other)
+                other.unsent = memoryview(data)
+                _send(other)
         except NOT_NOW:
-            pass  # there is nothing to receive, or no room
+            pass  # there is nothing to receive
         except OSError:
             self._end()
             return
