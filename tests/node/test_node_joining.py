@@ -274,6 +274,18 @@ async def test_copy_of_a_running_member_ends_and_says_why(tmp_path: Path, copies
         assert original.error is None
 
 
+async def test_copy_at_another_address_is_sent_nothing_of_the_log(tmp_path: Path) -> None:
+    async with cluster(tmp_path) as nodes:
+        one, two, original = await nodes.grow(3)
+        await original.stop()
+        shutil.copytree(original.options.data_dir, tmp_path / "copy")
+        original = await nodes.restart(original)
+        copy = await nodes.start("node-3", directory="copy", peers=[one.node.address, two.node.address])
+        assert isinstance(copy.error, JoinRefused), "it has started"
+        assert not copy.node.connected(one.node.id)
+        assert one.node.membership.get(original.node.id).address == original.node.address
+
+
 async def test_leader_that_moved_is_known_under_its_new_address(tmp_path: Path) -> None:
     async with cluster(tmp_path) as nodes:
         one, two, mover = await nodes.grow(3)

@@ -133,31 +133,44 @@ class MembershipKeeper:
             with trio.move_on_after(GUARD_SECONDS):
                 await self._changes.wait_until(lambda: not self._is_lone_founder())
 
-    async def _guard_identity(self) -> None:
-        """Make sure that no other process has this identity, as on a copied machine: it would vote twice.
+    async def check_move(self) -> None:
+        """Under another address than the membership's, ask for a namesake before any peer hears of it.
 
-        It may be where the peers know this member, or at this node's own address.
+        Peers go by the address that a node states: they would send a copy what is meant for its original.
 
         Raises:
-            JoinRefused: one does.
+            JoinRefused: another process has this identity.
         """
+        if self.member is not None and not self._is_known():
+            await self._check_identity()
+
+    async def _guard_identity(self) -> None:
+        """Make sure that no other process has this identity, as on a copied machine: it would vote twice."""
         for _ in range(IDENTITY_ATTEMPTS):
-            answers = await question_all(self._rpc, {self.address, *self._options.peers}, self._request())
-            known_at = {answer.known_at for answer in answers.values() if isinstance(answer, JoinAnswer)}
-            answers |= await question_all(self._rpc, known_at - {"", *answers}, self._request())
-            for address, answer in answers.items():
-                if (
-                    isinstance(answer, JoinAnswer)
-                    and answer.id == self.identity.id
-                    and answer.process not in ("", self._admission.process)
-                ):
-                    raise JoinRefused(
-                        f"{self.identity.name} runs at {address} already, so this data directory or that one "
-                        "is a copy: empty the copy, and give its node another id"
-                    )
-            if not any(isinstance(answer, RpcError) for answer in answers.values()):
+            if await self._check_identity():
                 return
             await trio.sleep(GUARD_SECONDS)
+
+    async def _check_identity(self) -> bool:
+        """Ask where the peers know this member, and at this node's own address; whether all have answered.
+
+        Raises:
+            JoinRefused: another process has this identity.
+        """
+        answers = await question_all(self._rpc, {self.address, *self._options.peers}, self._request())
+        known_at = {answer.known_at for answer in answers.values() if isinstance(answer, JoinAnswer)}
+        answers |= await question_all(self._rpc, known_at - {"", *answers}, self._request())
+        for address, answer in answers.items():
+            if (
+                isinstance(answer, JoinAnswer)
+                and answer.id == self.identity.id
+                and answer.process not in ("", self._admission.process)
+            ):
+                raise JoinRefused(
+                    f"{self.identity.name} runs at {address} already, so this data directory or that one "
+                    "is a copy: empty the copy, and give its node another id"
+                )
+        return not any(isinstance(answer, RpcError) for answer in answers.values())
 
     def _is_lone_founder(self) -> bool:
         """Whether nobody else has ever had this cluster's data, as far as the membership tells.

@@ -427,6 +427,7 @@ class Node:
                 self._set_address(address)
                 await nursery.start(self._rpc.run)
                 await self._keeper.maybe_bootstrap()
+                await self._keeper.check_move()
                 self._on_role()
                 await nursery.start(self._links.run)
                 await nursery.start(self._driver.run)
