@@ -71,6 +71,22 @@ async def test_next_term_has_its_own_link_and_the_old_one_ends_with_its_sessions
         await links[0].ended.wait()
 
 
+async def test_link_that_is_opened_after_its_term_is_not_kept(tmp_path):
+    async def open_late():
+        with pytest.raises(OSError, match="term has ended"):
+            await ours.open(view, b"late")
+
+    async with leader(tmp_path) as (ours, view, links):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(open_late)
+            while ours._leader.term != view.term:
+                await trio.lowlevel.checkpoint()
+            await greeted(ours, msgspec.structs.replace(view, term=2), b"new")
+        for link in links:
+            if not link.channels:
+                await link.ended.wait()
+
+
 async def test_link_that_was_lost_or_does_not_answer_is_replaced(tmp_path, monkeypatch):
     async with leader(tmp_path) as (ours, view, links):
         first = await greeted(ours, view, b"first")

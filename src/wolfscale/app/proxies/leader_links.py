@@ -17,6 +17,7 @@ from wolfscale.sockets import NonblockingStream
 KIND = "shared-session"
 SESSIONS = 100
 """On one link. Each is served by one of the leader's workers, so that many sessions are spread over all."""
+_TERM_ENDED = "its term has ended"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -31,15 +32,9 @@ class _Leader:
 
     address: str
     term: int
-    links: list[SharedLink] = field(default_factory=list)
     shares: bool = True
     dialing: trio.Lock = field(default_factory=trio.Lock)
     failure: NodeError | None = None
-
-    def link_with_room(self) -> SharedLink | None:
-        return next(
-            (link for link in self.links if link.takes_channels and len(link.channels) < SESSIONS), None
-        )
 
 
 class LeaderLinks:
@@ -70,7 +65,7 @@ class LeaderLinks:
             try:
                 # Until MariaDB has greeted: thousands that logged in together would all take too long.
                 async with self._dialer.turn(leader.address, "channel"):
-                    link = leader.link_with_room() or await self._dial(leader)
+                    link = self._link_with_room(leader) or await self._dial(leader)
                     return await _open_channel(link, leader.address, proxy_header)
             except StreamRefused:
                 leader.shares = False
@@ -88,11 +83,18 @@ class LeaderLinks:
             self._leader = _Leader(address=view.leader_address, term=view.term)
         return self._leader
 
+    def _link_with_room(self, leader: _Leader) -> SharedLink | None:
+        if leader is not self._leader:
+            raise Unreachable(leader.address, _TERM_ENDED)
+        return next(
+            (link for link in self._links if link.takes_channels and len(link.channels) < SESSIONS), None
+        )
+
     async def _dial(self, leader: _Leader) -> SharedLink:
         """Open a link; those who need one at the same time share the attempt, and its failure."""
         known = leader.failure
         async with leader.dialing:
-            if link := leader.link_with_room():
+            if link := self._link_with_room(leader):
                 return link
             if leader.failure is not None and leader.failure is not known:
                 raise leader.failure
@@ -101,9 +103,11 @@ class LeaderLinks:
             except NodeError as error:
                 leader.failure = error
                 raise
+            if leader is not self._leader:
+                stream.close()
+                raise Unreachable(leader.address, _TERM_ENDED)
             link = SharedLink(self._loop, stream)
-            for links in (leader.links, self._links):
-                links[:] = [*(other for other in links if not other.ended.is_set()), link]
+            self._links = [*(other for other in self._links if not other.ended.is_set()), link]
             return link
 
 
