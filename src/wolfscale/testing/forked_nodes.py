@@ -16,8 +16,8 @@ from wolfscale.cli import main
 from wolfscale.demo.cluster import DemoCluster
 from wolfscale.demo.plan import ClusterPlan, NodePlan
 from wolfscale.demo.processes import is_alive
+from wolfscale.testing.forked_worker import PR_SET_PDEATHSIG, keep_worker_ready
 
-PR_SET_PDEATHSIG = 1
 CHECK_SECONDS = 5.0
 """So often such a node looks for what its log no longer needs; a test cannot wait for the usual minute."""
 _context = multiprocessing.get_context("forkserver")
@@ -81,4 +81,6 @@ def _run(arguments: Sequence[str], log: Path, environment: dict[str, str]) -> No
     os.environ.clear()
     os.environ.update(environment)
     retention.CHECK_SECONDS = CHECK_SECONDS
+    if arguments[0] == "start":
+        keep_worker_ready()
     main(arguments)

@@ -1,0 +1,94 @@
+"""A forked node's first proxy worker: a copy of it, made before it runs, so that nothing is imported again.
+
+Any further worker is started as always.
+"""
+
+import ctypes
+import fcntl
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+import traceback
+from collections.abc import Sequence
+from typing import Any, NoReturn, cast
+
+from wolfscale.app.proxies import worker, workers
+from wolfscale.replication.mariadb.children import Child, spawn
+
+PR_SET_PDEATHSIG = 1
+_MOST_DESCRIPTORS = 16
+
+
+class _Process:
+    """What `Child` needs of a `subprocess.Popen`."""
+
+    stdout = None
+
+    def __init__(self, pid: int, stdin: int) -> None:
+        self.pid = pid
+        self.stdin = os.fdopen(stdin, "wb")
+        self.returncode: int | None = None
+
+    def poll(self) -> int | None:
+        if self.returncode is None:
+            pid, status = os.waitpid(self.pid, os.WNOHANG)
+            self.returncode = os.waitstatus_to_exitcode(status) if pid else None
+        return self.returncode
+
+    def send_signal(self, number: int) -> None:
+        if self.poll() is None:
+            os.kill(self.pid, number)
+
+    def kill(self) -> None:
+        self.send_signal(signal.SIGKILL)
+
+
+def keep_worker_ready() -> None:
+    """Fork it; to be called while this process has one thread, and nothing open but its output."""
+    ours, theirs = socket.socketpair()
+    pid = os.fork()
+    if not pid:
+        ours.close()
+        _become_worker(theirs)
+    theirs.close()
+
+    def wake(_arguments: Sequence[str], *, pass_descriptors: Sequence[int], **_options: Any) -> Child:
+        vars(workers)["spawn"] = spawn
+        read, write = os.pipe()
+        with ours:
+            socket.send_fds(ours, [json.dumps([0, *pass_descriptors]).encode()], [read, *pass_descriptors])
+        os.close(read)
+        return Child(cast("subprocess.Popen[bytes]", _Process(pid, write)))
+
+    vars(workers)["spawn"] = wake
+
+
+def _become_worker(node: socket.socket) -> NoReturn:
+    code = 0
+    try:
+        ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
+        with node:
+            told, received, _, _ = socket.recv_fds(node, 1024, _MOST_DESCRIPTORS)
+        if told:
+            _renumber(received, json.loads(told))
+            sys.stdin = os.fdopen(0)
+            worker.main()
+    except BaseException:
+        traceback.print_exc()
+        code = 1
+    os._exit(code)
+
+
+def _renumber(descriptors: Sequence[int], numbers: Sequence[int]) -> None:
+    """Give them the numbers that they have in the node, which tells its worker those."""
+    out_of_the_way = [
+        fcntl.fcntl(each, fcntl.F_DUPFD, max(*numbers, *descriptors) + 1) for each in descriptors
+    ]
+    for each in descriptors:
+        os.close(each)
+    for each, number in zip(out_of_the_way, numbers, strict=True):
+        os.dup2(each, number)
+        os.close(each)
