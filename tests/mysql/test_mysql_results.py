@@ -1,9 +1,9 @@
 import contextlib
-from dataclasses import replace
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from wolfscale.mysql.constants import Capability, Command, Status
 from wolfscale.mysql.errors import RemoteProtocolError, ServerError

@@ -2,12 +2,12 @@
 
 import socket
 from collections.abc import Iterator
-from dataclasses import replace
 from typing import Any
 
 import pymysql
 import pytest
 import trio
+from msgspec.structs import replace
 from proxy_pair import PASSWORD, Cluster, Pair, cluster, rows, shared_servers
 from raw_client import MODERN_CLIENT, OLD_CLIENT, RawClient, raw_client
 from test_client_tls import offered

@@ -2,11 +2,11 @@
 
 import functools
 import random
-from dataclasses import replace
 from time import monotonic
 
 import pytest
 from fast_path_session import WRITE, Following, following
+from msgspec.structs import replace
 from proxy_pair import PASSWORD, Pair, cluster, shared_servers
 from raw_client import MODERN_CLIENT, OLD_CLIENT, RawClient
 

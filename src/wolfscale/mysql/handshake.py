@@ -5,9 +5,11 @@ parse_client_handshake_packet). What a client sends is hostile until it is logge
 the packet, connection attributes by `MAX_ATTRIBUTES_BYTES`.
 """
 
+import functools
 import struct
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+
+import msgspec
 
 from wolfscale.mysql.buffer import PacketBuffer, lenenc_bytes, lenenc_int
 from wolfscale.mysql.character_sets import codec_of_collation
@@ -21,10 +23,13 @@ MAX_ATTRIBUTES_BYTES = 1 << 16
 
 PROTOCOL_VERSION = 10
 _RESPONSE_HEAD = struct.Struct("<IIB19sI")
+_GREETING_MIDDLE = struct.Struct("<I8sxHBHHB6xI12sx")
+"""From the connection's id to the end of the challenge."""
+_CLIENTS = 16
+"""Whose connection attributes are remembered; a stranger's may be as long as `MAX_ATTRIBUTES_BYTES`."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Greeting:
+class Greeting(msgspec.Struct, frozen=True, kw_only=True):
     """The server's first packet.
 
     Attributes:
@@ -52,19 +57,19 @@ def build_greeting(greeting: Greeting) -> bytes:
         raise LocalProtocolError(f"a salt has {SALT_BYTES} bytes, not {len(greeting.salt)}")
     capabilities = greeting.capabilities
     extended = capabilities >> 32 if not capabilities & Capability.MYSQL else 0
-    return b"".join(
-        (
-            bytes((PROTOCOL_VERSION,)),
-            greeting.server_version.encode() + b"\0",
-            struct.pack("<I", greeting.connection_id & 0xFFFFFFFF),
-            greeting.salt[:8] + b"\0",
-            struct.pack("<HBH", capabilities & 0xFFFF, greeting.collation & 0xFF, greeting.status),
-            struct.pack("<HB", capabilities >> 16 & 0xFFFF, SALT_BYTES + 1),
-            bytes(6) + struct.pack("<I", extended),
-            greeting.salt[8:] + b"\0",
-            greeting.plugin.encode() + b"\0",
-        )
+    middle = _GREETING_MIDDLE.pack(
+        greeting.connection_id & 0xFFFFFFFF,
+        greeting.salt[:8],
+        capabilities & 0xFFFF,
+        greeting.collation & 0xFF,
+        greeting.status,
+        capabilities >> 16 & 0xFFFF,
+        SALT_BYTES + 1,
+        extended,
+        greeting.salt[8:],
     )
+    version, plugin = greeting.server_version.encode(), greeting.plugin.encode()
+    return b"%c%b\0%b%b\0" % (PROTOCOL_VERSION, version, middle, plugin)
 
 
 def parse_greeting(payload: bytes) -> Greeting:
@@ -111,8 +116,7 @@ def parse_greeting(payload: bytes) -> Greeting:
     )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class HandshakeResponse:
+class HandshakeResponse(msgspec.Struct, frozen=True, kw_only=True):
     """A client's answer to the greeting.
 
     Names are bytes: they are in the client's character set; see `text`.
@@ -135,7 +139,7 @@ class HandshakeResponse:
     plugin: bytes = NATIVE_PASSWORD.encode()
     max_packet_bytes: int = 1 << 30
     collation: int = UTF8MB4_GENERAL_CI
-    attributes: Mapping[bytes, bytes] = field(default_factory=dict)
+    attributes: Mapping[bytes, bytes] = msgspec.field(default_factory=dict)
 
     def text(self, name: bytes) -> str:
         """What a name says that the client has sent."""
@@ -244,7 +248,13 @@ def parse_attributes(buffer: PacketBuffer) -> dict[bytes, bytes]:
     length = buffer.lenenc_int()
     if length > MAX_ATTRIBUTES_BYTES:
         raise RemoteProtocolError(f"{length} bytes of connection attributes, at most {MAX_ATTRIBUTES_BYTES}")
-    pairs = PacketBuffer(buffer.take(length))
+    return dict(_read_pairs(buffer.take(length)))
+
+
+# A client that connects for each request sends the same ones each time.
+@functools.lru_cache(maxsize=_CLIENTS)
+def _read_pairs(data: bytes) -> Mapping[bytes, bytes]:
+    pairs = PacketBuffer(data)
     attributes = {}
     while pairs.remaining:
         name = pairs.lenenc_bytes()
@@ -254,12 +264,16 @@ def parse_attributes(buffer: PacketBuffer) -> dict[bytes, bytes]:
 
 def build_attributes(attributes: Mapping[bytes, bytes]) -> bytes:
     """Connection attributes with their length in front."""
-    pairs = b"".join(lenenc_bytes(name) + lenenc_bytes(value) for name, value in attributes.items())
+    return _build_pairs(tuple(attributes.items()))
+
+
+@functools.lru_cache(maxsize=_CLIENTS)
+def _build_pairs(items: tuple[tuple[bytes, bytes], ...]) -> bytes:
+    pairs = b"".join(lenenc_bytes(name) + lenenc_bytes(value) for name, value in items)
     return lenenc_int(len(pairs)) + pairs
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class AuthSwitch:
+class AuthSwitch(msgspec.Struct, frozen=True, kw_only=True):
     """The server's wish to be answered by another plugin, with that plugin's challenge."""
 
     plugin: str

@@ -10,6 +10,8 @@ import struct
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
+import msgspec
+
 from wolfscale.mysql.buffer import PacketBuffer, lenenc_at, lenenc_bytes, lenenc_int
 from wolfscale.mysql.character_sets import codec_of_collation, default_collation
 from wolfscale.mysql.constants import UTF8MB3_GENERAL_CI, Capability, ColumnType, Status
@@ -28,8 +30,7 @@ PROGRESS_ERRNO = 0xFFFF
 """An error packet with this number is MariaDB's progress report, not an error."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Ok:
+class Ok(msgspec.Struct, frozen=True, kw_only=True):
     """An OK packet, or the OK packet that ends a result set where EOF is deprecated.
 
     Attributes:

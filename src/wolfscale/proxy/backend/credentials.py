@@ -1,12 +1,11 @@
 """What a log-in has left, to open the session's other connections with."""
 
-from dataclasses import dataclass
+import msgspec
 
 from wolfscale.mysql.handshake import HandshakeResponse
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Credentials:
+class Credentials(msgspec.Struct, frozen=True, kw_only=True):
     """What opens another connection as the client's user.
 
     Attributes:

@@ -10,8 +10,8 @@ import math
 import time
 from collections import defaultdict, deque
 from collections.abc import Callable
-from dataclasses import dataclass
 
+import msgspec
 import trio
 
 from wolfscale.beat import sleep_a_beat
@@ -48,8 +48,7 @@ _Key = tuple[str, bool]
 """The client's address, and whether the server is the one beside the node."""
 
 
-@dataclass(frozen=True, slots=True)
-class Spare:
+class Spare(msgspec.Struct, frozen=True):
     """A connection, and whose it was."""
 
     connection: BackendConnection

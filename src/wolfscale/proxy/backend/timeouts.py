@@ -1,7 +1,8 @@
 """The time-outs after which MariaDB ends an idle connection (pure)."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+
+import msgspec
 
 WAIT_TIMEOUT = 28800
 """MariaDB's own default of wait_timeout, where a server has not told it."""
@@ -11,8 +12,7 @@ TIMEOUT_VARIABLES = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class Timeouts:
+class Timeouts(msgspec.Struct, frozen=True):
     """A session's, in seconds; 0 for none of the three about transactions.
 
     Attributes:

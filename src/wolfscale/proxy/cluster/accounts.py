@@ -81,8 +81,7 @@ class Proof:
     answers: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class Proven:
+class Proven(msgspec.Struct, frozen=True):
     """What is certain after a log-in.
 
     Attributes:

@@ -6,9 +6,8 @@ since MariaDB logs the connection's id from 11.5 on. What does not stand there n
 again.
 """
 
-from dataclasses import replace
-
 import trio
+from msgspec.structs import replace
 
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.rows import ChangedRows, WrittenGroup, changed_rows

@@ -4,8 +4,9 @@ The transaction, the settings, what reads have to see from now on; and the secon
 when the log holds the statement's GTID.
 """
 
-from dataclasses import replace
 from typing import NoReturn
+
+from msgspec.structs import replace
 
 from wolfscale import logs
 from wolfscale.mysql.constants import Status

@@ -1,9 +1,10 @@
 """The server that answers a log-in: the one beside the node if it can, else the leader's."""
 
 import errno
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 import trio
+from msgspec.structs import replace
 
 from wolfscale import logs
 from wolfscale.mysql.errors import ServerError

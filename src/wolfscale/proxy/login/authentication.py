@@ -7,9 +7,10 @@ only, and whether it opens the session's other connections too.
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 import trio
+from msgspec.structs import replace
 
 from wolfscale.mysql.auth import certificate_proof, scramble
 from wolfscale.mysql.buffer import PacketBuffer

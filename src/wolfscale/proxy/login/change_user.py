@@ -1,7 +1,8 @@
 """COM_CHANGE_USER: a log-in in the middle of a session, relayed like the first one."""
 
 from collections.abc import Awaitable, Callable
-from dataclasses import replace
+
+from msgspec.structs import replace
 
 from wolfscale.mysql.commands import ChangeUser
 from wolfscale.mysql.errors import ServerError

@@ -1,6 +1,6 @@
 """Greeting a client, up to what it answers."""
 
-from dataclasses import replace
+from msgspec.structs import replace
 
 from wolfscale.mysql.constants import Capability
 from wolfscale.mysql.error_numbers import Errno

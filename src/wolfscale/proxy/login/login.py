@@ -11,7 +11,9 @@ be the leader's, and the whole session is the leader's with it.
 
 import contextlib
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+
+import msgspec
+from msgspec.structs import replace
 
 from wolfscale.mysql.auth import new_salt
 from wolfscale.mysql.constants import NATIVE_PASSWORD, Capability
@@ -68,8 +70,7 @@ Of these, clients are offered TLS and compression, which end at the proxy.
 """
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class LoggedIn:
+class LoggedIn(msgspec.Struct, frozen=True, kw_only=True):
     """A session that may begin.
 
     Attributes:

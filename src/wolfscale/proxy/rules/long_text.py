@@ -103,9 +103,7 @@ async def classify(
         # What is left out was read in this mode.
         tokens = tokenize(decode_sql(short, character_set), mode).tokens
         if len(split_statements(tokens)) > 1:
-            other = await condensed(
-                sql, replace(mode, backslash_escapes=not mode.backslash_escapes), character_set
-            )
+            other = await condensed(sql, mode.with_other_escapes(), character_set)
             text = decode_sql(other, character_set)
             statement = replace(statement, refusal=other_mode_refusal(text, mode, classifier.node_account))
     return statement

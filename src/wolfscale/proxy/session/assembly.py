@@ -1,6 +1,6 @@
 """The parts that run one client's commands, and which of them knows which."""
 
-from dataclasses import dataclass
+import msgspec
 
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.spare_connections import SpareConnections
@@ -26,8 +26,7 @@ from wolfscale.proxy.state.settings_journal import SettingsJournal
 from wolfscale.proxy.statistics import Statistics
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SessionParts:
+class SessionParts(msgspec.Struct, frozen=True, kw_only=True):
     """The parts of one session.
 
     Attributes:

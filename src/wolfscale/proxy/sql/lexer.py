@@ -12,6 +12,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 
+import msgspec
+
 from wolfscale.mariadb_versions import REVERSED_COMMENTS
 
 
@@ -139,8 +141,7 @@ _KINDS = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class LexerMode:
+class LexerMode(msgspec.Struct, frozen=True):
     """The part of a session's sql_mode that changes how its text is read, and the server that reads it.
 
     Attributes:
@@ -152,6 +153,10 @@ class LexerMode:
     backslash_escapes: bool = True
     ansi_quotes: bool = False
     server_version: int = 101100
+
+    def with_other_escapes(self) -> "LexerMode":
+        """As if NO_BACKSLASH_ESCAPES were the other way."""
+        return msgspec.structs.replace(self, backslash_escapes=not self.backslash_escapes)
 
     def escapes_between(self, quote: str) -> bool:
         """Whether a backslash means something between these quotes: not in the name of an identifier."""

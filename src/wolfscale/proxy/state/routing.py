@@ -3,6 +3,8 @@
 from dataclasses import dataclass
 from enum import Enum, auto
 
+import msgspec
+
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 
 
@@ -31,8 +33,7 @@ class Snapshot(Enum):
     TAKEN = auto()
 
 
-@dataclass(frozen=True, slots=True)
-class Route:
+class Route(msgspec.Struct, frozen=True):
     """A target and why."""
 
     target: Target

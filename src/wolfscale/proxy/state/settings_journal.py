@@ -10,6 +10,8 @@ import functools
 import operator
 from dataclasses import dataclass, field
 
+import msgspec
+
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.proxy.errors import ProxyError
@@ -39,8 +41,7 @@ _ON_LEADER_NAMES = (
 _ON_LEADER = functools.reduce(operator.or_, (effect for effect, _ in _ON_LEADER_NAMES))
 
 
-@dataclass(frozen=True, slots=True)
-class Entry:
+class Entry(msgspec.Struct, frozen=True):
     """One command to repeat on a new connection.
 
     Attributes:

@@ -11,9 +11,10 @@ import os
 import socket
 import threading
 from collections.abc import Iterator
-from dataclasses import replace
 from pathlib import Path
 from selectors import EVENT_READ, DefaultSelector
+
+from msgspec.structs import replace
 
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.errors import ServerError
