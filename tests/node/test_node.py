@@ -1,6 +1,7 @@
 """Nodes together: elections, commits, failover, restarts, a disk that fails."""
 
 import random
+import threading
 import time
 from pathlib import Path
 
@@ -239,6 +240,33 @@ async def test_purged_entries_are_gone_and_later_ones_still_replicate(tmp_path: 
         newcomer = await nodes.start("node-3")
         await newcomer.node.become_voter()
         assert newcomer.node.log.first_index > 1
+        await committed_everywhere(nodes.running, await propose(leader, b"3"))
+
+
+async def test_leader_whose_files_are_being_dropped_sends_a_newcomer_the_new_base(tmp_path, monkeypatch):
+    dropped, released = threading.Event(), threading.Event()
+
+    def drop_slowly(index, base_data):
+        drop(index, base_data)
+        dropped.set()
+        released.wait(PATIENCE)
+
+    async with cluster(tmp_path) as nodes, trio.open_nursery() as nursery:
+        leader, *_ = await nodes.grow(3, election_timeout=NEVER)
+        for _ in range(4):
+            index = await propose(leader, random.randbytes(700_000))
+        drop = leader.storage._wal.truncate_prefix
+        monkeypatch.setattr(leader.storage._wal, "truncate_prefix", drop_slowly)
+        nursery.start_soon(leader.node.purge, index)
+        await trio.to_thread.run_sync(dropped.wait)
+        try:
+            newcomer = await nodes.start("node-4")
+            with trio.fail_after(PATIENCE):
+                while leader.error is None and newcomer.node.log.first_index == 1:
+                    await trio.sleep(0.01)
+        finally:
+            released.set()
+        assert leader.error is None
         await committed_everywhere(nodes.running, await propose(leader, b"3"))
 
 

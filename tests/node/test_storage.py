@@ -1,5 +1,6 @@
 """A member's durable state: what is readable, what is durable, and what a power cut leaves."""
 
+import errno
 import random
 import threading
 from pathlib import Path
@@ -254,6 +255,13 @@ def test_entries_give_what_fits_but_one_at_least(cache_bytes: int) -> None:
                 assert 1 <= len(found) <= max(1, max_bytes // 100)
 
 
+def shorten(storage: RaftStorage, index: int) -> LogBase:
+    base = storage.base_after(index)
+    storage.move_base(base)
+    storage.truncate_prefix(base)
+    return storage.base
+
+
 def test_truncate_prefix_keeps_the_membership_of_the_new_base() -> None:
     disk = FaultyDisk()
     storage = open_storage(disk, segment_bytes=100, cache_bytes=0)
@@ -261,8 +269,8 @@ def test_truncate_prefix_keeps_the_membership_of_the_new_base() -> None:
     expected = [*events(1, 3), change(4, "a", "b"), *events(5, 3), change(8, "a", "b", "c"), *events(9, 4)]
     for entry in expected:
         store(storage, Batch(entries=(entry,)))
-    assert storage.truncate_prefix(Index(3)) == base_at(3, "a")
-    assert storage.truncate_prefix(Index(6)) == base_at(6, "a", "b")
+    assert shorten(storage, 3) == base_at(3, "a")
+    assert shorten(storage, 6) == base_at(6, "a", "b")
     assert storage.base == base_at(6, "a", "b")
     assert storage.memberships() == [(8, membership_of("a", "b", "c"))]
     check(storage, tuple(expected[6:]))
@@ -271,28 +279,21 @@ def test_truncate_prefix_keeps_the_membership_of_the_new_base() -> None:
     storage = open_storage(disk.after_power_cut(lambda step: False), segment_bytes=100)
     assert storage.base == base_at(6, "a", "b")
     check(storage, tuple(expected[6:]))
-    assert storage.truncate_prefix(Index(1000)).index == 11  # the segment in use stays
+    assert shorten(storage, 1000).index == 11  # the segment in use stays
     assert storage.memberships() == []
 
 
-def test_entry_that_cannot_be_read_is_before_the_first_readable_at_any_moment(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    storage = open_storage(FaultyDisk(), segment_bytes=100, cache_bytes=0)
+def test_files_that_could_not_be_dropped_are_at_the_next_attempt() -> None:
+    disk = FaultyDisk()
+    storage = open_storage(disk, segment_bytes=100, cache_bytes=0)
     for entry in events(1, 7):
         store(storage, Batch(entries=(entry,)))
-    truncate, seen = storage._wal.truncate_prefix, []
-
-    def look(index: int, base_data: bytes) -> None:
-        truncate(index, base_data)
-        seen.append((storage.base.index, storage.first_readable))
-        with pytest.raises(LogCompacted):
-            storage.entries(Index(3), Index(3), 1000)
-
-    monkeypatch.setattr(storage._wal, "truncate_prefix", look)
-    storage.truncate_prefix(Index(3))
-    assert seen == [(0, 4)]
-    assert storage.first_readable == 4
+    disk.faults.append(Fault(operation="write", number=errno.ENOSPC))
+    with pytest.raises(WalFull):
+        shorten(storage, 3)
+    assert (storage.first_stored, storage.first_index) == (1, 4)
+    shorten(storage, 3)
+    assert (storage.first_stored, storage.first_index) == (4, 4)
 
 
 def test_truncate_prefix_never_drops_what_is_not_durable() -> None:
@@ -300,7 +301,7 @@ def test_truncate_prefix_never_drops_what_is_not_durable() -> None:
     for index in range(1, 8):
         store(storage, Batch(entries=(event(index),)))
     storage.handed_out((event(4, term=2),))
-    assert storage.truncate_prefix(Index(6)).index == 3
+    assert shorten(storage, 6).index == 3
     check(storage, (event(4, term=2),))
     storage.persist([Batch(entries=(event(4, term=2),))])
     check(storage, (event(4, term=2),))
@@ -336,7 +337,7 @@ def test_persist_whose_sync_failed_is_never_repeated(batch: Batch) -> None:
         with pytest.raises(WalSyncFailed):
             storage.persist([batch])
     with pytest.raises(WalSyncFailed):
-        storage.truncate_prefix(Index(3))
+        shorten(storage, 3)
     assert storage.hard_state == HardState()
 
 
@@ -400,7 +401,7 @@ def test_storage_cut_by_power_keeps_every_promise(seed: int, cache_bytes: int) -
                     storage.handed_out(new)
                     visible = (*(entry for entry in visible if entry.index < first), *new)
                 elif action == 6 and storage.durable_index > storage.base.index:
-                    moved = storage.truncate_prefix(Index(chance.randint(0, storage.durable_index)))
+                    moved = shorten(storage, chance.randint(0, storage.durable_index))
                     visible = tuple(entry for entry in visible if entry.index > moved.index)
                 elif action == 7 and chance.randrange(3) == 0:
                     installed = base_at(storage.last_index + chance.randrange(3), "a", "b", term=term)
@@ -454,7 +455,7 @@ def test_storage_is_read_while_a_worker_persists(tmp_path: Path) -> None:
                 if not batches:
                     return
                 storage.persist(batches)
-                storage.truncate_prefix(Index(max(0, storage.durable_index - 200)))
+                shorten(storage, max(0, storage.durable_index - 200))
         except BaseException as error:
             failures.append(error)
 

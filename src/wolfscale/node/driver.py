@@ -226,8 +226,10 @@ class Driver:
 
     async def truncate_prefix(self, index: Index) -> None:
         """Drop entries up to `index` at most; they must be committed. Waits for a write that is under way."""
-        base = await self._disk.run(partial(self.storage.truncate_prefix, index))
+        base = await self._disk.run(partial(self.storage.base_after, index))
+        self.storage.move_base(base)
         self.raft.compact(base.index)
+        await self._disk.run(partial(self.storage.truncate_prefix, base))
 
     @property
     def unpersisted_bytes(self) -> int:

@@ -27,7 +27,7 @@ class CommittedLog:
     @property
     def first_index(self) -> Index:
         """The first entry that is still there."""
-        return self._storage.first_readable
+        return self._storage.first_index
 
     @property
     def last_index(self) -> Index:

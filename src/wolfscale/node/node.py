@@ -267,7 +267,7 @@ class Node:
         Whoever needs one of them afterwards is told to start from a clone.
         """
         index = min(Index(index), self.commit_index)
-        if index > self._storage.base.index:
+        if index >= self._storage.first_stored:
             await self._driver.truncate_prefix(index)
         return self._storage.base.index
 

@@ -41,9 +41,9 @@ _KINDS = {kind.value: kind for kind in EntryKind}
 class RaftStorage:
     """One member's durable state; the core's `LogReader`.
 
-    Reading, `handed_out` and the properties belong to one thread, the loop's, and never wait for a sync.
-    `persist` and `truncate_prefix` are for one worker thread at a time and run beside them. Entries below the
-    recent ones are read from the disk.
+    Reading, `handed_out`, `move_base` and the properties belong to one thread, the loop's, and never wait for
+    a sync. `persist`, `base_after` and `truncate_prefix` are for one worker thread at a time and run beside
+    them. Entries below the recent ones are read from the disk.
     """
 
     def __init__(
@@ -140,9 +140,9 @@ class RaftStorage:
         return self._base
 
     @property
-    def first_readable(self) -> Index:
-        """The first entry that can be read: the log on the disk is shortened shortly before `base` moves."""
-        return Index(max(self._base.index, self._wal.base_index) + 1)
+    def first_stored(self) -> Index:
+        """The first entry on the disk: one up to the base while `truncate_prefix` has not succeeded."""
+        return Index(self._wal.base_index + 1)
 
     @property
     def first_index(self) -> Index:
@@ -353,14 +353,31 @@ class RaftStorage:
             self._durable_index = min([self._wal.last_index, *limits])
             self._recent.evict(self._durable_index, self._cache_bytes)
 
-    def truncate_prefix(self, index: int) -> LogBase:
-        """Drop the log's oldest segments whose entries are all at `index` or before.
+    def base_after(self, index: int) -> LogBase:
+        """The base behind the log's oldest segments whose entries are all at `index` or before.
 
         Args:
-            index: the last entry that may go; it must be committed and durable.
+            index: the last entry that may go; it must be committed.
+        """
+        end = self._wal.prefix_end(min(index, self._durable_index))
+        membership = decode_membership(self._wal.base_data) if self._wal.base_data else Membership()
+        for record in self._wal.of_kind(EntryKind.MEMBERSHIP):
+            if record.index <= end:
+                membership = decode_membership(record.data)
+        return LogBase(index=Index(end), term=Term(self._wal.term_at(end)), membership=membership)
 
-        Returns:
-            the base as it is now: often before `index`, since only whole segments go.
+    def move_base(self, base: LogBase) -> None:
+        """Show no entry up to a base of `base_after` any more.
+
+        Between two steps of the core, and before the files go: it reads whatever lies above the base.
+        """
+        with self._lock:
+            if base.index > self._base.index:
+                self._base = base
+                self._recent.drop_until(base.index)
+
+    def truncate_prefix(self, base: LogBase) -> None:
+        """Drop the segments up to a base that `move_base` has been given.
 
         Raises:
             WalFull, WalWriteFailed: nothing was changed.
@@ -368,25 +385,11 @@ class RaftStorage:
         """
         if self._failed is not None:
             raise self._failed
-        index = min(index, self._durable_index)
-        end = self._wal.prefix_end(index)
-        membership = decode_membership(self._wal.base_data) if self._wal.base_data else Membership()
-        for record in self._wal.of_kind(EntryKind.MEMBERSHIP):
-            if record.index <= end:
-                membership = decode_membership(record.data)
         try:
-            self._wal.truncate_prefix(end, encode_membership(membership))
+            self._wal.truncate_prefix(base.index, encode_membership(base.membership))
         except WalSyncFailed as failure:
             self._failed = failure
             raise
-        moved = LogBase(
-            index=Index(self._wal.base_index), term=Term(self._wal.base_term), membership=membership
-        )
-        with self._lock:
-            if not any(waiting.base is not None for waiting in self._waiting):
-                self._base = moved
-                self._recent.drop_until(moved.index)
-            return self._base
 
 
 def _entry(record: Record) -> Entry:

@@ -31,7 +31,7 @@ async def keep_log_short(
         horizon = min([lifecycle.notice().settled_index, *settled]) - 1
         old_enough = _last_index_older_than(storage, time.time() - retention_hours * 3600)
         index = min(horizon, old_enough)
-        if index < node.log.first_index:
+        if index < storage.first_stored:
             continue
         try:
             base = await node.purge(index)
