@@ -60,7 +60,10 @@ test-slow: setup test-packages ## Only the tests that take servers, clusters, di
 check: export WOLFSCALE_HYPOTHESIS ?= brief
 check: lint types imports test-fast ## The gate for each commit: format, lint, types, imports, fast tests with fewer examples
 
-test: setup lint types imports test-fast test-slow ## Everything: the gate with all examples, a browser, real MariaDB servers, whole clusters
+# Packages come while the source is checked, and fast tests fill the time in which the last slow ones end.
+test: setup ## Everything: the gate with all examples, a browser, real MariaDB servers, whole clusters
+	@$(MAKE) --no-print-directory -j 2 test-packages types lint imports
+	@$(BIN)/pytest -q -n 3 --dist loadfile --no-loadscope-reorder -m "$(SLOW) or not (image or compat)" --ignore=tests/compat
 
 image-test: setup container-packages ## Build the container image and try the compose file (podman, debootstrap; minutes)
 	@docker/install-packages podman buildah runc conmon netavark aardvark-dns iptables nftables debootstrap

@@ -3,6 +3,7 @@
 import shutil
 import signal
 import tempfile
+import threading
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -46,6 +47,9 @@ class ClusterUnderTest(ForkedCluster):
         plan = ClusterPlan.with_free_ports(directory, nodes, settings=settings, node_settings=node_settings)
         super().__init__(plan)
         self.clients = Clients(self)
+        self.nobody_awaited = threading.Event()
+        """Clear during `wait_serving`."""
+        self.nobody_awaited.set()
 
     def remove_files(self) -> None:
         """Remove everything on the disk; the cluster must be stopped."""
@@ -104,7 +108,11 @@ class ClusterUnderTest(ForkedCluster):
     async def wait_serving(self, *numbers: int) -> None:
         """Wait until these nodes (all, when none is given) serve, while writers may go on."""
         wanted = numbers or self.numbers
-        await self.wait_for(serving(*wanted), f"nodes {wanted} to serve")
+        self.nobody_awaited.clear()
+        try:
+            await self.wait_for(serving(*wanted), f"nodes {wanted} to serve")
+        finally:
+            self.nobody_awaited.set()
 
     async def wait_successor(self, old: int) -> int:
         """Wait until another node than `old` takes writes, whatever `old` says of itself."""

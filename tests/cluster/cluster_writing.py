@@ -1,6 +1,7 @@
 """Writers that go on whatever happens to the cluster, and the judgement of what became of their writes."""
 
 import itertools
+import os
 import threading
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator
@@ -28,6 +29,8 @@ TABLES = (
 )
 TRANSACTION_EVERY = 4
 """Each so-many-th write is a transaction over all tables; the others are single rows."""
+PAUSE_SECONDS = 0.0 if os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos" else 0.1
+"""Between two writes while a test waits for nodes to start: flat out, writers take the processors for it."""
 
 
 @dataclass(slots=True)
@@ -119,6 +122,8 @@ class Writers:
                 self._stop.wait(POLL_SECONDS)
                 return
             self.record.acknowledged.add(key)
+            if PAUSE_SECONDS:
+                self._cluster.nobody_awaited.wait(PAUSE_SECONDS)
 
     def _count(self, error: Exception) -> None:
         self.record.errors[" ".join(str(part) for part in error.args)[:200]] += 1

@@ -10,6 +10,7 @@ import errno
 import os
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import cache, partial
 from pathlib import Path
 
 SECTOR_BYTES = 512
@@ -19,7 +20,7 @@ class PowerCut(Exception):
     """The operation was not carried out, and none will be: take `FaultyDisk.after_power_cut`."""
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class _Inode:
     content: bytearray = field(default_factory=bytearray)
     """What is read."""
@@ -29,10 +30,10 @@ class _Inode:
 
 @dataclass(slots=True)
 class _Step:
-    """One thing that has happened and is not durable yet."""
+    """One thing that has happened to a file, or to its name in a directory, and is not durable yet."""
 
-    apply: Callable[[], None]
-    inode: _Inode | None = None
+    apply: Callable[["FaultyDisk", _Inode], None]
+    inode: _Inode
     directory: Path | None = None
 
 
@@ -85,7 +86,7 @@ class FaultyDisk:
         other = self.copy()
         for place, step in enumerate(other._steps):
             if keep(place):
-                step.apply()
+                step.apply(other, step.inode)
         other._steps.clear()
         other._names = dict(other._durable_names)
         for inode in other._names.values():
@@ -109,7 +110,19 @@ class FaultyDisk:
 
     def copy(self) -> "FaultyDisk":
         """Another disk in the same state."""
-        return copy.deepcopy(self)
+
+        # Not by `copy.deepcopy`: a test makes thousands of copies, of hundreds of steps each.
+        @cache
+        def twin(inode: _Inode) -> _Inode:
+            return _Inode(inode.content.copy(), inode.durable.copy(), inode.locked)
+
+        other = copy.copy(self)
+        other.faults = [copy.copy(fault) for fault in self.faults]
+        other._directories = set(self._directories)
+        other._names = {path: twin(inode) for path, inode in self._names.items()}
+        other._durable_names = {path: twin(inode) for path, inode in self._durable_names.items()}
+        other._steps = [_Step(step.apply, twin(step.inode), step.directory) for step in self._steps]
+        return other
 
     def content(self, path: Path) -> bytes:
         """What is read from a file."""
@@ -163,7 +176,7 @@ class FaultyDisk:
             raise FileExistsError(errno.EEXIST, "File exists", str(path))
         self._begin("create")
         inode = self._names[path] = _Inode()
-        self._steps.append(_Step(_Link(self, path, inode), directory=path.parent))
+        self._steps.append(_Step(partial(_link, path), inode, path.parent))
         return FaultyFile(self, inode)
 
     def open(self, path: Path, *, writable: bool = False) -> "FaultyFile":
@@ -177,13 +190,12 @@ class FaultyDisk:
         self._begin("rename")
         inode = self._names.pop(source)
         self._names[target] = inode
-        self._steps.append(_Step(_Rename(self, source, target, inode), directory=target.parent))
+        self._steps.append(_Step(partial(_rename, source, target), inode, target.parent))
 
     def remove(self, path: Path) -> None:
         """See `Files`."""
         self._begin("remove")
-        del self._names[path]
-        self._steps.append(_Step(_Unlink(self, path), directory=path.parent))
+        self._steps.append(_Step(partial(_unlink, path), self._names.pop(path), path.parent))
 
     def sync_directory(self, directory: Path) -> None:
         """See `Files`."""
@@ -197,7 +209,7 @@ class FaultyDisk:
     def _settle(self, chosen: Callable[[_Step], bool], *, apply: bool) -> None:
         for step in self._steps:
             if apply and chosen(step):
-                step.apply()
+                step.apply(self, step.inode)
         self._steps = [step for step in self._steps if not chosen(step)]
 
 
@@ -230,12 +242,12 @@ class FaultyFile:
             return
         inode, steps = self._inode, self._disk._steps
         if offset + len(data) > len(inode.content):
-            steps.append(_Step(_Write(inode, offset + len(data), b""), inode=inode))
-        _Write.put(inode.content, offset, data)
+            steps.append(_Step(partial(_write, offset + len(data), b""), inode))
+        _put(inode.content, offset, data)
         at = 0
         while at < len(data):
             size = self._disk.sector_bytes - (offset + at) % self._disk.sector_bytes
-            steps.append(_Step(_Write(inode, offset + at, data[at : at + size]), inode=inode))
+            steps.append(_Step(partial(_write, offset + at, data[at : at + size]), inode))
             at += size
 
     def write_zeros(self, offset: int, size: int) -> None:
@@ -249,18 +261,20 @@ class FaultyFile:
     def truncate(self, size: int) -> None:
         """See `File`."""
         self._disk._begin("truncate")
-        _Truncate.put(self._inode.content, size)
-        self._disk._steps.append(_Step(_Truncate(self._inode, size), inode=self._inode))
+        _resize(self._inode.content, size)
+        self._disk._steps.append(_Step(partial(_truncate, size), self._inode))
 
     def sync(self) -> None:
         """See `File`."""
-        inode = self._inode
         try:
             self._disk._begin("sync")
         except OSError:
-            self._disk._settle(lambda step: step.inode is inode, apply=False)
+            self._disk._settle(self._is_of_content, apply=False)
             raise
-        self._disk._settle(lambda step: step.inode is inode, apply=True)
+        self._disk._settle(self._is_of_content, apply=True)
+
+    def _is_of_content(self, step: _Step) -> bool:
+        return step.inode is self._inode and step.directory is None
 
     def lock(self) -> bool:
         """See `File`."""
@@ -275,63 +289,34 @@ class FaultyFile:
             self._inode.locked = False
 
 
-@dataclass(slots=True)
-class _Write:
-    inode: _Inode
-    offset: int
-    data: bytes
-
-    def __call__(self) -> None:
-        self.put(self.inode.durable, self.offset, self.data)
-
-    @staticmethod
-    def put(content: bytearray, offset: int, data: bytes) -> None:
-        if len(content) < offset:
-            content.extend(bytes(offset - len(content)))
-        content[offset : offset + len(data)] = data
+def _put(content: bytearray, offset: int, data: bytes) -> None:
+    if len(content) < offset:
+        content.extend(bytes(offset - len(content)))
+    content[offset : offset + len(data)] = data
 
 
-@dataclass(slots=True)
-class _Truncate:
-    inode: _Inode
-    size: int
-
-    def __call__(self) -> None:
-        self.put(self.inode.durable, self.size)
-
-    @staticmethod
-    def put(content: bytearray, size: int) -> None:
-        del content[size:]
-        content.extend(bytes(size - len(content)))
+def _resize(content: bytearray, size: int) -> None:
+    del content[size:]
+    content.extend(bytes(size - len(content)))
 
 
-@dataclass(slots=True)
-class _Link:
-    disk: FaultyDisk
-    path: Path
-    inode: _Inode
-
-    def __call__(self) -> None:
-        self.disk._durable_names[self.path] = self.inode
+def _write(offset: int, data: bytes, _disk: FaultyDisk, inode: _Inode) -> None:
+    _put(inode.durable, offset, data)
 
 
-@dataclass(slots=True)
-class _Unlink:
-    disk: FaultyDisk
-    path: Path
-
-    def __call__(self) -> None:
-        self.disk._durable_names.pop(self.path, None)
+def _truncate(size: int, _disk: FaultyDisk, inode: _Inode) -> None:
+    _resize(inode.durable, size)
 
 
-@dataclass(slots=True)
-class _Rename:
-    disk: FaultyDisk
-    source: Path
-    target: Path
-    inode: _Inode
+def _link(path: Path, disk: FaultyDisk, inode: _Inode) -> None:
+    disk._durable_names[path] = inode
 
-    def __call__(self) -> None:
-        if self.disk._durable_names.get(self.source) is self.inode:
-            del self.disk._durable_names[self.source]
-        self.disk._durable_names[self.target] = self.inode
+
+def _unlink(path: Path, disk: FaultyDisk, _inode: _Inode) -> None:
+    disk._durable_names.pop(path, None)
+
+
+def _rename(source: Path, target: Path, disk: FaultyDisk, inode: _Inode) -> None:
+    if disk._durable_names.get(source) is inode:
+        del disk._durable_names[source]
+    disk._durable_names[target] = inode
