@@ -1,7 +1,7 @@
 """`python -m bench`: everything side by side in one run; writes its sections of docs/performance.md.
 
 python -m bench [--rounds 3] [--seconds 8] [--threads 1,16,64] [--minutes 5] [--dry-run]
-    [--only commits|large|everyday|disks|throughput|outages|relay|levels|connections|footprint]
+    [--only commits|ceiling|large|everyday|disks|throughput|outages|relay|levels|connections|footprint]
 """
 
 import argparse
@@ -16,7 +16,7 @@ from pathlib import Path
 
 import trio
 
-from bench import commits, connections, disks, everyday, footprint, large, levels, relay
+from bench import ceiling, commits, connections, disks, everyday, footprint, large, levels, relay
 from bench.connections import BASE
 from bench.outages import longest_gap
 from bench.report import made_by, write_sections
@@ -28,8 +28,8 @@ from wolfscale.demo.conditions import level, serving
 from wolfscale.demo.plan import ClusterPlan, Settings
 
 SECTIONS = (
-    *("commits", "large", "everyday", "disks", "throughput", "outages", "relay", "levels", "connections"),
-    "footprint",
+    *("commits", "ceiling", "large", "everyday", "disks", "throughput", "outages", "relay", "levels"),
+    *("connections", "footprint"),
 )
 SCRIPTS = ("oltp_point_select", "oltp_write_only", "oltp_insert")
 PEER_PACKAGES = ("sysbench", "galera-4", "rsync", "haproxy", "gcc", "libc6-dev")
@@ -60,6 +60,9 @@ def main() -> None:
         if only in (None, "commits"):
             found = trio.run(committing, directory, rounds, seconds, threads)
             sections.append(commits.section(found, rounds, seconds))
+        if only in (None, "ceiling"):
+            rates = trio.run(comparing, directory, rounds, seconds, threads)
+            sections.append(ceiling.section(rates, rounds, seconds))
         if only in (None, "large"):
             sections.append(large.section(trio.run(changing, directory, rounds), rounds))
         if only in (None, "everyday"):
@@ -185,6 +188,13 @@ async def committing(directory: Path, rounds: int, seconds: int, threads: list[i
     """Measure commits beside MariaDB's own semi-synchronous replication."""
     async with _running(directory / "wolfscale-commits") as cluster:
         return await commits.commits(cluster, directory, rounds=rounds, seconds=seconds, threads=threads)
+
+
+async def comparing(directory: Path, rounds: int, seconds: int, threads: list[int]) -> ceiling.Rates:
+    """Measure commits with HAProxy in the proxy's place."""
+    async with _running(directory / "wolfscale-ceiling") as cluster:
+        place = directory / "ceiling"
+        return await ceiling.ceiling(cluster, place, rounds=rounds, seconds=seconds, threads=threads)
 
 
 async def changing(directory: Path, rounds: int) -> large.Seconds:

@@ -116,7 +116,8 @@ def _seconds_used(processes: Mapping[str, Iterable[int]]) -> dict[str, float]:
     return {name: sum(map(processor_seconds, pids)) for name, pids in processes.items()}
 
 
-def _clients(count: int) -> str:
+def clients(count: int) -> str:
+    """So many, in words."""
     return "1 client" if count == 1 else f"{count} clients"
 
 
@@ -129,7 +130,7 @@ def section(found: Commits, rounds: int, seconds: int) -> str:
         "Transactions/s, and in brackets the share of what the same three servers do in MariaDB's own",
         "semi-synchronous replication, which waits for nobody's disk.",
         "",
-        "| script | system | " + " | ".join(_clients(count) for count in threads) + " |",
+        "| script | system | " + " | ".join(clients(count) for count in threads) + " |",
         "|---|---|" + "--:|" * len(threads),
     ]
     for script in SCRIPTS:
@@ -145,7 +146,7 @@ def section(found: Commits, rounds: int, seconds: int) -> str:
         "",
         "Milliseconds of processor time that one `oltp_insert` costs through the leader's proxy:",
         "",
-        "| process | " + " | ".join(_clients(count) for count in threads) + " |",
+        "| process | " + " | ".join(clients(count) for count in threads) + " |",
         "|---|" + "--:|" * len(threads),
     ]
     for name in found.costs[SCRIPTS[0], threads[0], LEADER][0]:

@@ -1,15 +1,13 @@
 """What the proxy costs: reads through a follower's proxy, beside HAProxy before the same MariaDB server."""
 
-import contextlib
 import statistics
-import subprocess
-import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 import trio
 
+from bench.haproxy import haproxy
 from bench.report import made_by
 from bench.servers import free_port
 from bench.sysbench import Endpoint, prepare, run
@@ -26,24 +24,6 @@ SCRIPTS: dict[str, tuple[str, ...]] = {
 }
 PROTOCOLS: dict[str, tuple[str, ...]] = {"text": ("--db-ps-mode=disable",), "prepared": ()}
 OVER_TCP, OVER_SOCKET, PROXY = "HAProxy over TCP", "HAProxy over the socket", "WolfScale"
-START_SECONDS = 10
-
-_CONFIGURATION = """\
-global
-  nbthread 1
-  maxconn 4000
-defaults
-  mode tcp
-  timeout connect 5s
-  timeout client 10m
-  timeout server 10m
-listen tcp
-  bind 127.0.0.1:{over_tcp}
-  server follower 127.0.0.1:{server}
-listen socket
-  bind 127.0.0.1:{over_socket}
-  server follower unix@{socket}
-"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +65,11 @@ async def relay(
     runs: Runs = {}
     _node, *workers = cluster.process_ids(follower, Part.NODE)
     proxy = Endpoint(name=PROXY, host="127.0.0.1", port=server.mysql_port)
-    with haproxy(directory, socket_path, int(str(server.settings["database"]["port"]))) as (befores, process):
+    targets = {
+        OVER_TCP: f"127.0.0.1:{server.settings['database']['port']}",
+        OVER_SOCKET: f"unix@{socket_path}",
+    }
+    with haproxy(directory, targets) as (befores, process):
         systems = (*((before, [process]) for before in befores), (proxy, workers))
         for _ in range(rounds):
             for script, options in SCRIPTS.items():
@@ -123,35 +107,6 @@ def measure(
 def settings(numbers: Sequence[int]) -> dict[int, Settings]:
     """What the nodes' configuration needs: their servers listen on TCP as well."""
     return {number: {"database": {"port": free_port()}} for number in numbers}
-
-
-@contextlib.contextmanager
-def haproxy(directory: Path, socket_path: str, server_port: int) -> Iterator[tuple[list[Endpoint], int]]:
-    """HAProxy (TCP mode, one thread) before a MariaDB server; where it listens, and its process id."""
-    ports = {OVER_TCP: free_port(), OVER_SOCKET: free_port()}
-    configuration = directory / "haproxy.cfg"
-    configuration.write_text(
-        _CONFIGURATION.format(
-            over_tcp=ports[OVER_TCP], over_socket=ports[OVER_SOCKET], server=server_port, socket=socket_path
-        ),
-        encoding="utf-8",
-    )
-    process = subprocess.Popen(["haproxy", "-db", "-f", str(configuration)], stderr=subprocess.DEVNULL)
-    try:
-        deadline = time.monotonic() + START_SECONDS
-        while not all(map(_listens, ports.values())):
-            if process.poll() is not None or time.monotonic() > deadline:
-                raise RuntimeError(f"haproxy did not start; see `haproxy -c -f {configuration}`")
-            time.sleep(0.05)
-        yield [Endpoint(name=name, host="127.0.0.1", port=port) for name, port in ports.items()], process.pid
-    finally:
-        process.kill()
-        process.wait()
-
-
-def _listens(port: int) -> bool:
-    listening = f"0100007F:{port:04X} 00000000:0000 0A"
-    return listening in Path("/proc/net/tcp").read_text(encoding="ascii")
 
 
 def section(runs: Runs, rounds: int, seconds: int) -> str:

@@ -61,6 +61,7 @@ class Server:
                 "--skip-name-resolve",
                 "--innodb-buffer-pool-size=128M",
                 "--performance-schema=OFF",
+                "--character-set-server=utf8mb4",  # as WolfScale's servers have it
                 *self.arguments,
             ],
             stdin=subprocess.DEVNULL,
