@@ -30,10 +30,12 @@ class Timeouts(msgspec.Struct, frozen=True):
     @classmethod
     def of(cls, variables: Mapping[bytes, bytes]) -> "Timeouts":
         """From what a server has told."""
-        session, *others = TIMEOUT_VARIABLES
+        told = variables.get
         return cls(
-            int(variables.get(session.encode(), WAIT_TIMEOUT)),
-            *(int(variables.get(name.encode(), 0)) for name in others),
+            int(told(b"wait_timeout", WAIT_TIMEOUT)),
+            int(told(b"idle_transaction_timeout", 0)),
+            int(told(b"idle_readonly_transaction_timeout", 0)),
+            int(told(b"idle_write_transaction_timeout", 0)),
         )
 
     def limits(self, *, in_transaction: bool) -> tuple[int, int]:

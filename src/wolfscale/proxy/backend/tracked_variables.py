@@ -1,5 +1,6 @@
 """The variables that servers report to the proxy, and the question for those that no answer tells (pure)."""
 
+import functools
 from collections.abc import Sequence
 
 from wolfscale.mariadb_versions import STORAGE_ENGINE, TRANSACTION_VARIABLES, Version
@@ -56,6 +57,7 @@ KEEP_TRACKING = (
 """Run after a client's own SET of that variable."""
 
 
+@functools.lru_cache(maxsize=16)
 def setup_statement(version: Version, *, read_only: bool, again: bool = False) -> bytes:
     """What a connection begins with, so that its server tells what the proxy needs to know.
 

@@ -115,7 +115,7 @@ class Postponing:
             return None
         settings.on_repeated(connection, sql, known)
         connection.postponed += (b"%c%b" % (Command.QUERY, sql),)
-        return self._ok(connection, build_session_changes(SessionChanges(variables=dict(known.variables))))
+        return self._ok(connection, known.session_data)
 
     def use(self, connection: BackendConnection, sql: bytes) -> bytes | None:
         """The same for a USE of the schema that the client has, as some frameworks say after their log-in.

@@ -6,6 +6,7 @@ Drivers and frameworks begin each connection with the same few.
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from wolfscale.mysql.session_track import SessionChanges, build_session_changes
 from wolfscale.proxy.sql.set_statement import Assignment, Scope
 
 LONGEST_BYTES = 512
@@ -33,10 +34,12 @@ class KnownSetting(NamedTuple):
     Attributes:
         assignments: the text's.
         variables: what its server has told of them.
+        session_data: the same as it stands in an OK packet.
     """
 
     assignments: tuple[Assignment, ...]
     variables: Mapping[bytes, bytes]
+    session_data: bytes
 
 
 class KnownSettings:
@@ -61,7 +64,8 @@ class KnownSettings:
             return
         if len(self._known) >= MOST:
             self._known.clear()
-        self._known[sql] = KnownSetting(assignments, variables)
+        session_data = build_session_changes(SessionChanges(variables=dict(variables)))
+        self._known[sql] = KnownSetting(assignments, variables, session_data)
 
 
 def _sets(assignment: Assignment) -> frozenset[bytes]:
