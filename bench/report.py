@@ -2,9 +2,11 @@
 
 import os
 import re
+import textwrap
 from pathlib import Path
 
 REPORT = Path(__file__).resolve().parent.parent / "docs" / "performance.md"
+LINE_LENGTH = 100
 
 
 def made_by(arguments: str, rounds: int, seconds: int | None = None) -> list[str]:
@@ -18,7 +20,7 @@ def made_by(arguments: str, rounds: int, seconds: int | None = None) -> list[str
     each = f" of {seconds} s each" if seconds else ""
     times = "one round" if rounds == 1 else f"medians of {rounds} rounds"
     return [
-        f"Made by `python -m bench {arguments}`: {times}{each}.",
+        *textwrap.wrap(f"Made by `python -m bench {arguments}`: {times}{each}.", LINE_LENGTH),
         f"All systems take turns in one run, on {os.cpu_count()} cores for all.",
         "",
     ]
