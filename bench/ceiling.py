@@ -1,7 +1,6 @@
 """What a proxy in compiled code could bring commits: HAProxy in the place of WolfScale's."""
 
 import os
-import statistics
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
@@ -9,7 +8,7 @@ from pathlib import Path
 
 import trio
 
-from bench.commits import NATIVE, SCRIPTS, Key, clients, proxies
+from bench.commits import NATIVE, SCRIPTS, Key, clients, proxies, share_of_native
 from bench.haproxy import haproxy
 from bench.report import made_by
 from bench.servers import semi_sync, wait_applied
@@ -81,11 +80,6 @@ def section(rates: Rates, rounds: int, seconds: int) -> str:
         "|---|" + "--:|" * len(columns),
     ]
     for system in dict.fromkeys(name for _, _, name in rates if name != NATIVE):
-        shares = [
-            statistics.median(
-                rate / base for rate, base in zip(rates[*column, system], rates[*column, NATIVE], strict=True)
-            )
-            for column in columns
-        ]
+        shares = [share_of_native(rates, script, count, system) for script, count in columns]
         lines.append(f"| {system} | " + " | ".join(f"{share:.2f}" for share in shares) + " |")
     return "\n".join(lines) + "\n"

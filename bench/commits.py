@@ -116,6 +116,12 @@ def _seconds_used(processes: Mapping[str, Iterable[int]]) -> dict[str, float]:
     return {name: sum(map(processor_seconds, pids)) for name, pids in processes.items()}
 
 
+def share_of_native(rates: Mapping[Key, list[float]], script: str, threads: int, system: str) -> float:
+    """The median of the rounds' ratios."""
+    rounds = zip(rates[script, threads, system], rates[script, threads, NATIVE], strict=True)
+    return statistics.median(rate / native for rate, native in rounds)
+
+
 def clients(count: int) -> str:
     """So many, in words."""
     return "1 client" if count == 1 else f"{count} clients"
@@ -138,8 +144,7 @@ def section(found: Commits, rounds: int, seconds: int) -> str:
             cells = []
             for count in threads:
                 rates = found.rates[script, count, system]
-                native = found.rates[script, count, NATIVE]
-                share = statistics.median(rate / base for rate, base in zip(rates, native, strict=True))
+                share = share_of_native(found.rates, script, count, system)
                 cells.append(f"{statistics.median(rates):,.0f} ({share:.2f})")
             lines.append(f"| {script} | {system} | " + " | ".join(cells) + " |")
     lines += [

@@ -30,12 +30,10 @@ class Timeouts(msgspec.Struct, frozen=True):
     @classmethod
     def of(cls, variables: Mapping[bytes, bytes]) -> "Timeouts":
         """From what a server has told."""
-        told = variables.get
+        session, *others = TIMEOUT_VARIABLES
         return cls(
-            int(told(b"wait_timeout", WAIT_TIMEOUT)),
-            int(told(b"idle_transaction_timeout", 0)),
-            int(told(b"idle_readonly_transaction_timeout", 0)),
-            int(told(b"idle_write_transaction_timeout", 0)),
+            int(variables.get(session.encode(), WAIT_TIMEOUT)),
+            *(int(variables.get(name.encode(), 0)) for name in others),
         )
 
     def limits(self, *, in_transaction: bool) -> tuple[int, int]:

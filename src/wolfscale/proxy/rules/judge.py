@@ -141,7 +141,7 @@ def _assignments(judged: list[Statement]) -> tuple[Assignment, ...]:
 
 def other_mode_refusal(text: str, mode: LexerMode, node_account: str) -> Refusal | None:
     """Why a text of several statements is refused if a backslash means the opposite in it."""
-    other = LexerMode(not mode.backslash_escapes, mode.ansi_quotes, mode.server_version)
+    other = mode.with_other_escapes()
     for part in split_statements(tokenize(text, other).tokens):
         refusal = compound_refusal(part, node_account)
         if refusal is not None:
