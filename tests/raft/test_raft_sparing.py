@@ -4,7 +4,7 @@ import pytest
 from raft_scenes import N1, N2, N3, N4, N5, carry, make_leader, sent
 
 from wolfscale.raft.messages import Append, AppendResponse
-from wolfscale.testing.simulator import Cluster
+from wolfscale.testing.simulator import HEARTBEAT_TICKS, Cluster
 
 
 def commit_by(cluster, *fastest):
@@ -38,8 +38,31 @@ def test_slower_standby_gets_one_append_with_the_next_tick():
     [append] = sent(cluster, Append, to=N3)
     assert (len(append.entries), append.commit_index) == (5, 7)
     cluster.deliver_all()
+    assert receivers(cluster) == {N2}
+
+
+def test_first_commit_after_a_heartbeat_shows_anew_who_is_faster():
+    cluster = with_standbys(N2, N3)
+    commit_by(cluster, N2)
+    for _ in range(HEARTBEAT_TICKS):
+        cluster.tick(N1)
+    cluster.deliver_all()
     commit_by(cluster, N3)
     assert receivers(cluster) == {N3}
+
+
+def test_spared_standby_that_answers_first_leaves_a_majority():
+    cluster = with_standbys(N2, N3)
+    cluster.propose(N1, b"one")
+    carry(cluster, Append, to=N2)
+    cluster.propose(N1, b"two")
+    carry(cluster, AppendResponse, by=N2)
+    assert cluster.raft(N1).sparing.spared == {N3}
+    carry(cluster, Append, to=N3)
+    carry(cluster, AppendResponse, by=N3)
+    assert cluster.raft(N1).commit_index == cluster.raft(N1).last_index
+    cluster.deliver_all()
+    assert receivers(cluster) == {N2}
 
 
 def test_follower_with_clients_is_never_spared():

@@ -51,7 +51,7 @@ class Leadership:
         self.transfer_to: NodeId | None = None
         self.term_start = Index(state.log.last_index + 1)
         self._follow_membership()
-        self._append([(EntryKind.NOOP, b"")])
+        self._append(EntryKind.NOOP, [b""])
 
     # What the owner asks for
 
@@ -67,7 +67,7 @@ class Leadership:
             ProposalDropped: leadership is being handed over.
         """
         self._refuse_while_handing_over()
-        return self._append([(EntryKind.EVENTS, data) for data in datas])
+        return self._append(EntryKind.EVENTS, datas)
 
     def change_membership(self, membership: Membership) -> Index:
         """Put another membership in force, one step from the present one; returns its entry's index.
@@ -89,7 +89,7 @@ class Leadership:
                 "try again when it is"
             )
         check_single_step(state.membership, membership, state.id)
-        index = self._append([(EntryKind.MEMBERSHIP, encode_membership(membership))])
+        index = self._append(EntryKind.MEMBERSHIP, [encode_membership(membership)])
         state.memberships.append(index, membership)
         self._follow_membership()
         return index
@@ -126,14 +126,14 @@ class Leadership:
         if self._is_witness:
             raise ProposalDropped("this leader is a witness, which hands leadership to a voter")
 
-    def _append(self, items: Sequence[tuple[EntryKind, bytes]]) -> Index:
+    def _append(self, kind: EntryKind, datas: Sequence[bytes]) -> Index:
         state = self._state
         first, term = state.log.last_index + 1, state.term
-        if items:
+        if datas:
             state.log.append(
                 [
                     Entry(index=Index(index), term=term, kind=kind, data=data)
-                    for index, (kind, data) in enumerate(items, first)
+                    for index, data in enumerate(datas, first)
                 ]
             )
         return state.log.last_index
@@ -174,10 +174,11 @@ class Leadership:
         state = self._state
         if not self._hears_majority():
             return False
-        state.sparing.end()
+        state.sparing.is_due = True
         self._heartbeat_elapsed += 1
         if self._heartbeat_elapsed >= state.config.heartbeat_ticks:
             self._heartbeat_elapsed = 0
+            state.sparing.end()
             self._send_heartbeats()
             for peer in self._progress:
                 self._maybe_hand_over(peer)
@@ -322,7 +323,7 @@ class Leadership:
         base_index, commit_index = log.base.index, state.commit_index
         is_last = tells_last_commit and commit_index == log.last_index
         for id, progress in self._progress.items():
-            if id in sparing.spared and id != self.transfer_to:
+            if id in sparing.spared and id != self.transfer_to and not sparing.is_due:
                 continue
             last_index = log.last_index if progress.votes else commit_index
             if progress.next_index <= base_index and progress.stream is not Stream.INSTALL:
@@ -338,6 +339,8 @@ class Leadership:
                 self._send_base(id, progress)
             else:
                 self._send_append(id, progress, last_index)
+        if sparing.is_due:
+            sparing.on_sent(self._progress)
         self._shared.clear()
 
     def _stream_to(self, id: NodeId, progress: Progress, last_index: Index, *, is_owed: bool) -> None:
