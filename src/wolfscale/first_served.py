@@ -106,16 +106,16 @@ class Poller(trio.abc.Instrument):
             events = poll(wake_at - now if wake_at > now else 0, EVENTS)
             served, self.crowded = 0, len(events) > 1
             for descriptor, _mask in events:
-                if descriptor == self._trio_descriptor:
-                    trio_is_ready = True
                 # One that was served before in this turn may have taken this one out.
-                elif descriptor in handlers:
+                if descriptor in handlers:
                     handler, owner = handlers[descriptor]
                     served += 1
                     try:
                         handler()
                     except BaseException as error:
                         owner.fail(error)
+                elif descriptor == self._trio_descriptor:
+                    trio_is_ready = True
             if self.soon:
                 self._call_soon()
             if passing:

@@ -256,7 +256,7 @@ def test_gtid_that_must_be_asked_for_is_left_to_the_task() -> None:
     session.begin(session.writer, PLAIN_WRITE, Command.QUERY)
     changed = 2 | int(Status.SESSION_STATE_CHANGED)
     capabilities = TRACKING & ~int(Capability.DEPRECATE_EOF)
-    session.fast_path._tracker = session.writer.tracker = ResponseTracker(capabilities)
+    session.writer.tracker = ResponseTracker(capabilities)
     session.writer.tracker.begin(Command.QUERY)
     assert session.fast_path.response(result(capabilities, b"1", status=changed)) is Verdict.HAND_OVER
 
@@ -289,6 +289,38 @@ def test_end_of_a_transaction_is_seen() -> None:
     session.change(applied_sequence=9)
     assert session.query(READ) is Verdict.SEND
     assert session.fast_path.connection is session.reader
+
+
+def test_change_within_a_transaction_pins_it_and_may_have_shown_others_commits() -> None:
+    session = following(TRACKING, committed_sequence=9)
+    session.know(b"BEGIN", WRITE)
+    session.query(b"BEGIN")
+    session.query(WRITE)
+    answer = wire(build_ok(Ok(status=3, last_insert_id=700), TRACKING))
+    assert session.fast_path.response(ok(status=3) + answer) is Verdict.DONE
+    assert session.fast_path.data == answer
+    assert session.runner.facts.is_pinned_by_transaction
+    assert session.writer.last_insert_id == 700
+    consistency = session.runner.consistency
+    assert (consistency.required, consistency.leader_was_read) == (9, True)
+    assert session.statistics.leader_statements == session.statistics.relayed_statements == 2
+
+
+@pytest.mark.parametrize(
+    ("status", "verdict", "facts"),
+    [
+        (Status.AUTOCOMMIT, Verdict.DONE, (False, True)),
+        (Status.IN_TRANS, Verdict.DONE, (True, False)),
+        (3 | Status.NO_BACKSLASH_ESCAPES, Verdict.HAND_OVER, (True, True)),
+        (3 | Status.SESSION_STATE_CHANGED, Verdict.HAND_OVER, (True, True)),
+    ],
+)
+def test_other_status_within_a_transaction_is_seen(status, verdict, facts) -> None:
+    session = following(TRACKING)
+    session.runner.facts.in_transaction = True
+    session.begin(session.writer, PLAIN_WRITE, Command.QUERY)
+    assert session.fast_path.response(wire(b"\0\0\0" + status.to_bytes(4, "little"))) is verdict
+    assert (session.runner.facts.in_transaction, session.runner.facts.autocommit) == facts
 
 
 @pytest.mark.parametrize(

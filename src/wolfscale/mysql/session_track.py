@@ -7,8 +7,9 @@ that wrote carries its GTID.
 
 import functools
 import re
-from dataclasses import dataclass, field
 from enum import IntEnum
+
+import msgspec
 
 from wolfscale.mysql.buffer import PacketBuffer, lenenc_bytes
 
@@ -34,8 +35,7 @@ _WITH_VALUE = frozenset(
 )
 
 
-@dataclass(slots=True, kw_only=True)
-class SessionChanges:
+class SessionChanges(msgspec.Struct, kw_only=True, gc=False):
     """The changes that one or more OK packets told.
 
     Attributes:
@@ -49,7 +49,7 @@ class SessionChanges:
 
     gtid: str | None = None
     schema: bytes | None = None
-    variables: dict[bytes, bytes] = field(default_factory=dict)
+    variables: dict[bytes, bytes] = msgspec.field(default_factory=dict)
     state_changed: bool = False
     transaction_state: bytes | None = None
     transaction_characteristics: bytes | None = None

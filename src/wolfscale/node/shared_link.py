@@ -108,7 +108,10 @@ class SharedLink:
     def put(self, number: int, data: bytes | bytearray | memoryview, kind: int = _DATA) -> None:
         """Send a channel's bytes: at once, unless there may be others' to go with them."""
         frame = _HEAD.pack(kind, number, len(data)) + data
-        if self._unsent or self._queued or self._loop.is_crowded:
+        if self._queued:
+            self._queued.append(frame)  # whoever has queued the first has seen to their sending
+            return
+        if self._unsent or self._loop.is_crowded:
             self._queued.append(frame)
         else:
             try:

@@ -56,7 +56,7 @@ class _End:
     def __init__(self, stream: NonblockingStream) -> None:
         self.socket = stream.socket
         self.descriptor = stream.descriptor
-        self.unsent: memoryview | bytes = b""
+        self.unsent = b""
         self.mask = 0
         self.other = self
         self.committed: Callable[[], int] | None = None
@@ -108,7 +108,7 @@ class _Session:
                     return
                 if other.committed is not None:
                     data = confirmed(data, other.committed())
-                other.unsent = memoryview(data)
+                other.unsent = data
                 _send(other)
         except NOT_NOW:
             pass  # there is nothing to receive

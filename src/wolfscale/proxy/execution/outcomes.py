@@ -171,6 +171,17 @@ class Outcomes:
             return
         self._facts.note_transaction(bool(status & _IN_TRANS), begins)
 
+    def note_uncommitted(self, writer: BackendConnection, committed_sequence: int) -> None:
+        """All that follows from an answer within a transaction that tells no change of the session.
+
+        Args:
+            writer: has answered.
+            committed_sequence: what the log is known to have committed.
+        """
+        writer.last_insert_id = writer.tracker.last_insert_id or writer.last_insert_id
+        self._facts.unused_begin = ()
+        self._consistency.on_leader_read(committed_sequence)
+
     def is_committed(self, writer: BackendConnection, gtid: str) -> bool:
         """The second lock: whether a majority is known to hold what the leader has written."""
         sequence = sequence_of(gtid)

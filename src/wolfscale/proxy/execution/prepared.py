@@ -139,12 +139,12 @@ class PreparedStatements:
         prepared = self._statements.get(statement_id(payload)) if len(payload) >= BULK_HEAD_BYTES else None
         return prepared.sql if prepared is not None else b""
 
-    def find(self, number: bytes) -> Prepared | None:
-        """The statement that the client knows by this id, as it stands in a command.
+    def find(self, number: int) -> Prepared | None:
+        """The statement that the client knows by this id.
 
         None also for one that takes more than passing its executions on.
         """
-        prepared = self._statements.get(int.from_bytes(number, "little"))
+        prepared = self._statements.get(number)
         if prepared is None or prepared.renewal is not None or prepared.level is not None:
             return None
         return prepared

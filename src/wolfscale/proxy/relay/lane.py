@@ -167,7 +167,10 @@ class Lane:
         except OSError:
             data = b""
         try:
-            if self._end is not None:
+            size = len(data) - 4
+            if size > 0 and self._end is None and not self._inbound and read_header(data)[0] == size:
+                self._take(data)  # one whole command, as nearly always
+            elif self._end is not None:
                 # It sends on while its command is under way; or it has closed its side, and may still read.
                 self._inbound += data
                 self._ended = not data
@@ -184,38 +187,32 @@ class Lane:
         """Nothing is under way: go on with what the client has sent."""
         self._end = None
         while data := self._inbound:
-            size = len(data)
-            if size < 4:
+            if len(data) < 4:
                 break
             end = 4 + (read_header(data)[0] & 0xFFFFFF)
-            if size == end <= LONGEST_COMMAND_BYTES:
-                self._inbound, command = b"", data
-            elif end > LONGEST_COMMAND_BYTES:
+            if end > LONGEST_COMMAND_BYTES:
                 self._arrive(Arrival.COMMAND)
                 return
-            elif size < end:
+            if len(data) < end:
                 break
-            else:
-                self._inbound, command = data[end:], data[:end]
-            verdict = HAND_OVER if self.hands_over else self._fast_path.request(command)
-            if verdict is SEND:
-                self._command = command
-                self._forward()
-                return
-            if verdict is not DONE:
-                self._inbound = data
-                self._arrive(Arrival.COMMAND)
-                return
-            if not self._deliver(done=True):
+            self._inbound = data[end:]
+            if not self._take(data[:end]):
                 return
         if self._ended:
             self._arrive(Arrival.GONE)
         elif not self._listening:
             self._listen()
 
-    def _forward(self) -> None:
-        """Send the command to its back end."""
+    def _take(self, command: bytes) -> bool:
+        """Do with a command what is decided; whether it is answered, so that the next one may follow."""
         fast_path = self._fast_path
+        verdict = HAND_OVER if self.hands_over else fast_path.request(command)
+        if verdict is DONE:
+            return self._deliver(done=True)
+        self._command = command
+        if verdict is not SEND:
+            self._answer(REPLAY)
+            return False
         connection = fast_path.connection
         assert connection is not None
         end = self._ends.get(connection)
@@ -223,7 +220,7 @@ class Lane:
             if not connection.is_alive():
                 # Ended before the command was sent, which is run from the start.
                 self._answer(REPLAY)
-                return
+                return False
             end = self._ends[connection] = BackendSocket(connection, self.on_closing)
         self._end = end
         data, send = fast_path.data, end.send
@@ -233,15 +230,13 @@ class Lane:
             sent = 0
         except OSError:
             self._answer(fast_path.lost())
-            return
-        mask = EPOLLIN
-        if sent < len(data):
+            return False
+        if sent < len(data) or not end.watched:
             self._request = bytes(data[sent:])
-            mask = EPOLLIN | EPOLLOUT
-        elif end.watched:
-            return
-        end.watched = True
-        self._engine.watch(end.descriptor, mask, self.on_backend)
+            end.watched = True
+            mask = EPOLLIN | EPOLLOUT if self._request else EPOLLIN
+            self._engine.watch(end.descriptor, mask, self.on_backend)
+        return False
 
     # A back end has sent something, or has room again.
 

@@ -5,11 +5,12 @@ end. Each would be a journey to the leader by itself. What drivers and framework
 connection is known from other sessions.
 """
 
+import functools
 import re
 from time import monotonic
 
 from wolfscale.mysql.constants import Capability, Command, Status
-from wolfscale.mysql.framing import read_header
+from wolfscale.mysql.framing import packet, read_header
 from wolfscale.mysql.results import OK_HEADER, Ok, build_ok, parse_error
 from wolfscale.mysql.session_track import SessionChanges, build_session_changes
 from wolfscale.proxy.backend.connection import BackendConnection
@@ -27,7 +28,8 @@ _sets_autocommit = re.compile(
     re.IGNORECASE,
 ).fullmatch
 _uses = re.compile(rb"\s*+USE\s*+(`?+)(\w++)\1\s*+;?+\s*+", re.IGNORECASE).fullmatch
-_SETS_AUTOCOMMIT = b"%cSET autocommit=" % Command.QUERY
+_QUERY = bytes((Command.QUERY,))
+_SETS_AUTOCOMMIT = _QUERY + b"SET autocommit="
 _AUTOCOMMIT = Assignment(scope=Scope.SESSION, name="AUTOCOMMIT", constant=True)
 JUST_SECONDS = 1.0
 """For so long after a session has begun, the schema that it began in is taken to be there."""
@@ -72,12 +74,12 @@ class Postponing:
             sql: its text.
 
         Returns:
-            The OK packet's payload; None: its server has to say it.
+            The OK packet; None: its server has to say it.
         """
         tracks = self._is_told_of_sessions and self._journal.sets(_TRACKS_TRANSACTIONS)
         if tracks or not self._is_possible(writer):
             return None
-        command = b"%c%b" % (Command.QUERY, sql)
+        command = _QUERY + sql
         if _begins(sql):
             writer.postponed += (command,)
             self._facts.note_transaction(True, command)
@@ -101,7 +103,7 @@ class Postponing:
         writer.applied_settings = self._journal.last_number
         # An application that sets it back and forth has its server told once.
         others = [each for each in self._without_ending(writer) if not each.startswith(_SETS_AUTOCOMMIT)]
-        writer.postponed = (*others, b"%c%b" % (Command.QUERY, command))
+        writer.postponed = (*others, _QUERY + command)
         self._spare_reader(on)
         changes = SessionChanges(variables={b"autocommit": b"ON" if on else b"OFF"})
         return self._ok(writer, build_session_changes(changes))
@@ -114,7 +116,7 @@ class Postponing:
         if not self._is_possible(connection) or self._is_told_otherwise():
             return None
         settings.on_repeated(connection, sql, known)
-        connection.postponed += (b"%c%b" % (Command.QUERY, sql),)
+        connection.postponed += (_QUERY + sql,)
         return self._ok(connection, known.session_data)
 
     def use(self, connection: BackendConnection, sql: bytes) -> bytes | None:
@@ -127,7 +129,7 @@ class Postponing:
             return None
         if monotonic() - self._began > JUST_SECONDS:
             return None
-        connection.postponed += (b"%c%b" % (Command.QUERY, sql),)
+        connection.postponed += (_QUERY + sql,)
         return self._ok(connection, build_session_changes(SessionChanges(schema=match[2])))
 
     def _is_told_otherwise(self) -> bool:
@@ -165,10 +167,16 @@ class Postponing:
 
     def _ok(self, writer: BackendConnection, session_data: bytes = b"") -> bytes:
         self._runner.last = writer
-        self._runner.earlier.note_unseen(writer)
-        return build_ok(
-            Ok(status=self._runner.settings.status, session_data=session_data), self._capabilities
-        )
+        earlier = self._runner.earlier
+        if writer is not earlier.only:
+            earlier.note_unseen(writer)
+        return ok_packet(self._runner.settings.status, self._capabilities, session_data)
+
+
+@functools.lru_cache(maxsize=256)
+def ok_packet(status: int, client_capabilities: int, session_data: bytes = b"") -> bytes:
+    """The whole answer to a command that has changed no row."""
+    return packet(build_ok(Ok(status=status, session_data=session_data), client_capabilities), 1)
 
 
 def _chains(writer: BackendConnection) -> bool:

@@ -144,7 +144,7 @@ class SettingsJournal:
 
     def sets(self, name: str) -> bool:
         """Whether a variable has been set, by its name in upper case."""
-        return any(name in entry.names for entry in self._entries.values())
+        return bool(self._entries) and any(name in entry.names for entry in self._entries.values())
 
     def pending(self, known: int, *, leader: bool) -> list[bytes]:
         """The commands that a connection which knows the entries up to `known` lacks, in order."""
