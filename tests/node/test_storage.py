@@ -152,13 +152,11 @@ def test_entries_handed_out_are_readable_before_they_are_durable() -> None:
     storage.handed_out(events(6, 5))
     check(storage, events(1, 10))
     assert storage.durable_index == 5
-    assert storage.unpersisted_bytes == sum(len(entry.data) for entry in events(6, 5))
     storage.handed_out(events(11, 5))
     storage.persist([Batch(entries=events(6, 5))])
     assert storage.durable_index == 10
     storage.persist([Batch(entries=events(11, 5))])
     assert storage.durable_index == 15
-    assert storage.unpersisted_bytes == 0
 
 
 @pytest.mark.parametrize("cache_bytes", [0, 1000, 1 << 20])

@@ -46,7 +46,6 @@ class HandedOut(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     keys: list[int]
     durable_limit: int
     """While this waits, no more than this is durable of the log as it is read."""
-    data_bytes: int
 
     def matches(self, batch: Persistable) -> bool:
         """Whether this is that Ready."""

@@ -85,8 +85,10 @@ class RecentEntries:
             return
         max_bytes -= max_bytes // 8
         dropped = 0
-        while size > max_bytes and dropped < len(self.entries) and self.first + dropped <= durable_index:
-            size -= len(self.entries[dropped].data) + _ENTRY_OVERHEAD_BYTES
+        for entry in self.entries:
+            if size <= max_bytes or entry.index > durable_index:
+                break
+            size -= len(entry.data) + _ENTRY_OVERHEAD_BYTES
             dropped += 1
         self._drop(dropped)
 

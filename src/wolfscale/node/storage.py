@@ -35,6 +35,7 @@ WAL_NAME = "wal"
 CACHE_BYTES = 16 << 20
 """What durable entries take in memory; those not yet durable come on top."""
 
+_EVENTS = EntryKind.EVENTS
 _KINDS = {kind.value: kind for kind in EntryKind}
 
 
@@ -162,12 +163,6 @@ class RaftStorage:
         """
         return Index(self._durable_index)
 
-    @property
-    def unpersisted_bytes(self) -> int:
-        """Data of the entries that were handed out and are not durable."""
-        with self._lock:
-            return sum(waiting.data_bytes for waiting in self._waiting)
-
     def term(self, index: Index) -> Term:
         """The term of an entry, from the base to the last.
 
@@ -287,7 +282,7 @@ class RaftStorage:
         """
         if not entries and base is None:
             return
-        keys = [self._key_of(entry.data) if entry.kind is EntryKind.EVENTS else 0 for entry in entries]
+        keys = [self._key_of(entry.data) if entry.kind is _EVENTS else 0 for entry in entries]
         with self._lock:
             durable_limit = self._last_index
             if base is not None:
@@ -314,7 +309,6 @@ class RaftStorage:
                     base=base,
                     keys=keys,
                     durable_limit=durable_limit,
-                    data_bytes=data_bytes(entries),
                 )
             )
             self._durable_index = min(self._durable_index, durable_limit)

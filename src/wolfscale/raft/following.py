@@ -7,6 +7,8 @@ from wolfscale.raft.messages import Append, AppendResponse, Heartbeat, Heartbeat
 from wolfscale.raft.state import State
 from wolfscale.raft.types import Entry, EntryKind, Index, Membership, NodeId, Term
 
+_MEMBERSHIP = EntryKind.MEMBERSHIP
+
 
 class Following:
     """The receiving half of replication."""
@@ -153,11 +155,10 @@ def _memberships(append: Append) -> list[tuple[Index, Membership]] | None:
     index, term = append.prev_index, append.prev_term
     found = []
     for entry in append.entries:
-        index = Index(index + 1)
-        if entry.index != index or not term <= entry.term <= append.term:
+        if entry.index != index + 1 or not term <= entry.term <= append.term:
             return None
-        term = entry.term
-        if entry.kind is EntryKind.MEMBERSHIP:
+        index, term = entry.index, entry.term
+        if entry.kind is _MEMBERSHIP:
             try:
                 found.append((index, decode_membership(entry.data)))
             except BadMessage:

@@ -89,7 +89,7 @@ class BatchHeader(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 def kind_bit(kind: int) -> int:
     """The bit of a kind in `BatchHeader.kinds`."""
-    return 1 << min(kind, 31)
+    return 1 << (kind if kind < 31 else 31)
 
 
 def encode_segment_header(number: int, created_ms: int) -> bytes:
@@ -233,11 +233,10 @@ def encode_append(
         size = 0
         kinds = 0
         last_key = previous_key
-        while end < len(records) and (
-            end == start or size + len(records[end].data) + HEAD_BYTES <= BATCH_RAW_BYTES
-        ):
-            record = records[end]
+        for record in records[start:]:
             size += len(record.data) + HEAD_BYTES
+            if size > BATCH_RAW_BYTES and end > start:
+                break
             kinds |= kind_bit(record.kind)
             last_key = record.key or last_key
             end += 1

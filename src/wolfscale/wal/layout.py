@@ -13,6 +13,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from zlib import crc32
 
+import msgspec
+
 from wolfscale.wal.batch import SEGMENT_HEADER_BYTES
 from wolfscale.wal.errors import WalBusy, WalCorrupt
 from wolfscale.wal.files import File, Files
@@ -80,8 +82,7 @@ class Base:
         )
 
 
-@dataclass(frozen=True, slots=True, order=True)
-class Place:
+class Place(msgspec.Struct, frozen=True, order=True, gc=False):
     """A place in the log's files; what was written later is greater."""
 
     number: int

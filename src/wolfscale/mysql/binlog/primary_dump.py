@@ -15,17 +15,19 @@ from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, CRC32_RESIDUE, HEADER_
 SMALL_BYTES = 1 << 16
 """Of a transaction's packets. Until its end has come, they are walked again each time."""
 
-_PACKET = struct.Struct("<HBxHB4xB4xI")
-"""A packet's length, in two parts; the mark and the flag before its event; that one's type and length."""
+_PACKET = struct.Struct("<I3s4xB4xI")
+"""A packet's header; the mark and the flag before its event; that one's type and length."""
 _BEGINNING = struct.Struct("<5xIII2xQIB")
 """Of a Gtid event: server id, length, end position; sequence, domain, flags."""
 _END_POSITION = struct.Struct("<13xI")
-_MARK = 0xEF00
+_UNFLAGGED, _FLAGGED = b"\0\xef\0", b"\0\xef\1"
+_INTACT = frozenset({CRC32_RESIDUE})
 _BEFORE_EVENT = 7
 _SHORTEST = HEADER_BYTES + CHECKSUM_BYTES
 _LAST_BEGIN = (1 << 32) - SMALL_BYTES
 """From here on, positions in a file may not fit into an event's header."""
-_GTID, _XID = int(EventType.GTID), int(EventType.XID)
+_XID = int(EventType.XID)
+_FIRST = frozenset({int(EventType.GTID)})
 _OF_ROWS = frozenset(
     map(int, (EventType.TABLE_MAP, EventType.WRITE_ROWS, EventType.UPDATE_ROWS, EventType.DELETE_ROWS))
 )
@@ -74,31 +76,34 @@ class PrimaryDump:
         """Take those that come first; where they end, and whether the rest may become another."""
         began = at = 0
         events: list[bytes] = []
+        expected = _FIRST
         size, read = len(data), _PACKET.unpack_from
-        while at + _PACKET.size <= size:
-            low, high, mark, flag, kind, length = read(data, at)
+        last = size - _PACKET.size
+        while at <= last:
+            header, prefix, kind, length = read(data, at)
             start = at + _BEFORE_EVENT
             at = start + length
-            if high or mark != _MARK or low != length + 3 or length < _SHORTEST or at - began > SMALL_BYTES:
+            if header & 0xFFFFFF != length + 3:
+                return began, False
+            events.append(data[start:at])
+            if prefix == _UNFLAGGED and kind in expected:
+                expected = _OF_ROWS
+                continue
+            if kind != _XID or prefix not in (_UNFLAGGED, _FLAGGED) or at - began > SMALL_BYTES:
                 return began, False
             if at > size:
                 return began, True
-            event = data[start:at]
-            if crc32(event) != CRC32_RESIDUE:
-                return began, False
-            if not flag and (kind in _OF_ROWS if events else kind == _GTID):
-                events.append(event)
-                continue
-            piece = self._slice_of(events, event, flag == 1) if kind == _XID and events else None
+            piece = self._slice_of(events, prefix == _FLAGGED) if expected is _OF_ROWS else None
             if piece is None:
                 return began, False
             slices.append(piece)
-            began, events = at, []
+            began, events, expected = at, [], _FIRST
         # An error, or the end of the dump, may be shorter than any event.
-        return began, at + 4 >= size or not data[at + 4]
+        return began, at - began <= SMALL_BYTES and (at + 4 >= size or not data[at + 4])
 
-    def _slice_of(self, events: list[bytes], xid: bytes, acknowledge: bool) -> GroupSlice | None:
-        if len(events[0]) < _BEGINNING.size:
+    def _slice_of(self, events: list[bytes], acknowledge: bool) -> GroupSlice | None:
+        is_short = len(events[0]) < _BEGINNING.size or min(map(len, events)) < _SHORTEST
+        if is_short or set(map(crc32, events)) != _INTACT:
             return None
         server_id, length, position, sequence, domain, flags2 = _BEGINNING.unpack_from(events[0])
         if position - length >= _LAST_BEGIN or not is_transactional(flags2):
@@ -106,9 +111,9 @@ class PrimaryDump:
         end = GroupEnd(
             plain=True,
             file=self.assembler.file,
-            end_position=_END_POSITION.unpack_from(xid)[0],
+            end_position=_END_POSITION.unpack_from(events[-1])[0],
             acknowledge=acknowledge,
             statement=None,
         )
         gtid = Gtid(domain=domain, server_id=server_id, sequence=sequence)
-        return GroupSlice(gtid=gtid, flags2=flags2, number=0, data=b"".join((*events, xid)), end=end)
+        return GroupSlice(gtid=gtid, flags2=flags2, number=0, data=b"".join(events), end=end)
