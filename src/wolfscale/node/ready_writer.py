@@ -3,7 +3,6 @@
 One fsync serves whatever has arrived meanwhile. A disk that is full is tried again.
 """
 
-from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
 from time import monotonic
@@ -64,8 +63,9 @@ class ReadyWriter:
         self._on_written = on_written
         self._on_full = on_full
         self._on_failure = on_failure
-        self._queue: deque[Ready] = deque()
+        self._queue: list[Ready] = []
         self._writing: list[Ready] = []
+        self._writing_bytes = 0
         self._writing_since: float | None = None
         self._write_again_at = float("inf")
 
@@ -93,7 +93,8 @@ class ReadyWriter:
         """Begin to write what has gathered; true when the disk was not needed for it."""
         if self._writing or not self._queue:
             return False
-        self._writing, self._queue = list(self._queue), deque()
+        self._writing, self._queue = self._queue, []
+        self._writing_bytes = self.queued_bytes
         for ready in self._writing:
             if ready.needs_persist:
                 self._writing_since = monotonic()
@@ -141,6 +142,5 @@ class ReadyWriter:
         written, self._writing = self._writing, []
         self._writing_since = None
         self.ticks = 0
-        for ready in written:
-            self.queued_bytes -= data_bytes(ready.entries)
+        self.queued_bytes -= self._writing_bytes
         self._on_written(written)

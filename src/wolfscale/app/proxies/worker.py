@@ -2,6 +2,7 @@
 
 import contextlib
 import copy
+import gc
 import os
 import signal
 import socket
@@ -49,6 +50,8 @@ def main() -> None:
         level=options.log_level,
         secrets=[options.secret.decode(errors="replace")],
     )
+    # What the modules have made stays: looking through it for garbage would stop all sessions for 50 ms.
+    gc.freeze()
     trio.run(_run, options)
 
 

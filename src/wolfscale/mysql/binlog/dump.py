@@ -28,8 +28,9 @@ _ERROR = 0xFF
 _PREFIX_BYTES = 1
 _SEMI_SYNC_PREFIX_BYTES = 3
 _LONGEST_IN_PACKET = MAX_PACKET_PAYLOAD - _PREFIX_BYTES
-_EVENT_PACKET = struct.Struct("<IB")
-"""A packet's header, length and number in one, and what stands before an event."""
+_EVENT_PACKET = struct.Struct("<Ix")
+"""A packet's header, length and number in one, and the zero that stands before an event."""
+_EVENT_LENGTH = struct.Struct("<9xI")
 
 
 class EventPart(msgspec.Struct, frozen=True, gc=False):
@@ -183,7 +184,8 @@ class DumpEncoder:
         if self._pending:
             data = self._pending + bytes(data)
             self._pending = b""
-        view = memoryview(data)
+        # A view of a short event costs more than its copy.
+        view = bytes(data) if len(data) <= PART_BYTES else memoryview(data)
         position, end = 0, len(view)
         while position < end:
             if self._event_left:
@@ -206,17 +208,18 @@ class DumpEncoder:
         self.sequence &= 0xFF
         return b"".join(out)
 
-    def _put_whole(self, view: memoryview, position: int, out: list[bytes | memoryview]) -> int:
+    def _put_whole(self, view: bytes | memoryview, position: int, out: list[bytes | memoryview]) -> int:
         """Put out the events that are whole and fit into a packet each; returns where the next begins."""
-        sequence, size = self.sequence, len(view)
-        last, read, pack = size - HEADER_BYTES, TYPE_AND_LENGTH.unpack_from, _EVENT_PACKET.pack
+        sequence, size = self.sequence & 0xFF, len(view)
+        last, read, pack = size - HEADER_BYTES, _EVENT_LENGTH.unpack_from, _EVENT_PACKET.pack
         while position <= last:
-            length = read(view, position)[1]
+            [length] = read(view, position)
             end = position + length
-            if end > size or not HEADER_BYTES <= length < _LONGEST_IN_PACKET:
+            if end > size or length < HEADER_BYTES or length >= _LONGEST_IN_PACKET:
                 break
-            out += (pack(length + _PREFIX_BYTES | (sequence & 0xFF) << 24, _OK), view[position:end])
-            sequence += 1
+            out.append(pack(sequence << 24 | length + _PREFIX_BYTES))
+            out.append(view[position:end])
+            sequence = sequence + 1 & 0xFF
             position = end
         self.sequence = sequence
         return position
@@ -228,7 +231,7 @@ class DumpEncoder:
         out.append(header(self._packet_left, self.sequence))
         self.sequence += 1
 
-    def _continue_event(self, view: memoryview, position: int, out: list[bytes | memoryview]) -> int:
+    def _continue_event(self, view: bytes | memoryview, position: int, out: list[bytes | memoryview]) -> int:
         count = min(self._packet_left, len(view) - position)
         out.append(view[position : position + count])
         self._event_left -= count

@@ -10,6 +10,7 @@ from wolfscale.channels import Carrier, Channel
 from wolfscale.sockets import NonblockingStream, SslSocket
 
 _HEAD = struct.Struct(">QI")
+_HEAD_BYTES = _HEAD.size
 
 
 def confirmed(data: bytes, committed_sequence: int) -> bytes:
@@ -40,20 +41,20 @@ class Heads:
 
     def feed(self, data: bytes) -> bytes:
         """What MariaDB has sent of these bytes; perhaps nothing."""
-        if not self._left and not self._beginning and len(data) > _HEAD.size:
+        if not self._left and not self._beginning and len(data) > _HEAD_BYTES:
             committed, size = _HEAD.unpack_from(data)
-            if size == len(data) - _HEAD.size:
+            if size == len(data) - _HEAD_BYTES:
                 self.committed_sequence = committed
-                return data[_HEAD.size :]  # one whole answer, as nearly always
+                return data[_HEAD_BYTES:]  # one whole answer, as nearly always
         parts, data = [], self._beginning + data
         self._beginning = b""
         while data:
             if not self._left:
-                if len(data) < _HEAD.size:
+                if len(data) < _HEAD_BYTES:
                     self._beginning = data
                     break
                 self.committed_sequence, self._left = _HEAD.unpack_from(data)
-                data = data[_HEAD.size :]
+                data = data[_HEAD_BYTES:]
             parts.append(data[: self._left])
             data = data[self._left :]
             self._left -= len(parts[-1])
@@ -90,7 +91,7 @@ class ConfirmedChannel(Channel):
 
     def recv(self, size: int) -> bytes:
         """As `Channel`."""
-        while data := super().recv(size):
+        while data := Channel.recv(self, size):  # `super()` would cost as much as the rest
             if data := self.heads.feed(data):
                 break
         return data

@@ -276,12 +276,13 @@ class Capture:
         except WolfScaleError as error:
             raise LeadershipLost(self._term, str(error)) from error
         self.statistics.fragments += len(datas)
+        self.statistics.groups += len(ended)
+        first = last - len(datas) + 1
         for piece, end, offset in ended:
-            group = captured_group(piece, end, last - len(datas) + 1 + offset)
-            self._indexes[piece.gtid.sequence] = group.index
-            self.statistics.groups += 1
-            self.statistics.not_plain += not group.plain
-            dump.queue(group, end, read_at)
+            index = self._indexes[piece.gtid.sequence] = first + offset
+            if not end.plain:
+                self.statistics.not_plain += 1
+            dump.queue(captured_group(piece, end, index), end, read_at)
         if ended:
             self.changes.notify()
 

@@ -97,10 +97,8 @@ def encode_fragment(fragment: Fragment) -> bytes:
         ValueError: a name is longer than 255 bytes, or a first fragment has no format.
     """
     gtid = fragment.gtid
-    file = fragment.file.encode(errors="surrogateescape")
+    file = _encode_file(fragment.file)
     flags = (_LAST if fragment.is_last else 0) | (_PLAIN if fragment.plain else 0)
-    if len(file) > _LONGEST_NAME:
-        raise ValueError(f"the binlog file name {fragment.file!r} is too long")
     head = _HEAD.pack(
         VERSION,
         flags,
@@ -117,6 +115,14 @@ def encode_fragment(fragment: Fragment) -> bytes:
     if fragment.format is None:
         raise ValueError(f"the first fragment of {gtid} has no format")
     return b"".join((head, file, _encode_format(fragment.format), fragment.body))
+
+
+@functools.lru_cache(maxsize=16)
+def _encode_file(name: str) -> bytes:
+    file = name.encode(errors="surrogateescape")
+    if len(file) > _LONGEST_NAME:
+        raise ValueError(f"the binlog file name {name!r} is too long")
+    return file
 
 
 @functools.lru_cache(maxsize=16)
