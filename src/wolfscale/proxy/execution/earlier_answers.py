@@ -49,6 +49,8 @@ class EarlierAnswers:
             statement: what was answered.
             prepares: it was not carried out.
         """
+        if statement.keeps_found_rows and connection is self.row_count is self.warnings:
+            return  # one write after another
         tracker = connection.tracker
         if tracker.error is not None:
             self.row_count = self.warnings = connection
