@@ -5,16 +5,41 @@ would get the share of a single client, and lose the processor to each thread th
 """
 
 import os
-from contextlib import suppress
+
+from wolfscale.beat import sleep_a_beat
+from wolfscale.proxy.statistics import Statistics
 
 NICE = -10
+RELAYING_NICE = -6
+"""While its own clients ask nothing. Other nodes' sessions share a link: where the worker does not run for
+each answer at once, several go in one message."""
+LOOK_SECONDS = 0.25
 
 
-def go_ahead() -> None:
-    """Raise the calling thread's priority, where that is allowed and the administrator has chosen none.
+async def stay_ahead(statistics: Statistics) -> None:
+    """Keep this thread's priority raised, as long as that is allowed and the administrator has chosen none.
 
     It takes root, CAP_SYS_NICE, or a limit that allows it (`LimitNICE=` of systemd, `ulimit -e 30`).
+
+    Args:
+        statistics: the worker's.
     """
-    with suppress(OSError):
-        if os.getpriority(os.PRIO_PROCESS, 0) == 0:
-            os.setpriority(os.PRIO_PROCESS, 0, NICE)
+    nice, seen = 0, -1
+    while True:
+        statements = statistics.local_statements + statistics.leader_statements
+        wanted = RELAYING_NICE if statements == seen else NICE
+        if wanted != nice and not _change(nice, wanted):
+            return
+        nice, seen = wanted, statements
+        await sleep_a_beat(LOOK_SECONDS)
+
+
+def _change(nice: int, wanted: int) -> bool:
+    """Change this thread's niceness, unless it has another one than it was given here; whether it has."""
+    try:
+        if os.getpriority(os.PRIO_PROCESS, 0) != nice:
+            return False
+        os.setpriority(os.PRIO_PROCESS, 0, wanted)
+    except OSError:
+        return False
+    return True
