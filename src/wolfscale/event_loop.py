@@ -50,7 +50,6 @@ class EventLoop:
             poller.handlers[descriptor] = handler, self
         self._watched[descriptor] = handler, mask
 
-    @property
     def is_crowded(self) -> bool:
         """Whether other handlers are called in the same turn, with which something could be done together."""
         return self._poller is not None and self._poller.crowded

@@ -15,13 +15,14 @@ import trio.testing
 from fast_path_session import READ, WRITE, Following, following
 from hypothesis import strategies as st
 
+from wolfscale.first_served import Handler
 from wolfscale.mysql.client import DEFAULT_CAPABILITIES
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import Column, Ok, build_ok, build_text_result
 from wolfscale.mysql.session_track import SessionChanges, build_session_changes
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.proxy.relay.engine import Arrival, Handler
+from wolfscale.proxy.relay.engine import Arrival
 from wolfscale.proxy.relay.lane import Lane
 from wolfscale.sockets import NonblockingStream
 
@@ -111,7 +112,7 @@ class LaneRig:
         """Its handler is called, if it is watched for what it has."""
         mask, handler = self.engine.watched[sock.fileno()]
         assert mask & EPOLLOUT or sock.incoming or sock.ended
-        handler(sock.fileno())
+        handler()
 
     def client_sends(self, *texts: bytes, whole: bool = True) -> None:
         data = b"".join(packet(QUERY + text, 0) for text in texts)
@@ -357,7 +358,7 @@ async def test_bug_in_a_lane_ends_its_session_only() -> None:
             raise KeyError("a bug")
 
         lane._fast_path = type("Broken", (), {"request": staticmethod(fail)})()
-        engine.watched[10][1](10)
+        engine.watched[10][1]()
     assert len(failures) == 1
     assert engine.watched == {}
 

@@ -111,7 +111,7 @@ class SharedLink:
         if self._queued:
             self._queued.append(frame)  # whoever has queued the first has seen to their sending
             return
-        if self._unsent or self._loop.is_crowded:
+        if self._unsent or self._loop.is_crowded():
             self._queued.append(frame)
         else:
             try:

@@ -9,7 +9,6 @@ from select import EPOLLIN
 import trio
 
 from wolfscale import logs
-from wolfscale.event_loop import Descriptor
 from wolfscale.proxy.relay.engine import Engine
 from wolfscale.sockets import NonblockingStream
 
@@ -35,7 +34,7 @@ async def accept_clients(
     """
     full = logs.Repetition()
 
-    def accept(listening: socket.socket, descriptor: Descriptor) -> None:
+    def accept(listening: socket.socket) -> None:
         try:
             accepted, _ = listening.accept()
         except (BlockingIOError, ConnectionError):
@@ -45,7 +44,7 @@ async def accept_clients(
                 raise
             if times := full.times(error.errno):
                 log.error(logs.REFUSED_BY_THE_SYSTEM, reason=error.strerror, times=times)
-            engine.forget(descriptor)
+            engine.forget(listening.fileno())
             nursery.start_soon(accept_later, listening)
         else:
             welcome(NonblockingStream(accepted))

@@ -7,7 +7,6 @@ for, and those for which no worker has room.
 
 import socket
 from collections.abc import Callable
-from functools import partial
 
 import trio
 
@@ -53,8 +52,8 @@ class PeerSessions:
         """On the leader's MariaDB."""
         if not await self._is(lambda view: view.is_leader):
             return
-        committed = partial(self._views.progress.committed_in, self._views.current.term)
-        await self._relay(header, stream, committed)
+        progress, term = self._views.progress, self._views.current.term
+        await self._relay(header, stream, lambda: progress.committed_in(term))
 
     async def serve_shared(self, kind: str, _header: bytes, stream: NonblockingStream) -> None:
         """On the leader's MariaDB, each on a channel of the stream."""

@@ -6,7 +6,6 @@ either side ends on both.
 """
 
 from collections.abc import Callable
-from functools import partial
 from select import EPOLLIN, EPOLLOUT
 
 import trio
@@ -92,7 +91,7 @@ class _Session:
             return
         end.mask = mask
         if mask:
-            self._loop.watch(end.descriptor, partial(self._on_ready, end), mask)
+            self._loop.watch(end.descriptor, lambda: self._on_ready(end), mask)
         else:
             self._loop.forget(end.descriptor)
 

@@ -9,17 +9,21 @@ from wolfscale.proxy.cluster.shared_numbers import TERMS, SharedNumbers
 
 
 class Progress:
-    """The numbers, as one process sees them; the node's process writes them."""
+    """The numbers, as one process sees them; the node's process writes them.
+
+    Attributes:
+        committed: `committed_sequence` as its only item, for who reads it at each statement.
+    """
 
     __slots__ = (
         "_acknowledged",
         "_applied",
         "_clients",
-        "_committed",
         "_committed_by_term",
         "_newest_term",
         "_place",
         "_waiting",
+        "committed",
     )
 
     def __init__(self, numbers: SharedNumbers | None = None, place: int = 0) -> None:
@@ -30,7 +34,7 @@ class Progress:
             place: this process's; no other has it at the same time.
         """
         numbers = numbers or SharedNumbers()
-        self._applied, self._committed = numbers.applied, numbers.committed
+        self._applied, self.committed = numbers.applied, numbers.committed
         self._committed_by_term = numbers.committed_by_term
         self._newest_term = -1
         self._clients, self._acknowledged = numbers.clients, numbers.acknowledged
@@ -46,12 +50,12 @@ class Progress:
     @property
     def committed_sequence(self) -> int:
         """The newest GTID sequence that the log has committed, as the node knows."""
-        return self._committed[0]
+        return self.committed[0]
 
     @property
     def known_sequence(self) -> int:
         """The same, or what the node's clients were told if that is more: a standby hears of it later."""
-        return max(self._committed[0], *self._acknowledged)
+        return max(self.committed[0], *self._acknowledged)
 
     def is_committed(self, sequence: int, term: int) -> bool:
         """Whether a group that was written in this term is known to be committed.
@@ -72,7 +76,7 @@ class Progress:
             self._newest_term = term
             by_term[place] = 0
         by_term[place] = max(by_term[place], committed)
-        self._committed[0] = committed
+        self.committed[0] = committed
         self._applied[0] = applied
 
     def begin_waiting(self) -> None:

@@ -12,12 +12,12 @@ one with many small.
 
 from collections.abc import Callable
 from enum import Enum, auto
-from functools import partial
 from typing import Protocol
 
 import trio
 
 from wolfscale.event_loop import Descriptor, EventLoop
+from wolfscale.first_served import Handler
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.sockets import NonblockingStream
@@ -43,10 +43,6 @@ class Arrival(Enum):
     """A response cannot be completed; the session ends."""
     IDLE = auto()
     """Nothing has come: the task was called by `Lane.call_idle_task`."""
-
-
-Handler = Callable[[Descriptor], None]
-"""Called with the descriptor that is ready."""
 
 
 class Held(Protocol):
@@ -80,7 +76,7 @@ class Engine:
 
     def watch(self, descriptor: Descriptor, mask: int, handler: Handler) -> None:
         """Call the handler whenever the descriptor is ready; in place of what was watched there before."""
-        self._loop.watch(descriptor, partial(handler, descriptor), mask)
+        self._loop.watch(descriptor, handler, mask)
 
     def forget(self, descriptor: Descriptor) -> None:
         """Watch it no more; before it is closed."""

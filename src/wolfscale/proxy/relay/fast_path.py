@@ -148,7 +148,7 @@ class FastPath(ResponsePath):
                 self._count(connection)
                 return self._answer(ok)
         if kind is not _READ:
-            connection.committed_before = self._views.progress.committed_sequence
+            connection.committed_before = self._views.progress.committed[0]
         if prepared is not None:
             executed = executed_in_place(data, prepared, connection)
             if executed is None:

@@ -5,7 +5,6 @@ from select import EPOLLIN, EPOLLOUT
 
 import trio
 
-from wolfscale.event_loop import Descriptor
 from wolfscale.mysql.framing import read_header
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import BackendConnection
@@ -156,7 +155,7 @@ class Lane:
 
     # The client has sent something.
 
-    def on_client(self, _descriptor: Descriptor) -> None:
+    def on_client(self) -> None:
         """The client's socket is readable."""
         # Not `self._receive(...)`: a slot is read fast as an attribute, but not as the method of a call.
         receive = self._receive
@@ -233,19 +232,22 @@ class Lane:
             return False
         if sent < len(data) or not end.watched:
             self._request = bytes(data[sent:])
-            end.watched = True
             mask = EPOLLIN | EPOLLOUT if self._request else EPOLLIN
-            self._engine.watch(end.descriptor, mask, self.on_backend)
+            self._watch(end, mask)
         return False
 
     # A back end has sent something, or has room again.
 
-    def on_backend(self, descriptor: Descriptor) -> None:
+    def _watch(self, end: BackendSocket, mask: int) -> None:
+        end.watched = True
+        # The interpreter calls a function of its own kind at less cost than a `partial`.
+        self._engine.watch(end.descriptor, mask, lambda: self.on_backend(end))
+
+    def on_backend(self, end: BackendSocket) -> None:
         """A back end's socket is readable; or writable, if that was waited for."""
-        end = self._end
-        if end is None or end.descriptor != descriptor or self._holding:
+        if end is not self._end or self._holding:
             # Nothing was asked: it says that it closes. Its next use finds out what that means.
-            self._part_with(next(end for end in self._ends.values() if end.descriptor == descriptor))
+            self._part_with(end)
             return
         if self._request and not self._send_request(end):
             return
@@ -288,7 +290,7 @@ class Lane:
             return False
         self._request = self._request[sent:]
         if not self._request:
-            self._engine.watch(end.descriptor, EPOLLIN, self.on_backend)
+            self._watch(end, EPOLLIN)
         return True
 
     def _part_with(self, end: BackendSocket) -> None:
@@ -388,7 +390,7 @@ class Lane:
         self._outbound = self._outbound[sent:]
         return not self._outbound
 
-    def _on_room(self, _descriptor: Descriptor) -> None:
+    def _on_room(self) -> None:
         """The client takes more; the response goes on."""
         if not self._send_outbound():
             return
@@ -399,11 +401,10 @@ class Lane:
             self._listen()
         end = self._end
         assert end is not None
-        end.watched = True
         mask = EPOLLIN | EPOLLOUT if self._request else EPOLLIN
-        self._engine.watch(end.descriptor, mask, self.on_backend)
+        self._watch(end, mask)
 
-    def _on_room_at_the_end(self, _descriptor: Descriptor) -> None:
+    def _on_room_at_the_end(self) -> None:
         if self._send_outbound():
             self._turn_away()
             self._guarded(self._next)

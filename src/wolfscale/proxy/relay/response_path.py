@@ -245,7 +245,7 @@ class ResponsePath:
             and not facts.next_transaction
         ):
             # Most answers are such: the transaction goes on, and the session is as it was.
-            outcomes.note_uncommitted(writer, self._views.progress.committed_sequence)
+            outcomes.note_uncommitted(writer, self._views.progress.committed[0])
             self._statistics.leader_statements += 1
             self._wrote = True
             return self._done(writer)
