@@ -233,7 +233,8 @@ def encode_append(
         size = 0
         kinds = 0
         last_key = previous_key
-        for record in records[start:]:
+        while end < len(records):
+            record = records[end]
             size += len(record.data) + HEAD_BYTES
             if size > BATCH_RAW_BYTES and end > start:
                 break

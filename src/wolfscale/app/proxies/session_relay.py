@@ -107,12 +107,10 @@ class _Session:
                     return
                 if other.committed is not None:
                     data = confirmed(data, other.committed())
-                other.unsent = data  # stays so if there is no room
-                other.unsent = data[other.socket.send(data) :]
-                if other.unsent:
-                    _send(other)
+                other.unsent = data
+                _send(other)
         except NOT_NOW:
-            pass  # there is nothing to receive, or no room for it
+            pass  # there is nothing to receive
         except OSError:
             self._end()
             return

@@ -30,7 +30,6 @@ _SEMI_SYNC_PREFIX_BYTES = 3
 _LONGEST_IN_PACKET = MAX_PACKET_PAYLOAD - _PREFIX_BYTES
 _EVENT_PACKET = struct.Struct("<Ix")
 """A packet's header, length and number in one, and the zero that stands before an event."""
-_EVENT_LENGTH = struct.Struct("<9xI")
 
 
 class EventPart(msgspec.Struct, frozen=True, gc=False):
@@ -211,9 +210,9 @@ class DumpEncoder:
     def _put_whole(self, view: bytes | memoryview, position: int, out: list[bytes | memoryview]) -> int:
         """Put out the events that are whole and fit into a packet each; returns where the next begins."""
         sequence, size = self.sequence & 0xFF, len(view)
-        last, read, pack = size - HEADER_BYTES, _EVENT_LENGTH.unpack_from, _EVENT_PACKET.pack
+        last, read, pack = size - HEADER_BYTES, TYPE_AND_LENGTH.unpack_from, _EVENT_PACKET.pack
         while position <= last:
-            [length] = read(view, position)
+            _, length = read(view, position)
             end = position + length
             if end > size or length < HEADER_BYTES or length >= _LONGEST_IN_PACKET:
                 break

@@ -232,14 +232,14 @@ class Lane:
             return False
         if sent < len(data) or not end.watched:
             self._request = bytes(data[sent:])
-            mask = EPOLLIN | EPOLLOUT if self._request else EPOLLIN
-            self._watch(end, mask)
+            self._watch(end)
         return False
 
     # A back end has sent something, or has room again.
 
-    def _watch(self, end: BackendSocket, mask: int) -> None:
+    def _watch(self, end: BackendSocket) -> None:
         end.watched = True
+        mask = EPOLLIN | EPOLLOUT if self._request else EPOLLIN
         # The interpreter calls a function of its own kind at less cost than a `partial`.
         self._engine.watch(end.descriptor, mask, lambda: self.on_backend(end))
 
@@ -290,7 +290,7 @@ class Lane:
             return False
         self._request = self._request[sent:]
         if not self._request:
-            self._watch(end, EPOLLIN)
+            self._watch(end)
         return True
 
     def _part_with(self, end: BackendSocket) -> None:
@@ -401,8 +401,7 @@ class Lane:
             self._listen()
         end = self._end
         assert end is not None
-        mask = EPOLLIN | EPOLLOUT if self._request else EPOLLIN
-        self._watch(end, mask)
+        self._watch(end)
 
     def _on_room_at_the_end(self) -> None:
         if self._send_outbound():
