@@ -197,7 +197,7 @@ class Feed:
             self.statistics.dumps += 1
             log.info("a replica follows the feed", position=questions.position)
             reader = GroupReader(self._log, next_index)
-            pace = Pace(self.demand)
+            pace = Pace(self.demand, lambda: self._log.commit_index)
 
             async def wait_more() -> None:
                 await pace.turn()

@@ -84,7 +84,7 @@ class AppliedTracker:
 
     async def _follow(self, connection: Connection) -> None:
         self._on_position(await connection.value("SELECT @@GLOBAL.gtid_slave_pos"))
-        pace = Pace(self._demand)
+        pace = Pace(self._demand, lambda: self._log.commit_index)
         while True:
             await pace.turn()
             await self._log.changes.wait_until(self.is_behind)
