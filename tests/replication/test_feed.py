@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 import trio
+import trio.testing
 from feed_client import CONTROL, feed_client
 from logged_groups import FORMAT, append_group, events, fragments
 from memory_log import MemoryEntry, MemoryLog
@@ -22,6 +23,7 @@ from wolfscale.replication.feed import dump as feed_dump
 from wolfscale.replication.feed.dump import HEARTBEAT_POSITION
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.log.fragments import Fragment, encode_fragment
+from wolfscale.replication.mariadb import demand
 
 
 def log_of(*sequences: int) -> MemoryLog:
@@ -452,3 +454,30 @@ async def test_address_is_known_only_while_it_listens() -> None:
         assert address == feed.address
         nursery.cancel_scope.cancel()
     assert feed.address is None
+
+
+async def test_what_is_committed_while_a_definition_is_settled_has_the_next_turn(monkeypatch):
+    monkeypatch.setattr(demand, "TURN_SECONDS", 10 * LIMIT_SECONDS)
+    hooks, log = Hooks(), log_of(1)
+    async with (
+        feeding(log, before_not_plain=hooks.before, after_not_plain=hooks.after) as feed,
+        feed_client(feed) as client,
+    ):
+        await client.start("")
+        await client.data_events(3)
+        await trio.testing.wait_all_tasks_blocked()
+        append_group(log, 2, plain=False)
+        log.commit()
+        feed.demand.renew()
+        await client.data_events(2)
+        feed.demand.end()
+        append_group(log, 3, plain=False)
+        log.commit()
+        hooks.settle(2)
+        await trio.testing.wait_all_tasks_blocked()
+        assert hooks.calls[-1] == "settled 0-7-2"
+        append_group(log, 4, plain=False)
+        log.commit()
+        feed.demand.renew()
+        assert await client.data_events(4) == events(3, plain=False) + events(4, plain=False)
+    assert hooks.calls[3] == "before 0-7-4 at 4"

@@ -123,7 +123,7 @@ class FeedDump:
             position: where the replica stands.
             gate: the feed's.
             statistics: the feed's.
-            wait_more: returns when the reader has more.
+            wait_more: returns when the reader has more, and it is time to send that.
             on_served: called with the newest group whenever some have been sent.
             may_serve: asked with the version that wrote what comes next, whenever that is another one.
             heartbeat_seconds: how long the replica may hear nothing; infinite: it is sent transactions only.
@@ -165,14 +165,16 @@ class FeedDump:
             await self._while_beating(self._gate.leave)
         while True:
             groups = self._reader.read()
+            # Asked now: what is committed while definitions are applied has the next turn, and one sync.
+            is_behind = self._reader.has_more
             if groups:
                 await self._send_groups(groups)
-            elif self._reader.has_more:
+            elif is_behind:
                 await trio.lowlevel.checkpoint()
             elif self._non_blocking:
                 await self._end()
                 return
-            else:
+            if not (is_behind or self._non_blocking):
                 await self._wait()
 
     async def _wait(self) -> None:

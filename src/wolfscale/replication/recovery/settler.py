@@ -25,7 +25,8 @@ from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
 from wolfscale.replication.recovery.node_record import RecordStore, Settled, Unsettled
 
 ROUND_SECONDS = 1.0
-POLL_SECONDS = 0.005
+FIRST_POLL_SECONDS, LAST_POLL_SECONDS = 0.005, 0.05
+"""Between two looks whether a group is committed in the engine: the first, and what it grows to."""
 
 _PASSING = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EMFILE, errno.ENFILE})
 """Nothing is lost by them: the data waits in memory until there is room, or until a sync can begin."""
@@ -112,11 +113,13 @@ class Settler:
         await self._round(alone=Settled(gtid=str(gtid), index=index))
 
     async def _wait_committed(self, sequence: int) -> None:
+        pause = FIRST_POLL_SECONDS
         while True:
             position = await self._read()
             if position is not None and _sequence(position) >= sequence:
                 return
-            await trio.sleep(POLL_SECONDS)
+            await trio.sleep(pause)
+            pause = min(1.3 * pause, LAST_POLL_SECONDS)
 
     async def _round(self, *, at_once: bool = False, alone: Settled | None = None) -> None:
         """Settle what was read a round earlier, or what is read now, or what a replica was given alone."""
