@@ -102,7 +102,8 @@ class Poller(trio.abc.Instrument):
             wake_at = now if self.soon or self._has_tasks else until
             for loop in passing:
                 loop.serving = True
-                wake_at = min(wake_at, loop.due_at)
+                if loop.due_at < wake_at:
+                    wake_at = loop.due_at
             events = poll(wake_at - now if wake_at > now else 0, EVENTS)
             served, self.crowded = 0, len(events) > 1
             for descriptor, _mask in events:

@@ -2,12 +2,14 @@
 
 import json
 import random
+from unittest import mock
 
 import pytest
 import response_scenarios as rs
 from hypothesis import given
 from hypothesis import strategies as st
 
+from wolfscale.mysql import response_status
 from wolfscale.mysql.constants import MAX_PACKET_PAYLOAD, Capability, Command, Status
 from wolfscale.mysql.errors import LocalProtocolError, RemoteProtocolError
 from wolfscale.mysql.framing import PacketReader, packet, pieces
@@ -23,6 +25,7 @@ from wolfscale.mysql.results import (
     build_ok,
     build_text_result,
 )
+from wolfscale.mysql.session_track import SessionChanges, build_session_changes
 from wolfscale.mysql.tracker import ResponseTracker
 
 RESPONSES: dict[str, dict[str, str]] = json.loads(rs.RECORDED.read_text())["responses"]
@@ -228,6 +231,40 @@ def test_large_counts_are_read_too() -> None:
         0, Command.QUERY, build_ok(Ok(affected_rows=70_000, last_insert_id=2**40, warnings=9), 0)
     )
     assert (tracker.affected_rows, tracker.last_insert_id, tracker.warnings) == (70_000, 2**40, 9)
+
+
+@given(
+    rows=st.integers(0, 300),
+    insert_id=st.integers(0, 64).flatmap(lambda bits: st.integers(0, (1 << bits) - 1)),
+    sequence=st.integers(0, (1 << 64) - 1),
+    capabilities=st.sampled_from([0, int(Capability.SESSION_TRACK)]),
+    damage=st.none() | st.tuples(st.integers(1, 40), st.integers(0, 255)),
+)
+def test_ok_of_a_commit_is_read_as_any_other_is(rows, insert_id, sequence, capabilities, damage):
+    changes = build_session_changes(SessionChanges(gtid=f"0-7-{sequence}"))
+    ok = Ok(affected_rows=rows, last_insert_id=insert_id, warnings=2, session_data=changes)
+    payload = bytearray(build_ok(ok, Capability.SESSION_TRACK))
+    if damage is not None and damage[0] < len(payload):
+        payload[damage[0]] = damage[1]
+
+    def read():
+        try:
+            tracker = tracked(capabilities, Command.QUERY, bytes(payload))
+        except RemoteProtocolError:
+            return None
+        return (
+            tracker.affected_rows,
+            tracker.last_insert_id,
+            tracker.status,
+            tracker.warnings,
+            tracker.changes,
+        )
+
+    at_once = read()
+    with mock.patch.object(response_status, "_commit", return_value=None):
+        assert read() == at_once
+    if damage is None and capabilities:
+        assert (at_once[0], at_once[1], at_once[4].gtid) == (rows, insert_id, f"0-7-{sequence}")
 
 
 def test_begin_before_the_end_is_our_mistake() -> None:

@@ -1,12 +1,26 @@
 """What a server's response says of itself: in its OK, EOF and ERR packets, and in that of a STMT_PREPARE."""
 
+import re
+import struct
+
 from wolfscale.mysql.buffer import PacketBuffer, lenenc_at
 from wolfscale.mysql.constants import Capability, Status
 from wolfscale.mysql.errors import RemoteProtocolError, ServerError
-from wolfscale.mysql.session_track import SessionChanges, parse_session_changes
+from wolfscale.mysql.session_track import GTID_VARIABLE, SessionChanges, parse_session_changes
 
 _STATE_CHANGED = int(Status.SESSION_STATE_CHANGED)
 _SESSION_TRACK = int(Capability.SESSION_TRACK)
+
+_commit = re.compile(
+    rb"([\0-\xfa])([\0-\xfa]|\xfc..|\xfd...|\xfe.{8})(....)(\0.\0.\x09%b.)([0-9-]+)" % GTID_VARIABLE,
+    re.DOTALL,
+).fullmatch
+"""The OK of most commits: rows, insert id, status and warnings, no text, and a GTID as the only change."""
+_BEFORE_GTID = {
+    size: b"\0%c\0%c\x09%b%c" % (size + 13, size + 11, GTID_VARIABLE, size) for size in range(1, 64)
+}
+"""What stands there with its lengths, by that of the GTID."""
+_read_status_and_warnings = struct.Struct("<HH").unpack
 
 
 class ResponseStatus:
@@ -71,6 +85,15 @@ class ResponseStatus:
 
     def _on_ok(self, data: bytes | bytearray, body: int, after: int) -> None:
         # Read in place: this is the answer to each write.
+        if self.changes is None and (found := _commit(data, body + 1, after)):
+            rows, insert_id, numbers, before, gtid = found.groups()
+            self.status, self.warnings = _read_status_and_warnings(numbers)
+            tracks = self.status & _STATE_CHANGED and self._capabilities & _SESSION_TRACK
+            if tracks and before == _BEFORE_GTID.get(len(gtid)):
+                self.affected_rows = rows[0]
+                self.last_insert_id = int.from_bytes(insert_id[1:] or insert_id, "little")
+                self.changes = SessionChanges(gtid=gtid.decode())
+                return
         self.affected_rows, at = lenenc_at(data, body + 1, after)
         self.last_insert_id, at = lenenc_at(data, at, after)
         if at + 4 > after:

@@ -45,6 +45,7 @@ _SHORT = 250
 """The greatest number that takes one byte."""
 _SHORT_OK = struct.Struct("<IxBBHH")
 """An OK packet whose numbers are such, from its header to its warnings."""
+_SHORT_OK_BYTES = _SHORT_OK.size
 
 _UNUSUAL: dict[int, int] = {
     Command.QUIT: _DONE,
@@ -210,7 +211,7 @@ class ResponseTracker(ResponseStatus):
                 self._state = _DONE
                 return len(data)
         size = len(data)
-        if size >= start + _SHORT_OK.size and not data[start + 4]:
+        if size >= start + _SHORT_OK_BYTES and not data[start + 4]:
             header, rows, insert_id, status, warnings = _SHORT_OK.unpack_from(data, start)
             if start + 4 + (header & 0xFFFFFF) == size:
                 # One OK, as a write gives.

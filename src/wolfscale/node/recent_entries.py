@@ -46,7 +46,8 @@ class RecentEntries:
             del self._keys[place:]
         greatest = self._keys[-1] if self._keys else self._dropped_key
         for key in keys:
-            greatest = max(greatest, key)
+            if key > greatest:
+                greatest = key
             self._keys.append(greatest)
         self.entries += entries
         self._bytes += _cost(entries)

@@ -38,7 +38,8 @@ class Acknowledged:
 
     def note(self, sequence: int) -> None:
         """This process is about to tell a client that everything up to this GTID sequence is committed."""
-        self._sequences[self._place] = max(self._sequences[self._place], sequence)
+        if sequence > self._sequences[self._place]:
+            self._sequences[self._place] = sequence
 
     def newest(self) -> int:
         """The newest GTID sequence that a client was told of."""

@@ -89,7 +89,8 @@ class SessionConsistency:
         All that the session saw before came earlier in the log.
         """
         self._acknowledged.note(sequence)
-        self.required = max(self.required, sequence)
+        if sequence > self.required:
+            self.required = sequence
         self.leader_was_read = False
 
     def on_leader_read(self, committed_sequence: int) -> None:
@@ -98,7 +99,8 @@ class SessionConsistency:
         Args:
             committed_sequence: what the log had committed as far as this node knows: the least it showed.
         """
-        self.required = max(self.required, committed_sequence)
+        if committed_sequence > self.required:
+            self.required = committed_sequence
         self.leader_was_read = True
 
     def on_never_applied(self, committed_sequence: int) -> None:

@@ -75,7 +75,8 @@ class Progress:
         if term > self._newest_term:
             self._newest_term = term
             by_term[place] = 0
-        by_term[place] = max(by_term[place], committed)
+        if committed > by_term[place]:
+            by_term[place] = committed
         self.committed[0] = committed
         self._applied[0] = applied
 

@@ -48,18 +48,24 @@ _FETCHING = Statement(kind=Kind.OTHER, reason="fetches from a cursor")
 
 
 class PreparedStatements:
-    """The prepared statements of a session."""
+    """The prepared statements of a session.
+
+    Attributes:
+        passable: those whose executions need only be passed on, by the client's id as it stands in a command.
+    """
 
     def __init__(self, executor: Executor, runner: Runner) -> None:
         self._executor = executor
         self._runner = runner
         self._statements: dict[int, Prepared] = {}
+        self.passable: dict[bytes, Prepared] = {}
         self._numbers = itertools.count(1)
         self._last = 0
 
     def clear(self) -> None:
         """Forget all, as the servers did after COM_RESET_CONNECTION or COM_CHANGE_USER."""
         self._statements.clear()
+        self.passable.clear()
         self._last = 0
 
     @property
@@ -118,6 +124,8 @@ class PreparedStatements:
             prepared.note_context(connection)
             self._statements[prepared.handle] = prepared
             self._last = prepared.handle
+            if prepared.renewal is None and prepared.level is None:
+                self.passable[prepared.handle.to_bytes(4, "little")] = prepared
 
     def _next_handle(self) -> int:
         return next(self._numbers) & 0x7FFFFFFF
@@ -138,16 +146,6 @@ class PreparedStatements:
         """The text of the statement that a command names, b"" if there is none."""
         prepared = self._statements.get(statement_id(payload)) if len(payload) >= BULK_HEAD_BYTES else None
         return prepared.sql if prepared is not None else b""
-
-    def find(self, number: int) -> Prepared | None:
-        """The statement that the client knows by this id.
-
-        None also for one that takes more than passing its executions on.
-        """
-        prepared = self._statements.get(number)
-        if prepared is None or prepared.renewal is not None or prepared.level is not None:
-            return None
-        return prepared
 
     def _find(self, payload: bytes, where: str) -> Prepared:
         number = statement_id(payload)
@@ -289,6 +287,7 @@ class PreparedStatements:
         """COM_STMT_CLOSE, which has no answer."""
         prepared = self._statements.pop(statement_id(payload), None)
         if prepared is not None:
+            self.passable.pop(payload[1:5], None)
             await self._forget(prepared)
 
     def close_at_once(self, number: int) -> bool:
@@ -305,6 +304,7 @@ class PreparedStatements:
             del connection.statement_ids[prepared.handle]
             connection.types_sent.pop(prepared.handle, None)
         del self._statements[number]
+        self.passable.pop(number.to_bytes(4, "little"), None)
         return True
 
     async def _forget(self, prepared: Prepared) -> None:

@@ -101,8 +101,8 @@ class FastPath(ResponsePath):
             if statement is None:
                 return self._set(data[5:])
             self._classifier.hits += 1
-        elif code == _STMT_EXECUTE and len(data) >= _WITH_ID.size:
-            prepared = self._prepared.find(_WITH_ID.unpack_from(data)[0])
+        elif code == _STMT_EXECUTE:
+            prepared = self._prepared.passable.get(data[5:9])
             if prepared is None:
                 return HAND_OVER
             statement = prepared.statement
@@ -122,47 +122,50 @@ class FastPath(ResponsePath):
         if destinations.found_rows_kept and (statement.asks or not statement.keeps_found_rows):
             return HAND_OVER
         kind = statement.kind
-        if kind is _READ and (self._turned or (self._wrote and not destinations.leader_reads)):
-            self._look()
-        if kind is _READ and not destinations.leader_reads:
-            connection = destinations.reader
-            progress = self._views.progress
-            if destinations.follows and self._consistency.is_behind(progress.applied_sequence):
-                return HAND_OVER
-            if self._may_lag and self._runner.bounds.lags(progress):
-                return HAND_OVER
-        else:
+        if kind is not _READ:
             connection = destinations.writer if statement.relayable else None
+        else:
+            if self._turned or (self._wrote and not destinations.leader_reads):
+                self._look()
+            if destinations.leader_reads:
+                connection = destinations.writer if statement.relayable else None
+            else:
+                connection = destinations.reader
+                progress = self._views.progress
+                if destinations.follows and self._consistency.is_behind(progress.applied_sequence):
+                    return HAND_OVER
+                if self._may_lag and self._runner.bounds.lags(progress):
+                    return HAND_OVER
         if connection is None:
             return self._set(data[5:]) if kind is _SETTINGS and code == _QUERY else HAND_OVER
+        self._begins = None
         if code == _STMT_PREPARE:
             if not self._preparing.begin(statement, data[5:]):
                 return HAND_OVER
             statement = preparing(statement)
-            kind = statement.kind
-        elif kind is _TRANSACTION and not self._facts.in_transaction:
-            text = data[5:] if prepared is None else prepared.sql
-            ok = self._postponing.control(connection, statement, text)
-            if ok is not None:
-                self._note_turn()
-                self._count(connection)
-                return self._answer(ok)
+        elif kind is _TRANSACTION:
+            if not self._facts.in_transaction:
+                text = data[5:] if prepared is None else prepared.sql
+                ok = self._postponing.control(connection, statement, text)
+                if ok is not None:
+                    self._note_turn()
+                    self._count(connection)
+                    return self._answer(ok)
+            if prepared is None:
+                self._begins = beginning(statement, data[4:])
         if kind is not _READ:
             connection.committed_before = self._views.progress.committed[0]
-        if prepared is not None:
+        if prepared is None:
+            self._asked = self.data = data
+        else:
             executed = executed_in_place(data, prepared, connection)
             if executed is None:
                 return HAND_OVER
-            data = executed
-            self._asked = prepared.sql
-        else:
-            self._asked = data
-        self.data = data
-        self._begins = beginning(statement, data[4:]) if kind is _TRANSACTION and code == _QUERY else None
+            self._asked, self.data = prepared.sql, executed
         self.begin(code, statement, connection)
         if connection.postponed:
             self._postponed_answers = PostponedAnswers(connection, len(connection.postponed))
-            self.data = connection.take_postponed() + data
+            self.data = connection.take_postponed() + self.data
         return SEND
 
     def _look(self) -> None:

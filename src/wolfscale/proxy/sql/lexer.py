@@ -33,8 +33,7 @@ class TokenKind(Enum):
     """An operator or punctuation; `@`, `@@` and `:=` are one token each."""
 
 
-@dataclass(frozen=True, slots=True)
-class Token:
+class Token(msgspec.Struct, frozen=True, gc=False):
     """One token.
 
     Attributes:
@@ -272,10 +271,12 @@ def string_value(raw: str, *, backslash_escapes: bool = True) -> str:
 
 def starts_with(tokens: Sequence[Token], words: Sequence[str]) -> bool:
     """Whether the text begins with these bare words."""
-    return len(tokens) >= len(words) and all(
-        token.kind is TokenKind.WORD and token.word == word
-        for token, word in zip(tokens, words, strict=False)
-    )
+    if len(tokens) < len(words):
+        return False
+    for place, word in enumerate(words):
+        if tokens[place].word != word or tokens[place].kind is not TokenKind.WORD:
+            return False
+    return True
 
 
 def words_of(tokens: Sequence[Token]) -> set[str]:
