@@ -69,8 +69,8 @@ def test_any_bytes_are_a_fragment_or_refused(data: bytes) -> None:
     sequence_of(data)
 
 
-def test_body_of_a_decoded_fragment_is_no_copy() -> None:
-    data = encode_fragment(Fragment(gtid=GTID, flags2=4, number=1, is_last=False, body=b"x" * 1000))
+def test_long_body_of_a_decoded_fragment_is_no_copy() -> None:
+    data = encode_fragment(Fragment(gtid=GTID, flags2=4, number=1, is_last=False, body=b"x" * 5000))
     body = decode_fragment(data).body
     assert isinstance(body, memoryview)
     assert body.obj is data

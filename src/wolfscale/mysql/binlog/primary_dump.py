@@ -21,7 +21,6 @@ _BEGINNING = struct.Struct("<5xIII2xQIB")
 """Of a Gtid event: server id, length, end position; sequence, domain, flags."""
 _END_POSITION = struct.Struct("<13xI")
 _UNFLAGGED, _FLAGGED = b"\0\xef\0", b"\0\xef\1"
-_INTACT = frozenset({CRC32_RESIDUE})
 _BEFORE_EVENT = 7
 _SHORTEST = HEADER_BYTES + CHECKSUM_BYTES
 _LAST_BEGIN = (1 << 32) - SMALL_BYTES
@@ -102,8 +101,10 @@ class PrimaryDump:
         return began, at - began <= SMALL_BYTES and (at + 4 >= size or not data[at + 4])
 
     def _slice_of(self, events: list[bytes], acknowledge: bool) -> GroupSlice | None:
-        is_short = len(events[0]) < _BEGINNING.size or min(map(len, events)) < _SHORTEST
-        if is_short or set(map(crc32, events)) != _INTACT:
+        for event in events:
+            if len(event) < _SHORTEST or crc32(event) != CRC32_RESIDUE:
+                return None
+        if len(events[0]) < _BEGINNING.size:
             return None
         server_id, length, position, sequence, domain, flags2 = _BEGINNING.unpack_from(events[0])
         if position - length >= _LAST_BEGIN or not is_transactional(flags2):

@@ -19,6 +19,7 @@ JOINED_BYTES = 1 << 16
 
 _BEGINNING = struct.Struct("<4xB4xI12xH")
 """An event's type and length; of one with rows, the flags behind the table's id."""
+_BEGINNING_BYTES = _BEGINNING.size
 _GTID, _XID, _TABLE_MAP = int(EventType.GTID), int(EventType.XID), int(EventType.TABLE_MAP)
 _ROWS = frozenset(map(int, (EventType.WRITE_ROWS, EventType.UPDATE_ROWS, EventType.DELETE_ROWS)))
 _STATEMENT_END = 1
@@ -57,12 +58,12 @@ def _part(group: LoggedGroup) -> _Part | None:
         return None
     [events] = group.bodies
     size = len(events)
-    if not _BEGINNING.size <= size <= JOINED_BYTES:
+    if not _BEGINNING_BYTES <= size <= JOINED_BYTES:
         return None
     kind, begin, _ = _BEGINNING.unpack_from(events)
     if kind != _GTID:
         return None
-    at, last = begin, size - _BEGINNING.size
+    at, last = begin, size - _BEGINNING_BYTES
     while at <= last:
         kind, length, flags = _BEGINNING.unpack_from(events, at)
         if kind == _XID and at + length == size:

@@ -36,7 +36,12 @@ from wolfscale.replication.errors import FragmentDamaged
 VERSION = 1
 MAX_SLICE_BYTES = SLICE_BYTES
 _HEAD = struct.Struct("<BBBBIIQIQ")
+_HEAD_BYTES = _HEAD.size
+_read_key = struct.Struct("<BB10xQ").unpack_from
+"""Of a head: version, flags, and the GTID's sequence."""
 _LONGEST_NAME = 255
+_COPIED_BYTES = 4096
+"""A view of a shorter body would cost more than its copy."""
 
 
 class _Flag(IntFlag):
@@ -60,7 +65,7 @@ class Fragment(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         file: the primary's binlog file; in the last fragment only.
         end_position: where the group ends there; in the last fragment only.
         format: the format of the events; in the first fragment only.
-        body: the slice; a view of the entry's data where it was decoded.
+        body: the slice; where it was decoded and is long, a view of the entry's data.
     """
 
     gtid: Gtid
@@ -137,13 +142,14 @@ def _encode_format(binlog_format: BinlogFormat) -> bytes:
 
 
 def decode_fragment(data: bytes) -> Fragment:
-    """Read an entry's data; the body is a view of it, not a copy.
+    """Read an entry's data; a long body is a view of it, not a copy.
 
     Raises:
         FragmentDamaged: it is no fragment, or one of a version that is not known.
     """
-    if len(data) < _HEAD.size:
-        raise FragmentDamaged(f"an entry of {len(data)} bytes is too short to be a fragment")
+    size = len(data)
+    if size < _HEAD_BYTES:
+        raise FragmentDamaged(f"an entry of {size} bytes is too short to be a fragment")
     version, flags, flags2, file_length, domain, server_id, sequence, number, end_position = (
         _HEAD.unpack_from(data)
     )
@@ -152,49 +158,43 @@ def decode_fragment(data: bytes) -> Fragment:
             f"a fragment has version {version}, this node knows {VERSION}: a newer WolfScale wrote it, so "
             "update this node"
         )
-    start = _HEAD.size + file_length
-    file = data[_HEAD.size : start].decode(errors="surrogateescape")
-    binlog_format = None
+    start = _HEAD_BYTES + file_length
     if number == 0:
-        binlog_format, start = _decode_format(data, start)
-    if start > len(data):
-        raise FragmentDamaged(f"a fragment of {len(data)} bytes is shorter than the lengths in it")
+        try:
+            start += 1 + data[start]
+            start += 1 + data[start]
+        except IndexError:
+            raise FragmentDamaged("a fragment ends within its format") from None
+    if start > size:
+        raise FragmentDamaged(f"a fragment of {size} bytes is shorter than the lengths in it")
+    file, binlog_format = _decode_origin(data[_HEAD_BYTES:start], file_length)
     return Fragment(
         gtid=Gtid(domain=domain, server_id=server_id, sequence=sequence),
         flags2=flags2,
         number=number,
-        is_last=bool(flags & _LAST),
-        plain=bool(flags & _PLAIN),
+        is_last=flags & _LAST != 0,
+        plain=flags & _PLAIN != 0,
         file=file,
         end_position=end_position,
         format=binlog_format,
-        body=memoryview(data)[start:],
+        body=data[start:] if size < _COPIED_BYTES else memoryview(data)[start:],
     )
 
 
-# Most groups have the same format: decoding it once saves half the time of decoding a fragment.
-_decoded_formats: dict[bytes, BinlogFormat] = {}
-_KEPT_FORMATS = 16
+@functools.lru_cache(maxsize=16)
+def _decode_origin(raw: bytes, file_length: int) -> tuple[str, BinlogFormat | None]:
+    """The file's name and the format behind it, if there is one: most groups have those of the last."""
+    file, rest = raw[:file_length].decode(errors="surrogateescape"), raw[file_length:]
+    return file, _decode_format(rest) if rest else None
 
 
-def _decode_format(data: bytes, start: int) -> tuple[BinlogFormat, int]:
-    """The format at `start`, and where it ends."""
-    try:
-        version_end = start + 1 + data[start]
-        end = version_end + 1 + data[version_end]
-    except IndexError:
-        raise FragmentDamaged("a fragment ends within its format") from None
-    raw = data[start:end]
-    known = _decoded_formats.get(raw)
-    if known is None:
-        known = BinlogFormat(
-            server_version=data[start + 1 : version_end].decode(errors="surrogateescape"),
-            post_header_lengths=data[version_end + 1 : end] or POST_HEADER_LENGTHS,
-        )
-        if len(_decoded_formats) >= _KEPT_FORMATS:
-            _decoded_formats.clear()
-        _decoded_formats[raw] = known
-    return known, end
+@functools.lru_cache(maxsize=16)
+def _decode_format(raw: bytes) -> BinlogFormat:
+    version_end = 1 + raw[0]
+    return BinlogFormat(
+        server_version=raw[1:version_end].decode(errors="surrogateescape"),
+        post_header_lengths=raw[version_end + 1 :] or POST_HEADER_LENGTHS,
+    )
 
 
 def sequence_of(data: bytes) -> int:
@@ -202,7 +202,7 @@ def sequence_of(data: bytes) -> int:
 
     It is the entry's key in the log on disk. Only entries of events may be asked about.
     """
-    if len(data) < _HEAD.size:
+    if len(data) < _HEAD_BYTES:
         return 0
-    version, flags, _, _, _, _, sequence, _, _ = _HEAD.unpack_from(data)
+    version, flags, sequence = _read_key(data)
     return int(sequence) if version == VERSION and flags & _LAST else 0

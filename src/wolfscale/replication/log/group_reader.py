@@ -112,35 +112,46 @@ class GroupReader:
                     yield decode_fragment(entry.data).body
 
     def _take(self, index: int, fragment: Fragment) -> LoggedGroup | None:
+        bodies: tuple[bytes | memoryview, ...] | None
+        if fragment.number == 0 and fragment.is_last:
+            assert fragment.format is not None
+            binlog_format, first_index, bodies = fragment.format, index, (fragment.body,)
+        else:
+            opened = self._add(index, fragment)
+            if not fragment.is_last:
+                return None
+            binlog_format, first_index = opened.format, opened.first_index
+            bodies = None if opened.bodies is None else tuple(opened.bodies)
+        self._open = None
+        gtid = fragment.gtid
+        if self._last is not None and self._last.sequence >= gtid.sequence:
+            raise InvariantError(f"log entry {index} completes {gtid} behind {self._last}")
+        self._last = gtid
+        return LoggedGroup(
+            gtid=gtid,
+            plain=fragment.plain,
+            format=binlog_format,
+            first_index=first_index,
+            index=index,
+            bodies=bodies,
+        )
+
+    def _add(self, index: int, fragment: Fragment) -> _Open:
+        """Take one of a group's several fragments."""
         if fragment.number == 0:
             # What was open before never got its end: its capture, or its leader, was lost.
             assert fragment.format is not None
-            opened = self._open = _Open(gtid=fragment.gtid, format=fragment.format, first_index=index)
-        else:
-            found = self._open
-            if found is None or found.gtid != fragment.gtid or found.next_number != fragment.number:
-                raise InvariantError(
-                    f"log entry {index} is fragment {fragment.number} of group {fragment.gtid} and does not "
-                    "continue what stands before it"
-                )
-            opened = found
+            self._open = _Open(gtid=fragment.gtid, format=fragment.format, first_index=index)
+        opened = self._open
+        if opened is None or opened.gtid != fragment.gtid or opened.next_number != fragment.number:
+            raise InvariantError(
+                f"log entry {index} is fragment {fragment.number} of group {fragment.gtid} and does not "
+                "continue what stands before it"
+            )
         opened.next_number += 1
         opened.size += len(fragment.body)
         if opened.bodies is not None:
             opened.bodies.append(fragment.body)
             if opened.size > KEPT_BYTES:
                 opened.bodies = None
-        if not fragment.is_last:
-            return None
-        self._open = None
-        if self._last is not None and self._last.sequence >= fragment.gtid.sequence:
-            raise InvariantError(f"log entry {index} completes {fragment.gtid} behind {self._last}")
-        self._last = fragment.gtid
-        return LoggedGroup(
-            gtid=fragment.gtid,
-            plain=fragment.plain,
-            format=opened.format,
-            first_index=opened.first_index,
-            index=index,
-            bodies=None if opened.bodies is None else tuple(opened.bodies),
-        )
+        return opened
