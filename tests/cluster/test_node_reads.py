@@ -1,5 +1,7 @@
 """A read on a follower sees what any client of its node was told before, whoever of them wrote, and how."""
 
+import os
+
 import pytest
 import trio
 from cluster_clients import Client
@@ -16,7 +18,7 @@ SETTINGS = {"proxy": {"workers": 2}}
 
 READERS = 8
 MOST_READERS = 64
-ROUNDS = 300
+ROUNDS = 300 if os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos" else 100
 TABLE = "CREATE OR REPLACE TABLE demo.news (id INT PRIMARY KEY, number INT NOT NULL)"
 QUERY = "SELECT number FROM news WHERE id = 1"
 

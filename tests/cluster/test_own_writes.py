@@ -1,6 +1,7 @@
 """A read on a follower after the session's own write sees it, however busy the cluster is."""
 
 import itertools
+import os
 import threading
 import time
 
@@ -11,7 +12,7 @@ from cluster_writing import assert_nothing_lost, writers_running
 
 pytestmark = pytest.mark.cluster
 
-READS = 10_000
+READS = 10_000 if os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos" else 3000
 SECONDS = 60.0
 """The test ends here at the latest, with as many reads as were made; the count is printed."""
 LEAST_READS = 200

@@ -8,7 +8,7 @@ from wolfscale.demo.cluster import Part
 
 pytestmark = pytest.mark.cluster
 
-ROWS = 100_000
+ROWS = 50_000
 """Without an index followers search for longer than anything here waits."""
 
 

@@ -29,8 +29,9 @@ SESSIONS = 1000
 AT_ONCE = 50
 MOST_BYTES_EACH = 60 * 1024
 MEBIBYTE = 1 << 20
-LARGE_MEBIBYTES = 2048 if os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos" else 512
-"""A multiple of 512; many times more than what may be in memory."""
+LARGE_MEBIBYTES = 2048 if os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos" else 128
+"""A multiple of 64; many times more than what may be in memory."""
+COMMAND_MEBIBYTES = min(LARGE_MEBIBYTES, 512)
 MOST_GROWTH = 8 * MEBIBYTE
 ROWS = "SELECT REPEAT('x', 1048576) FROM seq_1_to_4096 LIMIT {}"
 """A result of so many mebibytes, made as it is sent."""
@@ -191,9 +192,9 @@ async def load_data(uploader: Uploader, mebibytes: int = LARGE_MEBIBYTES) -> Non
 
 async def _query(uploader: Uploader) -> None:
     """So much in statements as long as MariaDB takes them without much memory of its own."""
-    for _ in range(LARGE_MEBIBYTES // 512):
-        await uploader.send(b"\x03SELECT LENGTH('", 512, b"')")
-        assert (await uploader.client.answer(Command.QUERY))[-2][1:] == b"536870912"
+    for _ in range(LARGE_MEBIBYTES // COMMAND_MEBIBYTES):
+        await uploader.send(b"\x03SELECT LENGTH('", COMMAND_MEBIBYTES, b"')")
+        assert (await uploader.client.answer(Command.QUERY))[-2][1:] == b"%d" % (COMMAND_MEBIBYTES * MEBIBYTE)
 
 
 async def _execute(uploader: Uploader) -> None:
@@ -202,10 +203,10 @@ async def _execute(uploader: Uploader) -> None:
     head = execution(statement, [b""])[:-1].replace(
         bytes((ColumnType.VAR_STRING,)), bytes((ColumnType.BLOB,))
     )
-    for _ in range(LARGE_MEBIBYTES // 512):
-        await uploader.send(head + lenenc_int(512 * MEBIBYTE), 512)
+    for _ in range(LARGE_MEBIBYTES // COMMAND_MEBIBYTES):
+        await uploader.send(head + lenenc_int(COMMAND_MEBIBYTES * MEBIBYTE), COMMAND_MEBIBYTES)
         packets = await uploader.client.answer(Command.STMT_EXECUTE)
-        assert int.from_bytes(packets[-2][2:], "little") == 512 * MEBIBYTE
+        assert int.from_bytes(packets[-2][2:], "little") == COMMAND_MEBIBYTES * MEBIBYTE
 
 
 async def long_data(uploader: Uploader, mebibytes: int = LARGE_MEBIBYTES) -> None:

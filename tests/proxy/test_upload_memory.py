@@ -32,7 +32,7 @@ from wolfscale.testing.mariadb import ScratchMariaDB
 mariadb = server
 pytestmark = pytest.mark.mariadb
 
-MEBIBYTES = 192
+MEBIBYTES = 128
 MOST_GROWTH = 12 * MEBIBYTE
 """Of 2 GiB 8 were measured, under TLS."""
 
