@@ -25,7 +25,10 @@ DBAPI_DRIVERS = (
 
 # A client that asks for session tracking is also told the GTIDs of its writes, which a server does not do
 # unless it is configured so: docs/differences.md.
-_GTIDS = re.compile(r',"stateChanges":\{"systemVariables":\{"last_gtid":"[0-9-]+"\}[^}]*\}')
+# Likewise of sql_big_selects, which MariaDB reports with some statements about stored programs.
+_GTIDS = re.compile(
+    r',"stateChanges":\{"systemVariables":\{"last_gtid":"[0-9-]+"(?:,"sql_big_selects":"ON")?\}[^}]*\}'
+)
 _STATE_CHANGED = 0x4000
 
 
