@@ -94,6 +94,8 @@ def judged(tokens: Tokens, mode: LexerMode) -> Statement:
 @example("EXECUTE IMMEDIATE 'PREPARE s FROM ''SET sql_log_bin=0'''", MODES[0], 3)
 @example("EXECUTE IMMEDIATE 'SELECT 1;\\\\'' SET sql_log_bin=0'", MODES[0], 3)
 @example("/*!100000 SET @a=1 */*/ SET sql_log_bin=0", MODES[0], 5)
+@example("UPDATE t SET row_count = 1, a = ROW_COUNT (), b = 2", MODES[0], 1)
+@example("INSERT INTO t (row_count) VALUES (1), (FOUND_ROWS/**/()), (row_count())", MODES[0], 50)
 @settings(deadline=None, max_examples=2000)
 def test_condensed_text_is_judged_like_the_whole(text: str, mode: LexerMode, step: int) -> None:
     short = condensed(text, mode, step)
@@ -107,6 +109,10 @@ def test_long_literals_and_comments_become_short(mode: LexerMode, inside: str) -
     assert len(condensed(f"SET @a = x'{inside}'; SET @b = '{inside}'", mode, 64)) < 60
     comment = inside.replace("/*", "")
     assert len(condensed(f"SET /*{comment}*/ @a = 1 # {comment}\n, @b = 5 -- {comment}", mode, 64)) < 50
+
+
+def test_rows_behind_a_column_that_is_named_like_a_function_are_left_out():
+    assert len(condensed("INSERT INTO t (row_count, found_rows) VALUES " + "(1, 2), " * 500)) < 50
 
 
 @pytest.mark.parametrize("nesting", [1, 2, 3])

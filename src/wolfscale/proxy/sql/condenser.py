@@ -52,6 +52,10 @@ _NAME = re.compile(rf"{WORD_CHARACTER}++|@@?+(?:{WORD_CHARACTER}|\.)*+|:=?+|`[^`
 """What `runs.meaningless` stops at, or its beginning where the text is cut there."""
 _ALONE = frozenset({"@", "@@", ":"})
 """Signs that mean something with what follows them only."""
+_COUNTS = frozenset({"found_rows", "row_count"})
+"""Functions that ask about earlier statements; without a parenthesis they are columns."""
+_NO_CALL = re.compile(r"[\x00-\x20]*+[^(/#-]")
+"""What follows such a name where it is certainly no function's."""
 _BEFORE_STATEMENT = re.compile(r"(?i)(?<![\w$])(?:FROM|IMMEDIATE(?: ?\(| \w+)?) ?\Z")
 """What stands before a literal that is a statement, blanks taken together."""
 _SIMPLE_EXECUTABLE = re.compile(
@@ -226,7 +230,8 @@ class Condenser:
                 self._inside, self._held = name[0], ""
                 return position + 1
             return end
-        if name in _ALONE or name[0] in '"`' or name.lower() in SYSTEM_SCHEMAS:
+        may_be_called = name.lower() in _COUNTS and not _NO_CALL.match(text, end)
+        if name in _ALONE or name[0] in '"`' or name.lower() in SYSTEM_SCHEMAS or may_be_called:
             # What it means is told by what follows.
             self._resume()
             return position
