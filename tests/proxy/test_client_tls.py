@@ -20,6 +20,7 @@ from wolfscale.mysql.constants import Capability
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.handshake import build_tls_request, is_tls_request
 from wolfscale.mysql.results import parse_error
+from wolfscale.proxy.cluster.bounds import Bounds
 from wolfscale.proxy.login.client_tls import ClientTls
 from wolfscale.proxy.session.stream_status import asked_stream_status
 
@@ -240,8 +241,7 @@ async def test_garbage_instead_of_the_handshake_ends_this_client_only(servers: P
 
 @pytest.mark.mariadb
 async def test_handshake_that_never_ends_is_bounded_in_time(servers: Pair) -> None:
-    async with cluster(servers, tls=offered()) as proxy:
-        proxy.listener._bounds = type(proxy.listener._bounds)(log_in_seconds=0.1)
+    async with cluster(servers, tls=offered(), bounds=Bounds(log_in_seconds=0.1)) as proxy:
         stream, _ = await _greeted(proxy)
         async with stream:
             await stream.send_all(packet(build_tls_request(MODERN_CLIENT), 1) + b"\x16\x03\x01")

@@ -18,7 +18,6 @@ from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import parse_error
 from wolfscale.node import Credentials
 from wolfscale.node.tls import HOSTNAME
-from wolfscale.proxy.relay.engine import Engine
 from wolfscale.sockets import NonblockingStream, start_tls
 
 servers = shared_servers
@@ -486,15 +485,13 @@ async def test_session_under_tls_is_carried_like_a_plain_one(servers: Pair) -> N
     near, far = (NonblockingStream(item) for item in socket.socketpair())
     async with cluster(servers) as proxy, raw_client(proxy) as warm:
         await known(warm, READ.format(1), BIG.format(1))
-        engine = Engine(proxy.views)
 
         async def serve() -> None:
             secured = await start_tls(far, credentials.server, server_side=True)
-            await proxy.listener._on_client(secured, engine)
+            proxy.listener._welcome(secured)
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(serve)
-            nursery.start_soon(engine.run)
             secured = await start_tls(near, credentials.client, server_side=False, server_hostname=HOSTNAME)
             client = RawClient(
                 await Connection.connect(
@@ -516,4 +513,3 @@ async def test_session_under_tls_is_carried_like_a_plain_one(servers: Pair) -> N
             await client.send(QUIT)
             await _until(lambda: proxy.listener.statistics.sessions == 1)
             await secured.aclose()
-            nursery.cancel_scope.cancel()

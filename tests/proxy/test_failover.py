@@ -869,15 +869,14 @@ async def test_ok_whose_term_ends_uncommitted_becomes_an_unknown_outcome(servers
 
 
 async def test_stale_replica_lets_the_leader_answer(servers: Pair) -> None:
-    async with cluster(servers) as proxy:
-        proxy.listener._bounds = type(proxy.listener._bounds)(replica_seconds=0.05)
-        async with raw_client(proxy) as client:
-            proxy.hold_applied = True
-            await client.query("UPDATE t SET v = 'new' WHERE id = 1")
-            packets = await client.query("SELECT v FROM t WHERE id = 1")
-            assert b"\x03new" in packets
-            assert proxy.listener.statistics.stale_reads == 1
-            await client.query("UPDATE t SET v = 'one' WHERE id = 1")
+    bounds = Bounds(replica_seconds=0.05)
+    async with cluster(servers, bounds=bounds) as proxy, raw_client(proxy) as client:
+        proxy.hold_applied = True
+        await client.query("UPDATE t SET v = 'new' WHERE id = 1")
+        packets = await client.query("SELECT v FROM t WHERE id = 1")
+        assert b"\x03new" in packets
+        assert proxy.listener.statistics.stale_reads == 1
+        await client.query("UPDATE t SET v = 'one' WHERE id = 1")
 
 
 async def test_local_server_that_dies_leaves_reads_to_the_leader(servers: Pair) -> None:

@@ -18,6 +18,7 @@ from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError
 from wolfscale.mysql.results import parse_error
 from wolfscale.proxy.backend import upload
+from wolfscale.proxy.cluster.bounds import Bounds
 
 servers = shared_servers
 pytestmark = pytest.mark.mariadb
@@ -118,8 +119,7 @@ async def test_garbage_commands_are_survived(servers: Pair, capabilities: int) -
 
 
 async def test_half_open_log_ins_are_bounded_in_time(servers: Pair) -> None:
-    async with cluster(servers) as proxy:
-        proxy.listener._bounds = type(proxy.listener._bounds)(log_in_seconds=0.1)
+    async with cluster(servers, bounds=Bounds(log_in_seconds=0.1)) as proxy:
         stream = await trio.open_tcp_stream(*proxy.address)
         async with stream:
             answer = b""

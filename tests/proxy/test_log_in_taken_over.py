@@ -21,6 +21,7 @@ from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend import spare_connections
 from wolfscale.proxy.cluster.accounts import Proven
 from wolfscale.proxy.login import login, recent_accounts
+from wolfscale.proxy.login.regulars import Regulars
 from wolfscale.sockets import NonblockingStream
 
 servers = shared_servers
@@ -36,6 +37,7 @@ STATE = (
 def _known_for_long(monkeypatch: pytest.MonkeyPatch, servers: Pair) -> Iterator[None]:
     monkeypatch.setattr(recent_accounts, "KEPT_SECONDS", 600.0)
     monkeypatch.setattr(spare_connections, "LOCAL_SECONDS", 600.0)
+    monkeypatch.setattr(Regulars, "expected", lambda *_: None)  # those are `test_newcomers`'s
     yield
     servers.primary.execute("DROP USER IF EXISTS next@'%'")
     servers.catch_up()
@@ -82,7 +84,7 @@ def _ask(proxy: Cluster, *statements: str, **options: Any) -> list[tuple[Any, ..
 
 async def _until_left(proxy: Cluster) -> None:
     """The last session's connection is there for the next one."""
-    spares = proxy.listener._spare_connections
+    spares = proxy.listener._worker.spare_connections
     with trio.fail_after(60):
         while not any(local for (_, local), found in spares._spare.items() if found):
             await trio.sleep(0.01)

@@ -8,7 +8,7 @@ Each package imports only what stands below it here; each says itself which modu
 
 | package | what it has |
 |---|---|
-| `listener` | accepts clients, bounds them, cuts connections to an old leader |
+| `listener` | bounds and counts clients, and has their tasks |
 | `session` | one client: its commands, one after the other |
 | `relay` | the fast path: what is passed on without a task of its own |
 | `execution` | one statement: where it runs, and what its answer means for the session |

@@ -1,4 +1,4 @@
-"""The sockets that clients connect to: the relay engine accepts, so that a client costs one task, its own."""
+"""The sockets that clients connect to: the relay engine accepts, so that no task is woken for it."""
 
 import errno
 import socket
@@ -27,7 +27,7 @@ async def accept_clients(
     Args:
         sockets: listening already, non-blocking or not.
         engine: runs.
-        welcome: has a task serve the client.
+        welcome: has the client served.
 
     Raises:
         OSError: a socket is none that clients can connect to.

@@ -14,10 +14,11 @@ from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import Column, parse_column, parse_text_row
 from wolfscale.mysql.tracker import ResponseTracker
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.proxy.backend.timeouts import Timeouts
+from wolfscale.proxy.backend.timeouts import TIMEOUT_VARIABLES, Timeouts
 from wolfscale.proxy.backend.tracked_variables import (
     ASK_MISREPORTED,
     CHECKS,
+    by_usual_names,
     misreported_variables,
     setup_statement,
 )
@@ -37,6 +38,7 @@ _NOTHING = bytes((Command.STMT_CLOSE,)) + bytes(4)
 _QUIT = bytes((Command.QUIT,))
 _NO_PROFILING = _QUERY + b"SET profiling=0"
 _PROFILING = _QUERY + b"SET profiling=1"
+_TIMEOUT_NAMES = frozenset(name.encode() for name in TIMEOUT_VARIABLES)
 _IN_TRANS = int(Status.IN_TRANS)
 
 
@@ -192,13 +194,12 @@ class BackendConnection:
         """
         self.profiles = False
         self.postponed = ()
-        first = setup_statement(self.version, read_only=not self.leader, again=again)
-        setup = (_QUERY + first, *settings)
+        setup = self.setup_commands(settings, again=again)
         if self.tells_each_option:
             await self.run_all(setup, log_in=log_in)
         else:
             try:
-                answers = await self.run_all((*setup, _QUERY + ASK_MISREPORTED), log_in=log_in)
+                answers = await self.run_all(setup, log_in=log_in)
             except ServerError as error:
                 # Before an expired password is changed, MariaDB takes SET only.
                 if error.errno != Errno.MUST_CHANGE_PASSWORD or settings:
@@ -207,6 +208,23 @@ class BackendConnection:
                 self.variables |= misreported_variables(answers[-1][0])
         self.statement_ids.clear()
         self.types_sent.clear()
+
+    def setup_commands(self, settings: Sequence[bytes], *, again: bool) -> tuple[bytes, ...]:
+        """What `setup` sends."""
+        first = _QUERY + setup_statement(self.version, read_only=not self.leader, again=again)
+        return (first, *settings) if self.tells_each_option else (first, *settings, _QUERY + ASK_MISREPORTED)
+
+    def for_next_session(self) -> "BackendConnection":
+        """The same connection, of which nothing is known that a session leaves; this one is used no more."""
+        return BackendConnection(
+            self.packets,
+            capabilities=self.capabilities,
+            status=int(Status.AUTOCOMMIT),
+            connection_id=self.connection_id,
+            term=self.term,
+            leader=self.leader,
+            server_version=self.server_version,
+        )
 
     @property
     def tells_each_option(self) -> bool:
@@ -351,14 +369,9 @@ class BackendConnection:
 
     def keep_variables(self, told: Mapping[bytes, bytes]) -> None:
         """Keep variables as they are told."""
-        self.variables.update(told)
-        if told:
+        self.variables.update(by_usual_names(told))
+        if not _TIMEOUT_NAMES.isdisjoint(told):
             self.timeouts = Timeouts.of(self.variables)
-        if b"storage_engine" in self.variables:
-            # Another name of the same variable; the server tells it by that which was set.
-            self.variables[b"default_storage_engine"] = self.variables.pop(b"storage_engine")
-        if b"transaction_isolation" in self.variables:
-            self.variables[b"tx_isolation"] = self.variables.pop(b"transaction_isolation")
 
     @property
     def forbidden_changes(self) -> frozenset[bytes]:
@@ -379,6 +392,15 @@ class BackendConnection:
         """Close at once; also when cancelled."""
         self.closed = True
         await self.packets.aclose_forcefully()
+
+    def close(self) -> None:
+        """Say good-bye and close, where its stream is a `NonblockingStream`."""
+        stream = self.packets.stream
+        assert isinstance(stream, NonblockingStream)
+        if not self.closed:
+            self.send_at_once(_QUIT)
+        self.closed = True
+        stream.close(farewell=not stream.torn_if_cancelled)
 
     async def quit(self) -> None:
         """Say good-bye and close."""

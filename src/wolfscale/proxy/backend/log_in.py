@@ -1,6 +1,7 @@
 """Log-ins of a session's further connections, with what its client has proved."""
 
 import contextlib
+import functools
 from collections.abc import Sequence
 
 import trio
@@ -76,7 +77,7 @@ async def log_in(
             leader=leader,
             server_version=greeting.server_version,
         )
-        await connection.setup(_of_log_in(response) if is_named_later else ())
+        await connection.setup(of_log_in(response.capabilities) if is_named_later else ())
     except BaseException:
         await packets.aclose_forcefully()
         raise
@@ -104,17 +105,9 @@ async def log_in_again(
     Raises: as `log_in`, and where the server has something for new connections alone; it is closed then.
     """
     packets = connection.packets
-    again = BackendConnection(
-        packets,
-        capabilities=connection.capabilities,
-        status=2,
-        connection_id=connection.connection_id,
-        term=connection.term,
-        leader=connection.leader,
-        server_version=connection.server_version,
-    )
+    again = connection.for_next_session()
     user, sha1 = credentials.response.user, credentials.sha1_password
-    settings = (*_of_log_in(credentials.response), *settings)
+    settings = (*of_log_in(credentials.response.capabilities), *settings)
     ok = challenge = b""
 
     async def read_ok() -> None:
@@ -125,7 +118,7 @@ async def log_in_again(
         if connection.asked is not None and connection.asked[0] == user and sha1:
             # The server will ask what it has asked before. So all goes at once, which saves two journeys.
             again.asked, challenge = connection.asked, connection.asked[1]
-            packets.queue(_change_of_user(credentials, database), sequence=0)
+            packets.queue(change_of_user(credentials, database), sequence=0)
             packets.queue(scramble(sha1, challenge), sequence=2)
             await again.setup(settings, log_in=read_ok, again=True)
         else:
@@ -138,20 +131,20 @@ async def log_in_again(
     return again, ok
 
 
-def _of_log_in(response: HandshakeResponse) -> tuple[bytes, ...]:
+@functools.lru_cache(maxsize=16)
+def of_log_in(capabilities: int) -> tuple[bytes, ...]:
     """What a client's options have a server set when it logs in, but not at COM_CHANGE_USER."""
     options = (
         (Capability.IGNORE_SPACE, b"sql_mode=CONCAT(@@sql_mode,',IGNORE_SPACE')"),
         (Capability.INTERACTIVE, b"wait_timeout=@@interactive_timeout"),
     )
     return tuple(
-        b"%cSET SESSION %b" % (Command.QUERY, setting)
-        for option, setting in options
-        if response.capabilities & option
+        b"%cSET SESSION %b" % (Command.QUERY, setting) for option, setting in options if capabilities & option
     )
 
 
-def _change_of_user(credentials: Credentials, database: bytes) -> bytes:
+def change_of_user(credentials: Credentials, database: bytes = b"") -> bytes:
+    """COM_CHANGE_USER without an answer, so that the server sends its challenge."""
     response = credentials.response
     return ChangeUser(
         user=response.user,
@@ -166,7 +159,7 @@ async def _change_user(
     packets: PacketStream, credentials: Credentials, database: bytes = b""
 ) -> tuple[bytes, bytes]:
     """Become the client; as `_finish`."""
-    await packets.command(_change_of_user(credentials, database))
+    await packets.command(change_of_user(credentials, database))
     return await _finish(packets, credentials)
 
 
@@ -178,7 +171,7 @@ async def _read_answered(packets: PacketStream, challenge: bytes) -> bytes:
         if switch.plugin != NATIVE_PASSWORD or switch.salt != challenge:
             raise RemoteProtocolError("the server asks something else than before")
         payload = await packets.read()
-    _expect_ok(payload)
+    expect_ok(payload)
     return payload
 
 
@@ -195,11 +188,17 @@ async def _finish(packets: PacketStream, credentials: Credentials) -> tuple[byte
         challenge = switch.salt if switch.plugin == NATIVE_PASSWORD else b""
         await packets.write(_answer_to(switch, credentials))
         payload = await packets.read()
-    _expect_ok(payload)
+    expect_ok(payload)
     return payload, challenge
 
 
-def _expect_ok(payload: bytes) -> None:
+def expect_ok(payload: bytes) -> None:
+    """Raise unless a server has ended a log-in with its OK.
+
+    Raises:
+        ServerError: it has refused.
+        RemoteProtocolError: it says something else.
+    """
     if payload[:1] == bytes((ERROR_HEADER,)):
         raise parse_error(payload)
     if payload[:1] != bytes((OK_HEADER,)):

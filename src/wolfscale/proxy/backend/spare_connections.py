@@ -21,6 +21,8 @@ from wolfscale.mysql.proxy_protocol import client_address
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
 from wolfscale.proxy.cluster.processes import SPARE
+from wolfscale.proxy.cluster.view import View
+from wolfscale.sockets import NonblockingStream
 
 MOST = 64
 """Of one worker."""
@@ -44,16 +46,24 @@ _ASK = bytes((Command.QUERY,)) + (
 )
 
 
-_Key = tuple[str, bool]
+_Key = tuple[bytes, bool]
 """The client's address, and whether the server is the one beside the node."""
 
 
 class Spare(msgspec.Struct, frozen=True):
-    """A connection, and whose it was."""
+    """A connection, and whose it was.
+
+    Attributes:
+        connection: nothing is under way on it.
+        credentials: of its last session.
+        until: how long it is kept, by the monotonic clock.
+        key: where.
+    """
 
     connection: BackendConnection
     credentials: Credentials
     until: float
+    key: _Key
 
     def fits(self, capabilities: int, *, tls: bool) -> bool:
         """Whether what a log-in does not change is as the next session needs it."""
@@ -61,6 +71,12 @@ class Spare(msgspec.Struct, frozen=True):
         # Whether a log-in names a schema: COM_CHANGE_USER has room for one in any case.
         different = (response.capabilities ^ capabilities) & ~Capability.CONNECT_WITH_DB
         return not different and self.credentials.tls == tls
+
+    def was_used_by(self, credentials: Credentials) -> bool:
+        """Whether it fits, and it is known what its server will ask that user."""
+        asked, response = self.connection.asked, credentials.response
+        is_known = asked is not None and asked[0] == response.user
+        return is_known and self.fits(response.capabilities, tls=credentials.tls)
 
 
 class SpareConnections:
@@ -99,30 +115,47 @@ class SpareConnections:
             plain: the session has done nothing but what the relay engine carries, which leaves nothing that
                 others would wait for.
         """
-        if not self._runs or self._count >= MOST or connection.closed or not connection.tracker.done:
-            return False
+        if plain and self.keep_at_once(connection, credentials, local=local):
+            return True
         key = _host(credentials.proxy_header), local
-        full = len(self._spare.get(key, ())) >= MOST_LOCAL
-        if local and (not self._keeps_local or credentials.tls or full):
+        if not self._has_room(connection, credentials, key):
             return False
         # Counted while it is being reset, so that the bound holds.
         self._count += 1
         kept = False
         try:
-            if plain and self._is_allowed(connection, credentials):
-                kept = True
-            else:
-                with trio.move_on_after(RESET_SECONDS, shield=True):
-                    kept = await self._reset(connection, credentials) and self._runs
+            with trio.move_on_after(RESET_SECONDS, shield=True):
+                kept = await self._reset(connection, credentials) and self._runs
         except (ConnectionLost, ServerError, RemoteProtocolError):
             pass
         finally:
-            if not kept:
-                self._count -= 1
+            self._count -= 1
         if kept:
-            until = time.monotonic() + (LOCAL_SECONDS if local else KEPT_SECONDS)
-            self._spare[key].append(Spare(connection, credentials, until))
+            self._add(connection, credentials, key)
         return kept
+
+    def keep_at_once(self, connection: BackendConnection, credentials: Credentials, *, local: bool) -> bool:
+        """The same of a plain session; false also where its server has to be asked first."""
+        key = _host(credentials.proxy_header), local
+        kept = self._is_allowed(connection, credentials) and self._has_room(connection, credentials, key)
+        if kept:
+            self._add(connection, credentials, key)
+        return kept
+
+    def _has_room(self, connection: BackendConnection, credentials: Credentials, key: _Key) -> bool:
+        if not self._runs or self._count >= MOST or connection.closed or not connection.tracker.done:
+            return False
+        _, local = key
+        full = len(self._spare.get(key, ())) >= MOST_LOCAL
+        if local and (not self._keeps_local or credentials.tls or full):
+            return False
+        return isinstance(connection.packets.stream, NonblockingStream)
+
+    def _add(self, connection: BackendConnection, credentials: Credentials, key: _Key) -> None:
+        _, local = key
+        until = time.monotonic() + (LOCAL_SECONDS if local else KEPT_SECONDS)
+        self._spare[key].append(Spare(connection, credentials, until, key))
+        self._count += 1
 
     def _is_allowed(self, connection: BackendConnection, credentials: Credentials) -> bool:
         return time.monotonic() < self._allowed.get((connection.term, credentials.response.user), 0.0)
@@ -141,30 +174,43 @@ class SpareConnections:
             self._allowed[connection.term, credentials.response.user] = until
         return allowed
 
-    async def take(self, credentials: Credentials, term: int) -> BackendConnection | None:
+    def take(self, credentials: Credentials, term: int, *, same_user: bool = False) -> Spare | None:
         """A connection to the leader of this term on which the client can log in; None: there is none."""
-        capabilities, tls = credentials.response.capabilities, credentials.tls
-        spare = await self._take(
-            (_host(credentials.proxy_header), False), term, lambda spare: spare.fits(capabilities, tls=tls)
-        )
-        return None if spare is None else spare.connection
 
-    async def take_local(self, proxy_header: bytes, term: int, *, leader: bool) -> Spare | None:
-        """A connection to the server beside the node, for a client that has said nothing yet; None: none."""
-        return await self._take(
-            (_host(proxy_header), True), term, lambda spare: spare.connection.leader is leader
-        )
+        def suits(spare: Spare) -> bool:
+            if same_user:
+                return spare.was_used_by(credentials)
+            return spare.fits(credentials.response.capabilities, tls=credentials.tls)
 
-    async def put_back(self, proxy_header: bytes, spare: Spare) -> None:
-        """The client of `take_local` had no use for it."""
+        return self._take((_host(credentials.proxy_header), False), term, suits)
+
+    def take_local(
+        self, proxy_header: bytes, view: View, expected: Credentials | None = None
+    ) -> Spare | None:
+        """A connection to the server beside the node, for a client that has said nothing yet; None: none.
+
+        Args:
+            proxy_header: the client's.
+            view: the newest.
+            expected: it shall be one on which this user has logged in; None: any.
+        """
+        leads = view.is_leader and view.writable
+
+        def suits(spare: Spare) -> bool:
+            return spare.connection.leader is leads and (expected is None or spare.was_used_by(expected))
+
+        return self._take((_host(proxy_header), True), view.term, suits)
+
+    def put_back(self, spare: Spare) -> None:
+        """Who has taken it had no use for it."""
         self.taken -= 1
-        if self._runs:
+        if self._runs and not spare.connection.closed:
             self._count += 1
-            self._spare[_host(proxy_header), True].appendleft(spare)
+            self._spare[spare.key].appendleft(spare)
         else:
-            await spare.connection.quit()
+            spare.connection.close()
 
-    async def _take(self, key: _Key, term: int, suits: Callable[[Spare], bool]) -> Spare | None:
+    def _take(self, key: _Key, term: int, suits: Callable[[Spare], bool]) -> Spare | None:
         found, gone = None, []
         # The newest, so that the others can go when fewer are needed.
         for spare in reversed(self._spare.get(key, ())):
@@ -178,7 +224,7 @@ class SpareConnections:
             self._spare[key].remove(spare)
             self._count -= 1
         for spare in gone:
-            await spare.connection.abort()
+            spare.connection.close()
         return found
 
     def described(self) -> list[dict[str, str]]:
@@ -209,20 +255,20 @@ class SpareConnections:
         try:
             while True:
                 await sleep_a_beat(STEP_SECONDS)
-                await self._close_until(time.monotonic())
+                self._close_until(time.monotonic())
         finally:
             self._runs = False
-            with trio.CancelScope(shield=True):
-                await self._close_until(math.inf)
+            self._close_until(math.inf)
 
-    async def _close_until(self, moment: float) -> None:
+    def _close_until(self, moment: float) -> None:
         for key, spares in list(self._spare.items()):
             while spares and spares[0].until <= moment:
                 self._count -= 1
-                await spares.popleft().connection.quit()
+                spares.popleft().connection.close()
             if not spares:
                 del self._spare[key]
 
 
-def _host(proxy_header: bytes) -> str:
-    return client_address(proxy_header).rpartition(":")[0]
+def _host(proxy_header: bytes) -> bytes:
+    words = proxy_header.split(maxsplit=3)
+    return words[2] if len(words) > 2 else b""

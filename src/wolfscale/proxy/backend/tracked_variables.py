@@ -1,7 +1,7 @@
 """The variables that servers report to the proxy, and the question for those that no answer tells (pure)."""
 
 import functools
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from wolfscale.mariadb_versions import STORAGE_ENGINE, TRANSACTION_VARIABLES, Version
 from wolfscale.proxy.backend.timeouts import TIMEOUT_VARIABLES
@@ -36,6 +36,8 @@ _OURS = ",".join(
         *sorted(name.decode() for name in WATCHED_VARIABLES),
     )
 )
+
+_USUAL_NAMES = {b"storage_engine": b"default_storage_engine", b"transaction_isolation": b"tx_isolation"}
 
 MISREPORTED_VARIABLES = frozenset({"SQL_AUTO_IS_NULL", "SKIP_REPLICATION"})
 """Some versions tell them as `autocommit`, like `CHECKS`. They have to be known after each SET."""
@@ -83,6 +85,11 @@ def setup_statement(version: Version, *, read_only: bool, again: bool = False) -
     if read_only:
         sql += f", {prefix}_read_only=1"
     return sql.encode()
+
+
+def by_usual_names(told: Mapping[bytes, bytes]) -> dict[bytes, bytes]:
+    """Variables by one name each; the server tells one that has two by that which was set."""
+    return {_USUAL_NAMES.get(name, name): value for name, value in told.items()}
 
 
 def misreported_variables(row: Sequence[bytes | None]) -> dict[bytes, bytes]:

@@ -63,16 +63,31 @@ class LeaderOpening:
             local: also if it is one to the server beside the node.
             plain: as `SpareConnections.keep`.
         """
-        view, facts = self._backends.views.current, self._facts
-        is_local = not connection.leader or view.is_leader
+        is_local = self._is_local(connection)
         return (
             (local or not is_local)
-            and connection.term == view.term
+            and self._is_free(connection, credentials)
+            and await self._spare_connections.keep(connection, credentials, local=is_local, plain=plain)
+        )
+
+    def leave_at_once(self, connection: BackendConnection, credentials: Credentials) -> bool:
+        """The same of a plain session that has ended, where nothing has to be waited for."""
+        spares, local = self._spare_connections, self._is_local(connection)
+        return self._is_free(connection, credentials) and spares.keep_at_once(
+            connection, credentials, local=local
+        )
+
+    def _is_local(self, connection: BackendConnection) -> bool:
+        return not connection.leader or self._backends.views.current.is_leader
+
+    def _is_free(self, connection: BackendConnection, credentials: Credentials) -> bool:
+        facts = self._facts
+        return (
+            connection.term == self._backends.views.current.term
             and credentials.reopens
             and not connection.sandboxed
             and not (facts.in_transaction or facts.local_transaction or connection.in_transaction)
             and not self._journal.lives_on_leader
-            and await self._spare_connections.keep(connection, credentials, local=is_local, plain=plain)
         )
 
     def give_up(self) -> None:
@@ -135,7 +150,7 @@ class LeaderOpening:
         return await log_in(stream, credentials, leader=True, term=view.term)
 
     async def _take_spare(self, view: View, credentials: Credentials) -> BackendConnection | None:
-        spare = await self._spare_connections.take(credentials, view.term)
+        spare = self._spare_connections.take(credentials, view.term)
         if spare is not None:
             # Whoever is refused on it is told why on one of its own.
             journal = self._journal
@@ -143,7 +158,7 @@ class LeaderOpening:
             if journal.pending_in_utf8(0, leader=True) or self._facts.profiles:
                 known, settings = 0, []  # `tell_settings` knows how
             with contextlib.suppress(ConnectionLost, ServerError, RemoteProtocolError):
-                writer, _ = await log_in_again(spare, credentials, settings)
+                writer, _ = await log_in_again(spare.connection, credentials, settings)
                 writer.applied_settings = known
                 return writer
         return None

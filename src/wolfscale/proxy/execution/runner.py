@@ -7,6 +7,7 @@ the client hears OK (the second lock; the first is semi-synchronous replication 
 
 from contextlib import nullcontext
 from dataclasses import replace
+from functools import cached_property, partial
 from time import monotonic
 
 import trio
@@ -59,14 +60,9 @@ class Runner:
         journal: what it has set.
         facts: what routing asks.
         settings: keeps both true, and knows how the session's text is read.
-        freshness: holds local reads back until they see what they must.
-        keeping: has the session's servers hear of it.
         earlier: what the next statement may ask about the ones before it.
         user_variable_reads: reads what the session's user variables were given.
-        table_checks: looks at tables that MariaDB would log in words of its own.
         outcomes: draws the consequences of what the leader did.
-        answers: draws them from whole responses, and sends the client their ends.
-        lost_answers: answers where the leader no longer can.
         last: the connection that ran the last statement.
         runs_again: the next statement may have run already, on a leader that was lost.
         consistency: what its reads must have seen.
@@ -105,7 +101,6 @@ class Runner:
         self.earlier = EarlierAnswers(first, connections, facts)
         self.user_variable_reads = UserVariableReads(connections, journal, self.settings, self.earlier)
         self.settings.on_counts = self.earlier.note_counts
-        self.table_checks = TableChecks(self.settings)
         self.outcomes = Outcomes(
             connections=connections,
             backends=backends,
@@ -115,31 +110,57 @@ class Runner:
             consistency=self.consistency,
             statistics=statistics,
         )
-        self.lost_answers = LostAnswers(
-            client=client,
-            client_capabilities=client_capabilities,
-            connections=connections,
-            backends=backends,
-            settings=self.settings,
-            outcomes=self.outcomes,
-            bounds=bounds,
-        )
-        self.answers = Answers(
-            client=client,
-            client_capabilities=client_capabilities,
-            connections=connections,
-            backends=backends,
-            journal=journal,
-            facts=facts,
+        connections.on_moved = partial(_on_moved, self.consistency, backends)
+
+    # The engine needs none of the following, and many a session ends in it.
+
+    @cached_property
+    def table_checks(self) -> TableChecks:
+        """Looks at tables that MariaDB would log in words of its own."""
+        return TableChecks(self.settings)
+
+    @cached_property
+    def freshness(self) -> Freshness:
+        """Holds local reads back until they see what they must."""
+        return Freshness(self.connections, self._backends, self.consistency, self.bounds)
+
+    @cached_property
+    def keeping(self) -> Keeping:
+        """Has the session's servers hear of it."""
+        return Keeping(self.connections)
+
+    @cached_property
+    def answers(self) -> Answers:
+        """Draws the consequences from whole responses, and sends the client their ends."""
+        return Answers(
+            client=self._client,
+            client_capabilities=self._client_capabilities,
+            connections=self.connections,
+            backends=self._backends,
+            journal=self.journal,
+            facts=self.facts,
             settings=self.settings,
             outcomes=self.outcomes,
             earlier=self.earlier,
-            statistics=statistics,
+            statistics=self._statistics,
         )
-        self._intent_mark = IntentMark(connections, backends, journal, facts, bounds)
-        self.freshness = Freshness(connections, backends, self.consistency, bounds)
-        self.keeping = Keeping(connections)
-        connections.on_moved = self._on_moved
+
+    @cached_property
+    def lost_answers(self) -> LostAnswers:
+        """Answers where the leader no longer can."""
+        return LostAnswers(
+            client=self._client,
+            client_capabilities=self._client_capabilities,
+            connections=self.connections,
+            backends=self._backends,
+            settings=self.settings,
+            outcomes=self.outcomes,
+            bounds=self.bounds,
+        )
+
+    @cached_property
+    def _intent_mark(self) -> IntentMark:
+        return IntentMark(self.connections, self._backends, self.journal, self.facts, self.bounds)
 
     def begin_anew(self, *, was_reset: bool) -> None:
         """The session has lost all that it had, but for its log-in and what a reset leaves."""
@@ -154,10 +175,6 @@ class Runner:
     def views(self) -> Views:
         """What the cluster looks like, and the server for the session's reads."""
         return self._backends.views
-
-    def _on_moved(self) -> None:
-        """Another server is read from: it must have applied at least what the former one showed."""
-        self.consistency.on_leader_read(self.views.progress.committed_sequence)
 
     async def run_locally(self, statement: Statement, request: Request, sql: bytes) -> bool:
         """Run a read on the local MariaDB; false when the leader has to."""
@@ -396,3 +413,9 @@ class Runner:
                 raise PartlySent from error
             if not await self.lost_answers.answer(connection, statement, sql, error):
                 raise NotCarriedOut("The cluster's leader was lost") from error
+
+
+def _on_moved(consistency: SessionConsistency, backends: Backends) -> None:
+    """Another server is read from: it must have applied at least what the former one showed."""
+    # No method of the runner: its parts would refer to it, and only the garbage collector could free them.
+    consistency.on_leader_read(backends.views.progress.committed_sequence)

@@ -13,6 +13,7 @@ from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import RECEIVE_BYTES
 from wolfscale.proxy.backend.server_tls import begin_tls
 from wolfscale.proxy.cluster.backends import Backends
+from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy.errors import BackendUnavailable, ProxyError
 from wolfscale.proxy.login.authentication import server_word
 
@@ -35,25 +36,32 @@ class AnsweringServer:
     greeting: Greeting
 
 
+async def wait_for_accounts(views: Views) -> int:
+    """Let the MariaDB beside the node apply what a log-in needs now, within a bound; that GTID sequence.
+
+    An account, a grant or a database that was acknowledged before the client came must be there. Nobody waits
+    for as long as what was waited for is still missing: a long ALTER TABLE would delay every client.
+    """
+    needed = views.progress.known_sequence
+    if views.missed_at_log_in <= views.progress.applied_sequence < needed:
+        with trio.move_on_after(BEHIND_SECONDS):
+            await views.wait_applied(
+                lambda: views.progress.applied_sequence >= needed or not views.current.database_ready
+            )
+        if views.progress.applied_sequence < needed:
+            views.missed_at_log_in = needed
+    return needed
+
+
 async def open_server(backends: Backends, proxy_header: bytes) -> tuple[PacketStream, bool, int]:
     """Connect to the server that answers; whether it is the leader's, and its term. Waits until one does.
 
-    The one beside the node first applies what is committed now, within a bound: an account, a grant or a
-    database that was acknowledged before the client came must be there. If it is not in time, the leader's
-    answers, and at once for as long as what was waited for is still missing: a long ALTER TABLE would delay
-    every client that connects.
+    It is the leader's where the one beside the node has not applied in time what a log-in needs.
     """
     backends.reselect_reader()
     views = backends.views
-    committed = views.progress.known_sequence
-    if views.missed_at_log_in <= views.progress.applied_sequence < committed:
-        with trio.move_on_after(BEHIND_SECONDS):
-            await views.wait_applied(
-                lambda: views.progress.applied_sequence >= committed or not views.current.database_ready
-            )
-        if views.progress.applied_sequence < committed:
-            views.missed_at_log_in = committed
-    behind = views.progress.applied_sequence < committed
+    needed = await wait_for_accounts(views)
+    behind = views.progress.applied_sequence < needed
     while True:
         backends.reselect_reader()
         views = backends.views

@@ -6,28 +6,26 @@ from wolfscale.mysql.constants import Capability
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.handshake import (
     Greeting,
-    HandshakeResponse,
-    build_greeting,
     is_tls_request,
-    parse_handshake_response,
 )
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.login.client_tls import ClientTls, InsecureTransport, secure
 
 
-async def greet(
-    client: PacketStream, greeting: Greeting, offered: int, tls: ClientTls | None
-) -> tuple[HandshakeResponse, bytes]:
-    """Greet, change to TLS if the client asks for it, and read what it answers.
+def shown_greeting(greeting: Greeting, offered: int, tls: ClientTls | None, session_id: int) -> Greeting:
+    """A server's greeting as the client gets it."""
+    capabilities = offered | Capability.COMPRESS | (0 if tls is None else Capability.SSL)
+    return replace(greeting, capabilities=capabilities, connection_id=session_id)
+
+
+async def hear(client: PacketStream, tls: ClientTls | None) -> tuple[bytes, bytes]:
+    """Change to TLS if a client that was greeted asks for it, and read what it answers.
 
     Returns:
         That, and the fingerprint of the certificate that it was shown; empty: none.
     """
     fingerprint = b""
-    if tls is not None:
-        offered |= Capability.SSL
-    await client.write(build_greeting(replace(greeting, capabilities=offered)), sequence=0)
     payload = await client.read()
     if is_tls_request(payload):
         if tls is None:
@@ -41,4 +39,4 @@ async def greet(
         payload = await client.read()
     elif tls is not None and tls.required:
         raise InsecureTransport
-    return parse_handshake_response(payload), fingerprint
+    return payload, fingerprint

@@ -15,25 +15,33 @@ from collections.abc import Sequence
 import msgspec
 from msgspec.structs import replace
 
-from wolfscale.mysql.auth import new_salt
+from wolfscale.mysql.auth import new_salt, scramble
 from wolfscale.mysql.constants import NATIVE_PASSWORD, Capability
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.handshake import (
     Greeting,
+    build_greeting,
     build_handshake_response,
     parse_greeting,
+    parse_handshake_response,
 )
 from wolfscale.mysql.results import EOF_HEADER, OK_HEADER, build_error, parse_ok, rewrite_ok
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
-from wolfscale.proxy.backend.log_in import log_in_again
+from wolfscale.proxy.backend.log_in import change_of_user, log_in_again
 from wolfscale.proxy.backend.server_tls import begin_tls
 from wolfscale.proxy.backend.spare_connections import Spare, SpareConnections
 from wolfscale.proxy.cluster.accounts import Account, Proof, Proven
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import ProxyError
-from wolfscale.proxy.login.answering_server import AnsweringServer, ask_anew, ask_leader, open_server
+from wolfscale.proxy.login.answering_server import (
+    AnsweringServer,
+    ask_anew,
+    ask_leader,
+    open_server,
+    wait_for_accounts,
+)
 from wolfscale.proxy.login.authentication import (
     KeptChallenge,
     LeaderWanted,
@@ -47,8 +55,9 @@ from wolfscale.proxy.login.authentication import (
 )
 from wolfscale.proxy.login.client_tls import ClientTls, is_secure
 from wolfscale.proxy.login.compression import begin_compression
-from wolfscale.proxy.login.greeting import greet
+from wolfscale.proxy.login.greeting import hear, shown_greeting
 from wolfscale.proxy.login.recent_accounts import RecentAccounts
+from wolfscale.proxy.login.regulars import Regular
 from wolfscale.proxy.login.restrictions import leader_only, refuse_node_account
 
 MAX_LOG_IN_BYTES = 1 << 17
@@ -77,33 +86,37 @@ class LoggedIn(msgspec.Struct, frozen=True, kw_only=True):
         connection: to the server that answered the log-in.
         credentials: what opens others.
         database: the schema asked for, in UTF-8.
+        regular: the log-in, if it is one that the next client can be expected to repeat.
     """
 
     connection: BackendConnection
     credentials: Credentials
     database: bytes
+    regular: Regular | None = None
 
 
 async def relay_log_in(
     client: PacketStream,
     backends: Backends,
     proxy_header: bytes,
-    tls: ClientTls | None = None,
-    session_id: int | None = None,
+    tls: ClientTls | None,
+    session_id: int,
     *,
     recent_accounts: RecentAccounts,
     spare_connections: SpareConnections,
+    greeted: Greeting | None = None,
 ) -> LoggedIn:
     """Log a client in.
 
     Args:
-        client: a fresh connection; nothing has been sent.
+        client: a fresh connection.
         backends: where the servers are.
         proxy_header: the PROXY header with the client's address.
         tls: what the client is offered; None: nothing.
-        session_id: what the client is told as its connection's id; None: the server's own.
+        session_id: what the client is told as its connection's id.
         recent_accounts: the worker's.
         spare_connections: the worker's; the client may log in on one.
+        greeted: what the client has been sent; None: nothing.
 
     Raises:
         LogInRefused: the client has been told.
@@ -113,7 +126,7 @@ async def relay_log_in(
     """
     log_in = _LogIn(client, backends, proxy_header, recent_accounts, spare_connections)
     try:
-        await log_in.greet(tls, session_id)
+        await log_in.greet(tls, session_id, greeted)
         known = log_in.known()
         logged_in = await log_in.take_over(known)
         if logged_in is not None:
@@ -163,38 +176,40 @@ class _LogIn:
     async def aclose(self) -> None:
         """It came to nothing: close the connection to the server."""
         if self._spare is not None:
-            await self._spare_connections.put_back(self._proxy_header, self._spare)
+            self._spare_connections.put_back(self._spare)
         if self._packets is not None:
             await self._packets.aclose_forcefully()
 
-    async def greet(self, tls: ClientTls | None, session_id: int | None) -> None:
+    async def greet(self, tls: ClientTls | None, session_id: int, greeted: Greeting | None) -> None:
         """Let the client answer a server's greeting."""
-        client = self._client
+        client, recent = self._client, self._recent_accounts.greeting
         client.max_payload_bytes = MAX_LOG_IN_BYTES
-        greeting = await self._find_spare()
-        if greeting is None:
+        if greeted is not None or recent is not None:
+            await self._find_spare()
+        if greeted is not None:
+            greeting = greeted
+        elif recent is not None and self._spare is not None:
+            # To a challenge that was used before, whoever has listened could repeat the answer.
+            greeting = replace(recent, salt=new_salt())
+        else:
             await self._connect()
             greeting = self._server.greeting
-        self._greeting = greeting
-        offered = greeting.capabilities & ~NOT_RELAYED
-        shown = greeting if session_id is None else replace(greeting, connection_id=session_id)
-        response, self._fingerprint = await greet(client, shown, offered | Capability.COMPRESS, tls)
-        self._response = response
+        offered = self._offered = greeting.capabilities & ~NOT_RELAYED
+        self._greeting = shown_greeting(greeting, offered, tls, session_id)
+        if greeted is None:
+            await client.write(build_greeting(self._greeting), sequence=0)
+        self._said, self._fingerprint = await hear(client, tls)
+        response = self._response = parse_handshake_response(self._said)
         self._compresses = bool(response.capabilities & Capability.COMPRESS)
         refuse_node_account(self._backends, response.user_name)
         self._shared = response.capabilities & (offered | Capability.MYSQL | Capability.CONNECT_WITH_DB)
         self._asked = replace(response, capabilities=int(self._shared | Capability.SESSION_TRACK))
 
-    async def _find_spare(self) -> Greeting | None:
-        """What the server beside the node greets with, if a connection to it is spare."""
-        greeting, views = self._recent_accounts.greeting, self._backends.views
-        view, progress = views.current, views.progress
-        if greeting is None or not view.database_ready or progress.applied_sequence < progress.known_sequence:
-            return None
-        leads = view.is_leader and view.writable
-        self._spare = await self._spare_connections.take_local(self._proxy_header, view.term, leader=leads)
-        # To a challenge that was used before, whoever has listened could repeat the answer.
-        return None if self._spare is None else replace(greeting, salt=new_salt())
+    async def _find_spare(self) -> None:
+        """Take a connection to the server beside the node, if one is spare."""
+        views = self._backends.views
+        if await wait_for_accounts(views) <= views.progress.applied_sequence and views.current.database_ready:
+            self._spare = self._spare_connections.take_local(self._proxy_header, views.current)
 
     async def _connect(self) -> None:
         """Connect to a server, and read its greeting."""
@@ -223,13 +238,11 @@ class _LogIn:
             None where a server has greeted, and can be answered with what the client has said. That is so too
             where the client cannot have the spare connection: a new one says why, if it is refused.
         """
-        spare, self._spare = self._spare, None
-        if spare is None:
+        if self._packets is not None:
             return None
+        spare, self._spare = self._spare, None
         asked, proof = self._asked, self._proof()
-        if known is None or not spare.fits(asked.capabilities, tls=False):
-            await self._spare_connections.put_back(self._proxy_header, spare)
-        else:
+        if spare is not None and known is not None and spare.fits(asked.capabilities, tls=False):
             credentials = self._credentials(known, proof, spare.connection)
             try:
                 connection, ok = await log_in_again(spare.connection, credentials, database=asked.database)
@@ -237,8 +250,10 @@ class _LogIn:
                 pass
             else:
                 return await self._let_in(ok, connection, known, credentials)
+        elif spare is not None:
+            self._spare_connections.put_back(spare)
         await self._connect()
-        if self._greeting.capabilities & ~self._server.greeting.capabilities:
+        if self._offered & ~self._server.greeting.capabilities:
             raise ConnectionLost("another server answers than the one that the client was greeted for")
         kept = KeptChallenge(self._greeting.salt, self._response.user_name, self._backends)
         self._asked = replace(asked, answer=await kept.answer(proof, self._server.greeting.salt))
@@ -382,8 +397,22 @@ class _LogIn:
         if self._compresses:
             begin_compression(self._client)
         has_database = response.capabilities & Capability.CONNECT_WITH_DB
-        return LoggedIn(
-            connection=connection,
+        database = response.text(response.database).encode() if has_database else b""
+        regular = self._regular(credentials, database)
+        return LoggedIn(connection=connection, credentials=credentials, database=database, regular=regular)
+
+    def _regular(self, credentials: Credentials, database: bytes) -> Regular | None:
+        response = self._response
+        if self._fingerprint or self._compresses or credentials.sha1_password is None:
+            return None
+        if response.answer != scramble(credentials.sha1_password, self._greeting.salt):
+            return None
+        before, _, after = self._said.partition(response.answer)
+        return Regular(
+            around=(before, after),
+            greeting=self._greeting,
             credentials=credentials,
-            database=response.text(response.database).encode() if has_database else b"",
+            database=database,
+            change_of_user=change_of_user(credentials, response.database),
+            until=self._recent_accounts.expected_until(response.user_name),
         )

@@ -2,6 +2,9 @@
 
 | module | what it has |
 |---|---|
+| `client` | one that has connected |
+| `newcomers` | clients that have no task yet |
+| `expected_log_in`, `young_session`, `first_write` | what the engine does for one of them |
 | `session` | `Session`, the loop: a command in, its answer out |
 | `commands` | `Commands`: each kind of command, and what it comes to |
 | `assembly` | the parts of a session, and which of them knows which |
@@ -13,6 +16,7 @@
 | `kill`, `interruption` | KILL by this client, and of this client |
 | `idle`, `lifetime` | when an idle session is looked at, and when it ends |
 | `held_connections` | which idle sessions give their connections back, if there are too many |
+| `cutting` | connections that must not be waited for: to an old leader, to a silent machine |
 | `ids` | ids of sessions; CONNECTION_ID() in a text |
 | `refresh`, `stream_status` | COM_REFRESH as a statement; SHOW STATUS of the client's own stream |
 """

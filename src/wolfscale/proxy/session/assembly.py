@@ -1,5 +1,7 @@
 """The parts that run one client's commands, and which of them knows which."""
 
+from time import monotonic
+
 import msgspec
 
 from wolfscale.mysql.transport import PacketStream
@@ -12,10 +14,15 @@ from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.login.login import LoggedIn
+from wolfscale.proxy.login.regulars import Regulars
+from wolfscale.proxy.relay.engine import Engine
 from wolfscale.proxy.relay.fast_path import FastPath
+from wolfscale.proxy.relay.lane import Lane
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.session.activity import Activity
 from wolfscale.proxy.session.commands import Commands
+from wolfscale.proxy.session.held_connections import HeldConnections
+from wolfscale.proxy.session.idle import IdleSessions
 from wolfscale.proxy.session.interruption import Interruption
 from wolfscale.proxy.session.kill import Killing
 from wolfscale.proxy.session.process_lists import ProcessLists
@@ -24,43 +31,76 @@ from wolfscale.proxy.session.queries import QueryHandler
 from wolfscale.proxy.state.routing import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 from wolfscale.proxy.statistics import Statistics
+from wolfscale.sockets import NonblockingStream
 
 
-class SessionParts(msgspec.Struct, frozen=True, kw_only=True):
-    """The parts of one session.
+class Worker(msgspec.Struct, frozen=True, kw_only=True):
+    """What the sessions of one worker have in common.
+
+    Attributes:
+        bounds: how long they wait.
+        statistics: counters.
+        acknowledged: what the proxy's sessions were told.
+        classifier: knows texts.
+        engine: carries what needs no task, if the client's stream lets it.
+        idle_sessions: ends one whose client has asked for nothing for too long.
+        held_connections: has them give their connections back when there are too many.
+        spare_connections: those that ended sessions have left.
+        regulars: the log-ins that are expected.
+    """
+
+    bounds: Bounds
+    statistics: Statistics
+    acknowledged: Acknowledged
+    classifier: Classifier
+    engine: Engine
+    idle_sessions: IdleSessions
+    held_connections: HeldConnections
+    spare_connections: SpareConnections
+    regulars: Regulars
+
+
+class RelayedParts(msgspec.Struct, frozen=True, kw_only=True):
+    """The parts of one session that the engine needs.
 
     Attributes:
         runner: runs a statement on a connection; has the connections, and what the session has set.
-        commands: runs what the client asks for.
+        executor: chooses the connection.
         prepared: the binary protocol's statements.
-        fast_path: decides for the relay engine.
+        fast_path: decides for the engine.
+        lane: the session's in the engine; None: its client's stream has none.
+        began: when the client was logged in, by the monotonic clock.
+    """
+
+    runner: Runner
+    executor: Executor
+    prepared: PreparedStatements
+    fast_path: FastPath
+    lane: Lane | None
+    began: float
+
+
+class TaskParts(msgspec.Struct, frozen=True, kw_only=True):
+    """Those that only its task needs.
+
+    Attributes:
+        commands: runs what the client asks for.
         process_lists: SHOW PROCESSLIST and its kin.
         interruption: KILL of this client.
         activity: what it does, for those who ask.
     """
 
-    runner: Runner
     commands: Commands
-    prepared: PreparedStatements
-    fast_path: FastPath
     process_lists: ProcessLists
     interruption: Interruption
     activity: Activity
 
 
-def assemble(
-    client: PacketStream,
-    logged_in: LoggedIn,
-    *,
-    backends: Backends,
-    classifier: Classifier,
-    statistics: Statistics,
-    bounds: Bounds,
-    acknowledged: Acknowledged | None,
-    spare_connections: SpareConnections,
-    session_id: int,
-) -> SessionParts:
-    """Build the parts of a session that begins; the arguments are those of `Session`."""
+def relayed_parts(
+    client: PacketStream, logged_in: LoggedIn, backends: Backends, worker: Worker
+) -> RelayedParts:
+    """Build those of a session that begins."""
+    classifier, statistics, bounds = worker.classifier, worker.statistics, worker.bounds
     credentials = logged_in.credentials
     journal, facts = SettingsJournal(), RoutingFacts()
     facts.log_in = credentials.leader_only
@@ -72,7 +112,7 @@ def assemble(
         facts=facts,
         bounds=bounds,
         statistics=statistics,
-        spare_connections=spare_connections,
+        spare_connections=worker.spare_connections,
     )
     runner = Runner(
         client=client,
@@ -83,7 +123,7 @@ def assemble(
         facts=facts,
         bounds=bounds,
         statistics=statistics,
-        acknowledged=acknowledged,
+        acknowledged=worker.acknowledged,
     )
     runner.settings.on_set = classifier.settings.note
     runner.settings.on_schema(logged_in.connection, logged_in.database)
@@ -97,6 +137,19 @@ def assemble(
         statistics=statistics,
         views=backends.views,
     )
+    lane = Lane(worker.engine, client, fast_path) if isinstance(client.stream, NonblockingStream) else None
+    return RelayedParts(
+        runner=runner, executor=executor, prepared=prepared, fast_path=fast_path, lane=lane, began=monotonic()
+    )
+
+
+def task_parts(
+    client: PacketStream, parts: RelayedParts, backends: Backends, worker: Worker, session_id: int
+) -> TaskParts:
+    """Build the others."""
+    classifier, statistics, bounds = worker.classifier, worker.statistics, worker.bounds
+    runner, executor, prepared = parts.runner, parts.executor, parts.prepared
+    connections, credentials = runner.connections, runner.connections.credentials
     killing = Killing(runner=runner, backends=backends, session_id=session_id)
     process_lists = ProcessLists(runner, backends)
     proxy_answers = ProxyAnswers(
@@ -129,14 +182,12 @@ def assemble(
     )
     interruption = Interruption(connections, backends)
     activity = Activity(
-        interruption=interruption, waits=connections.waits, fast_path=fast_path, prepared=prepared
-    )
-    return SessionParts(
-        runner=runner,
-        commands=commands,
-        prepared=prepared,
-        fast_path=fast_path,
-        process_lists=process_lists,
         interruption=interruption,
-        activity=activity,
+        waits=connections.waits,
+        fast_path=parts.fast_path,
+        prepared=prepared,
+        since=parts.began,
+    )
+    return TaskParts(
+        commands=commands, process_lists=process_lists, interruption=interruption, activity=activity
     )

@@ -1,6 +1,7 @@
 """One client's session: its commands, one after the other, each answered before the next is read."""
 
 import contextlib
+import time
 
 import trio
 
@@ -8,28 +9,19 @@ from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.proxy_protocol import client_address
 from wolfscale.mysql.results import build_error
-from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.response import ClientGone, PartlySent
-from wolfscale.proxy.backend.spare_connections import SpareConnections
 from wolfscale.proxy.backend.upload import HEAD_BYTES, Upload
-from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.backends import Backends
-from wolfscale.proxy.cluster.bounds import Bounds
 from wolfscale.proxy.cluster.kill_calls import KillCall
 from wolfscale.proxy.errors import ConnectionKilled, ProxyError, ProxyStopping
 from wolfscale.proxy.execution.release import ConnectionRelease
 from wolfscale.proxy.login.compression import CompressedStream
-from wolfscale.proxy.login.login import LoggedIn
-from wolfscale.proxy.relay.engine import Arrival, Engine
-from wolfscale.proxy.relay.lane import Lane
+from wolfscale.proxy.relay.engine import Arrival
 from wolfscale.proxy.relay.taking_over import answer_lost, go_on
-from wolfscale.proxy.rules.classifier import Classifier
-from wolfscale.proxy.session.assembly import assemble
-from wolfscale.proxy.session.held_connections import HeldConnections
-from wolfscale.proxy.session.idle import IdleSessions
+from wolfscale.proxy.session.assembly import RelayedParts, Worker, task_parts
+from wolfscale.proxy.session.client import Client
 from wolfscale.proxy.session.lifetime import Lifetime
 from wolfscale.proxy.session.proxy_answers import SESSION_COLUMNS
-from wolfscale.proxy.statistics import Statistics
 from wolfscale.sockets import NonblockingStream
 
 LEAVE_SECONDS = 0.5
@@ -41,78 +33,43 @@ _EMPTY = bytes((Command.SLEEP,))
 class Session:
     """A logged-in client."""
 
-    def __init__(
-        self,
-        client: PacketStream,
-        logged_in: LoggedIn,
-        *,
-        backends: Backends,
-        classifier: Classifier,
-        statistics: Statistics,
-        bounds: Bounds,
-        held_connections: HeldConnections,
-        spare_connections: SpareConnections,
-        engine: Engine | None = None,
-        idle_sessions: IdleSessions | None = None,
-        acknowledged: Acknowledged | None = None,
-        id: int = 0,
-    ) -> None:
-        """Begin a session.
+    def __init__(self, client: Client, parts: RelayedParts, backends: Backends, worker: Worker) -> None:
+        """Take a session from its beginning, or from wherever the engine is with it.
 
         Args:
             client: logged in.
-            logged_in: what the log-in gave.
+            parts: those that the engine needs.
             backends: where the servers are.
-            classifier: the worker's.
-            statistics: the worker's.
-            bounds: how long the session waits.
-            held_connections: has the session give its connections back when there are too many.
-            spare_connections: those to the leader that ended sessions have left.
-            engine: carries what needs none of this task, if the client's stream lets it.
-            idle_sessions: ends the session when its client has asked for nothing for too long.
-            acknowledged: what the proxy's sessions were told; None: this is the only one.
-            id: the session's, as its client knows it.
+            worker: what it has in common with the others.
         """
-        self.id = id
-        self._began = trio.current_time()
-        self._client = client
+        self.id = client.id
+        self._began = parts.began
+        self._client = client.packets
         self._backends = backends
-        parts = assemble(
-            client,
-            logged_in,
-            backends=backends,
-            classifier=classifier,
-            statistics=statistics,
-            bounds=bounds,
-            acknowledged=acknowledged,
-            spare_connections=spare_connections,
-            session_id=id,
-        )
+        of_task = task_parts(client.packets, parts, backends, worker, client.id)
         self._runner = parts.runner
         self._journal = parts.runner.journal
         self._facts = parts.runner.facts
         self.connections = parts.runner.connections
         self._fast_path = parts.fast_path
-        self._process_lists = parts.process_lists
-        self._commands = parts.commands
-        self.interruption = parts.interruption
-        self._activity = parts.activity
+        self._process_lists = of_task.process_lists
+        self._commands = of_task.commands
+        self.interruption = of_task.interruption
+        self._activity = of_task.activity
         self._release = ConnectionRelease(parts.runner, parts.prepared)
-        self._held_connections = held_connections
+        self._held_connections = worker.held_connections
         self._is_plain = True
         """The engine has carried all that it has done."""
         self._leaving = False
-        self._lane: Lane | None = None
-        if engine is not None and isinstance(client.stream, NonblockingStream):
-            self._lane = Lane(engine, client, self._fast_path)
+        self._lane = parts.lane
         self._lifetime = Lifetime(
             runner=self._runner,
             activity=self._activity,
-            idle_sessions=idle_sessions or IdleSessions(),
+            idle_sessions=worker.idle_sessions,
             is_sending=lambda: self._lane is not None and self._lane.is_sending,
             end=self._end_idle,
         )
-        client.max_payload_bytes = HEAD_BYTES
+        client.packets.max_payload_bytes = HEAD_BYTES
 
     async def run(self) -> None:
         """Serve the client until it leaves. Never raises for what the client or a server does."""
@@ -247,7 +204,7 @@ class Session:
             "Host": client_address(self.connections.credentials.proxy_header),
             "Db": self._journal.schema.decode("utf-8", "replace"),
             **activity,
-            "Connected_seconds": str(int(trio.current_time() - self._began)),
+            "Connected_seconds": str(int(time.monotonic() - self._began)),
             "Leader_id": "" if leader_id is None else str(leader_id),
         }
         reader = self.connections.reader

@@ -38,7 +38,7 @@ _ON_LEADER_NAMES = (
     (Effect.NAMED_STATEMENTS, "statements prepared in SQL"),
     (Effect.HANDLERS, "open handlers"),
 )
-_ON_LEADER = functools.reduce(operator.or_, (effect for effect, _ in _ON_LEADER_NAMES))
+_ON_LEADER = int(functools.reduce(operator.or_, (effect for effect, _ in _ON_LEADER_NAMES)))
 
 
 class Entry(msgspec.Struct, frozen=True):
@@ -182,7 +182,7 @@ class SettingsJournal:
     @property
     def lives_on_leader(self) -> bool:
         """Whether anything would be lost with the leader's connection."""
-        return bool(self.effects & _ON_LEADER) or not self.user_variables.is_complete
+        return bool(int(self.effects) & _ON_LEADER) or not self.user_variables.is_complete
 
     def lost_with_leader(self) -> str:
         """What would be lost with the leader's connection, for people; "" when nothing would."""

@@ -13,11 +13,11 @@ from wolfscale.proxy.rules.known_settings import KnownSetting
 from wolfscale.proxy.rules.refusals import WATCHED_VARIABLES
 from wolfscale.proxy.rules.replica_safe import SYSTEM_SCHEMAS
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement, leaves_next_transaction
-from wolfscale.proxy.rules.table_definitions import LOSSY_MODES
 from wolfscale.proxy.rules.table_engines import REPLICAS_ENGINE
-from wolfscale.proxy.sql.lexer import LexerMode, decode_sql, is_multibyte_unsafe, tokenize
+from wolfscale.proxy.sql.lexer import LexerMode, decode_sql, tokenize
 from wolfscale.proxy.sql.set_statement import Assignment, Scope
 from wolfscale.proxy.sql.variable_names import literal_variables
+from wolfscale.proxy.state.dialect import dialect
 from wolfscale.proxy.state.routing import REPEATABLE_READ, RoutingFacts
 from wolfscale.proxy.state.settings_journal import ONE_SHOT_VARIABLES, SettingsJournal, names_of
 from wolfscale.proxy.state.user_variable_values import KEPT_BYTES
@@ -80,9 +80,8 @@ class SettingsTracker:
         self.engine = ""
         self.on_counts: Callable[[bytes | None, bytes | None], None] = lambda _found, _changed: None
         self.on_set: OnSet = lambda _sql, _assignments, _variables: None
-        self._first_engine = _engine_of(first)
         self.mode = LexerMode(server_version=version_number(first.server_version))
-        self.on_new_session(first)
+        self.on_logged_in(first)
 
     @property
     def status(self) -> int:
@@ -296,6 +295,11 @@ class SettingsTracker:
         if _OWN_VARIABLES & known.variables.keys():
             self.on_variables(connection)
 
+    def on_logged_in(self, first: BackendConnection) -> None:
+        """Take over what the server of the log-in has told; again where it had not answered before."""
+        self._first_engine = _engine_of(first)
+        self.on_new_session(first)
+
     def on_new_session(self, connection: BackendConnection) -> None:
         """Take over what holds on a connection whose session has just begun, or begun anew."""
         self.facts.autocommit = bool(connection.tracker.status & _AUTOCOMMIT)
@@ -303,27 +307,17 @@ class SettingsTracker:
 
     def on_variables(self, connection: BackendConnection) -> None:
         """Take over what decides how the session's text is read."""
-        sql_mode = connection.variables.get(b"sql_mode", b"").decode("latin-1").upper().split(",")
-        character_set = connection.variables.get(b"character_set_client", b"").decode("latin-1")
-        self.character_set = character_set if is_multibyte_unsafe(character_set) else ""
-        self.mode = LexerMode(
-            backslash_escapes=not connection.tracker.status & _NO_BACKSLASH_ESCAPES
-            and "NO_BACKSLASH_ESCAPES" not in sql_mode,
-            ansi_quotes="ANSI_QUOTES" in sql_mode,
+        variables, facts = connection.variables, self.facts
+        self.mode, self.character_set, self.loses_table_options, facts.foreign_syntax = dialect(
+            variables.get(b"sql_mode", b""),
+            variables.get(b"character_set_client", b""),
+            auto_is_null=variables.get(b"sql_auto_is_null") == b"ON",
+            escapes=not connection.tracker.status & _NO_BACKSLASH_ESCAPES,
             server_version=self.mode.server_version,
         )
-        self.loses_table_options = not set(LOSSY_MODES).isdisjoint(sql_mode)
-        self.facts.isolation = connection.variables.get(b"tx_isolation", REPEATABLE_READ)
+        facts.isolation = variables.get(b"tx_isolation", REPEATABLE_READ)
         engine = _engine_of(connection)
         self.engine = "" if engine == self._first_engine == REPLICAS_ENGINE else engine
-        if "ORACLE" in sql_mode:
-            self.facts.foreign_syntax = "the session speaks Oracle's dialect"
-        elif self.character_set:
-            self.facts.foreign_syntax = f"the session's text is {self.character_set}"
-        elif connection.variables.get(b"sql_auto_is_null") == b"ON":
-            self.facts.foreign_syntax = "sql_auto_is_null is on: IS NULL asks for the last insert id"
-        else:
-            self.facts.foreign_syntax = ""
 
 
 def _may_set_misreported(connection: BackendConnection, statement: Statement) -> bool:

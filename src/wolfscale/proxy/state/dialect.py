@@ -1,0 +1,48 @@
+"""What a session's variables mean for how its text is read (pure)."""
+
+import functools
+from typing import NamedTuple
+
+from wolfscale.proxy.rules.table_definitions import LOSSY_MODES
+from wolfscale.proxy.sql.lexer import LexerMode, is_multibyte_unsafe
+
+
+class Dialect(NamedTuple):
+    """The attributes are those of `SettingsTracker` and of `RoutingFacts`."""
+
+    mode: LexerMode
+    character_set: str
+    loses_table_options: bool
+    foreign_syntax: str
+
+
+# Most sessions have one of a few.
+@functools.lru_cache(maxsize=64)
+def dialect(
+    sql_mode: bytes, character_set_client: bytes, *, auto_is_null: bool, escapes: bool, server_version: int
+) -> Dialect:
+    """Work it out.
+
+    Args:
+        sql_mode: as its server has told it.
+        character_set_client: likewise.
+        auto_is_null: sql_auto_is_null is on.
+        escapes: the server's status does not say NO_BACKSLASH_ESCAPES.
+        server_version: as executable comments write it.
+    """
+    modes = sql_mode.decode("latin-1").upper().split(",")
+    name = character_set_client.decode("latin-1")
+    character_set = name if is_multibyte_unsafe(name) else ""
+    foreign_syntax = ""
+    if "ORACLE" in modes:
+        foreign_syntax = "the session speaks Oracle's dialect"
+    elif character_set:
+        foreign_syntax = f"the session's text is {character_set}"
+    elif auto_is_null:
+        foreign_syntax = "sql_auto_is_null is on: IS NULL asks for the last insert id"
+    mode = LexerMode(
+        backslash_escapes=escapes and "NO_BACKSLASH_ESCAPES" not in modes,
+        ansi_quotes="ANSI_QUOTES" in modes,
+        server_version=server_version,
+    )
+    return Dialect(mode, character_set, not set(LOSSY_MODES).isdisjoint(modes), foreign_syntax)
