@@ -13,6 +13,7 @@ from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.sql import condenser as module
 from wolfscale.proxy.sql.condenser import Condenser
 from wolfscale.proxy.sql.lexer import LexerMode, Tokens, tokenize
+from wolfscale.proxy.sql.runs import meaningless, past_values
 
 MODES = [
     LexerMode(backslash_escapes=backslash, ansi_quotes=ansi)
@@ -172,3 +173,22 @@ def test_text_of_one_sign_is_read_once(before: str, sign: str) -> None:
     # Whoever reads it again and again does not end.
     text = before + sign * 500_000
     condensed(text, step=1 << 16)
+
+
+@given(
+    st.lists(st.sampled_from([*"''''\\\\,1a \n;@\"`#-/*", "'a'", "select", "NULL"]), max_size=24).map(
+        "".join
+    ),
+    st.sampled_from(MODES),
+)
+@example(r"\'a',';'", MODES[0])
+@example(r"'a\\',@a,'b'", MODES[0])
+@example("/*'*/;'a'", MODES[0])
+def test_values_are_passed_only_as_far_as_the_pattern_would(text: str, mode: LexerMode) -> None:
+    pattern, end = meaningless(mode, several=False), past_values(text, 0, mode)
+    assert pattern.match(text, end).end() == pattern.match(text).end()
+
+
+def test_rows_of_a_dump_are_passed_up_to_their_last_whole_string() -> None:
+    rows = r"""(1,-2.5,NULL,'it\'s; @a "\\',0xAB),(2,'select'"""
+    assert past_values(f"INSERT {rows},'cut", 7, MODES[0]) == 7 + len(rows)

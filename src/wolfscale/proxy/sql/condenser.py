@@ -16,12 +16,14 @@ import re
 
 from wolfscale.proxy.sql.lexer import ELSE_NOTHING, WORD_CHARACTER, LexerMode, string_value
 from wolfscale.proxy.sql.runs import (
+    COUNTS,
     SYSTEM_SCHEMAS,
     kept_whole,
     literal_content,
     meaningless,
     more_commas,
     name_quotes,
+    past_values,
 )
 
 KEPT_CHARACTERS = 512
@@ -52,10 +54,8 @@ _NAME = re.compile(rf"{WORD_CHARACTER}++|@@?+(?:{WORD_CHARACTER}|\.)*+|:=?+|`[^`
 """What `runs.meaningless` stops at, or its beginning where the text is cut there."""
 _ALONE = frozenset({"@", "@@", ":"})
 """Signs that mean something with what follows them only."""
-_COUNTS = frozenset({"found_rows", "row_count"})
-"""Functions that ask about earlier statements; without a parenthesis they are columns."""
 _NO_CALL = re.compile(r"[\x00-\x20]*+[^(/#-]")
-"""What follows such a name where it is certainly no function's."""
+"""What follows one of `runs.COUNTS` where it is certainly no function's."""
 _BEFORE_STATEMENT = re.compile(r"(?i)(?<![\w$])(?:FROM|IMMEDIATE(?: ?\(| \w+)?) ?\Z")
 """What stands before a literal that is a statement, blanks taken together."""
 _SIMPLE_EXECUTABLE = re.compile(
@@ -158,12 +158,18 @@ class Condenser:
         return "".join(self._out)
 
     def _read(self, text: str) -> None:
-        position = 0
+        position, is_tried = 0, False
         while position < len(text):
             if self._verbatim:
                 self._emit(text[position:])
                 return
-            position = self._outside(text, position) if not self._inside else self._to_end(text, position)
+            if self._inside:
+                position = self._to_end(text, position)
+            elif self._dropping and not is_tried:
+                # Once in a piece, since it looks at all that is left of it.
+                position, is_tried = past_values(text, position, self._mode), True
+            else:
+                position = self._outside(text, position)
 
     def _outside(self, text: str, position: int) -> int:
         """Read on outside of quotes and comments; where to go on."""
@@ -230,7 +236,7 @@ class Condenser:
                 self._inside, self._held = name[0], ""
                 return position + 1
             return end
-        may_be_called = name.lower() in _COUNTS and not _NO_CALL.match(text, end)
+        may_be_called = name.lower() in COUNTS and not _NO_CALL.match(text, end)
         if name in _ALONE or name[0] in '"`' or name.lower() in SYSTEM_SCHEMAS or may_be_called:
             # What it means is told by what follows.
             self._resume()

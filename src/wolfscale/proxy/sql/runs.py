@@ -9,15 +9,20 @@ import re
 
 from wolfscale.proxy.sql.lexer import ELSE_NOTHING, WORD_CHARACTER, LexerMode
 
+COUNTS = ("found_rows", "row_count")
+"""Functions that ask about earlier statements; without a parenthesis they are columns."""
 SYSTEM_SCHEMAS = ("mysql", "sys", "information_schema", "performance_schema")
 """Schemas whose tables are no application's."""
 MEANING = (
-    *("get_lock", "found_rows", "row_count", "wolfscale_id", "select", "returning", "execute"),
+    *("get_lock", "wolfscale_id", "select", "returning", "execute"),
+    *COUNTS,
     *SYSTEM_SCHEMAS,
 )
 """What the rules and `rewrites` look for in a row change, beside the signs of variables."""
 _MINUS = r"-(?!-[\x00-\x20\x7f])(?=..)"
 """A dash that begins no comment."""
+_HIDE_QUOTES = ("\\", '"', "`", "#", "--", "/*")
+"""What a quote may stand behind that begins no string."""
 
 
 @functools.lru_cache(maxsize=32)
@@ -57,6 +62,24 @@ def meaningless(mode: LexerMode, *, several: bool) -> re.Pattern[str]:
     if several:
         others.append(rf"[\x00-\x20;]++(?i:INSERT|REPLACE|UPDATE|DELETE)(?!{WORD_CHARACTER})(?=.)")
     return re.compile(f"{signs}(?:(?:{'|'.join(others)}{ELSE_NOTHING}){signs})*+", re.DOTALL)
+
+
+def past_values(text: str, position: int, mode: LexerMode) -> int:
+    """Where the text's last whole string ends, if all up to there is `meaningless`; else the position.
+
+    For the rows of a dump this takes half the time of the pattern, which has a step for each string.
+    """
+    rest = text[position:]
+    if mode.backslash_escapes:
+        # One that stands outside of a string stays to be seen there.
+        rest = rest.replace("\\\\", "\\_").replace("\\'", "\\_")
+    parts = rest.split("'")
+    end = len(text) if len(parts) % 2 else len(text) - len(parts.pop()) - 1
+    end -= len(parts.pop())
+    between = ",".join(parts[::2]) + ",,"
+    if any(sign in between for sign in _HIDE_QUOTES):
+        return position
+    return end if meaningless(mode, several=False).fullmatch(between) else position
 
 
 @functools.lru_cache(maxsize=32)
