@@ -6,7 +6,12 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 
-from wolfscale.proxy.cluster.standing_marks import STANDING_SECONDS, StandingMarks
+from wolfscale.proxy.cluster.standing_marks import (
+    FEW_STATEMENTS,
+    LONGEST_SECONDS,
+    STANDING_SECONDS,
+    StandingMarks,
+)
 from wolfscale.proxy.errors import ControlLost
 
 pytestmark = pytest.mark.autojump
@@ -67,8 +72,15 @@ async def test_burst_has_one_mark_that_is_renewed_now_and_then() -> None:
 
 async def test_mark_of_a_long_statement_ends_with_it() -> None:
     async with running() as (node, marks):
-        await _statement(node, marks, 7, 2 * STANDING_SECONDS)
+        await _statement(node, marks, 7, LONGEST_SECONDS)
         assert node.open == {(1, 7): 0}
+
+
+async def test_slower_statements_share_a_mark_by_their_number() -> None:
+    async with running() as (node, marks):
+        for _ in range(3 * FEW_STATEMENTS):
+            await _statement(node, marks, 7, STANDING_SECONDS / 3)
+        assert node.asked == ["intent_begin", "intent_end"] * 3
 
 
 async def test_next_leaders_connection_of_the_same_id_has_a_mark_of_its_own() -> None:

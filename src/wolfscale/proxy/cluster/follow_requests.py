@@ -12,7 +12,7 @@ import trio
 from wolfscale.changes import Changes
 from wolfscale.proxy.errors import ControlLost
 
-AGAIN_SECONDS = 0.5
+AGAIN_SECONDS = 0.25
 """Between two requests while there are such sessions; the node does what it is asked for longer than that."""
 
 

@@ -14,7 +14,11 @@ from wolfscale.changes import Changes
 from wolfscale.proxy.errors import ControlLost
 
 STANDING_SECONDS = 0.05
-"""From its beginning: then the leader may have the next statement wait for followers that are behind."""
+"""After its statement; and from its beginning once it has served `FEW_STATEMENTS`. Then the leader may have
+the next statement wait for followers that are behind."""
+FEW_STATEMENTS = 12
+LONGEST_SECONDS = 0.5
+"""From its beginning, however few it has served."""
 
 Ask = Callable[..., Awaitable[object]]
 """Asks the node, as `Caller.request`."""
@@ -25,8 +29,10 @@ _Key = tuple[int, int]
 
 @dataclass(slots=True)
 class _Mark:
-    until: float
-    in_use: bool = True
+    began: float
+    served: int = 0
+    until: float | None = None
+    """When it is let go; None: it is in use."""
 
 
 class StandingMarks:
@@ -45,11 +51,11 @@ class StandingMarks:
         """
         mark = self._marks.get((term, connection_id))
         if mark is not None:
-            mark.in_use = True
+            mark.until = None
             return
-        until = trio.current_time() + STANDING_SECONDS
+        began = trio.current_time()
         await self._ask("intent_begin", connection_id=connection_id, term=term)
-        self._marks[term, connection_id] = _Mark(until)
+        self._marks[term, connection_id] = _Mark(began)
 
     async def end(self, connection_id: int, term: int, *, finished: bool) -> None:
         """Let it go soon, or at once if nobody saw the statement's end.
@@ -58,10 +64,13 @@ class StandingMarks:
             ControlLost: the node was not told.
         """
         mark = self._marks.get((term, connection_id))
-        if mark is not None and finished and trio.current_time() < mark.until:
-            mark.in_use = False
-            self._changes.notify()
-            return
+        if mark is not None and finished:
+            now = trio.current_time()
+            mark.served += 1
+            if now < mark.began + (LONGEST_SECONDS if mark.served < FEW_STATEMENTS else STANDING_SECONDS):
+                mark.until = now + STANDING_SECONDS
+                self._changes.notify()
+                return
         self._marks.pop((term, connection_id), None)
         await self._ask("intent_end", connection_id=connection_id, term=term, finished=finished)
 
@@ -70,13 +79,16 @@ class StandingMarks:
         # A leader that hangs answers late, and its successor's marks are not to wait for that.
         async with trio.open_nursery() as nursery:
             while True:
-                await self._changes.wait_until(lambda: any(not mark.in_use for mark in self._marks.values()))
-                await trio.sleep(STANDING_SECONDS)
-                now = trio.current_time()
-                due = [key for key, mark in self._marks.items() if not mark.in_use and mark.until <= now]
+                await self._changes.wait_until(lambda: bool(self._idle()))
+                await trio.sleep_until(min(self._idle().values(), default=0.0))
+                due = [key for key, until in self._idle().items() if until <= trio.current_time()]
                 for key in due:
                     del self._marks[key]
                     nursery.start_soon(self._end, *key)
+
+    def _idle(self) -> dict[_Key, float]:
+        """Those that are not in use, and until when they stand."""
+        return {key: mark.until for key, mark in self._marks.items() if mark.until is not None}
 
     async def _end(self, term: int, connection_id: int) -> None:
         # The leader's node looks for sessions that are gone, should it not hear of this.
