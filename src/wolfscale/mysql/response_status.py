@@ -1,11 +1,11 @@
 """What a server's response says of itself: in its OK, EOF and ERR packets, and in that of a STMT_PREPARE."""
 
 import re
-import struct
 
 from wolfscale.mysql.buffer import PacketBuffer, lenenc_at
 from wolfscale.mysql.constants import Capability, Status
 from wolfscale.mysql.errors import RemoteProtocolError, ServerError
+from wolfscale.mysql.results import STATUS_WARNINGS
 from wolfscale.mysql.session_track import GTID_VARIABLE, SessionChanges, parse_session_changes
 
 _STATE_CHANGED = int(Status.SESSION_STATE_CHANGED)
@@ -20,7 +20,7 @@ _BEFORE_GTID = {
     size: b"\0%c\0%c\x09%b%c" % (size + 13, size + 11, GTID_VARIABLE, size) for size in range(1, 64)
 }
 """What stands there with its lengths, by that of the GTID."""
-_read_status_and_warnings = struct.Struct("<HH").unpack
+_read_status_and_warnings = STATUS_WARNINGS.unpack
 
 
 class ResponseStatus:

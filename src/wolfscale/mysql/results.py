@@ -20,7 +20,7 @@ from wolfscale.mysql.session_track import SessionChanges, parse_session_changes
 
 _SESSION_STATE_CHANGED = int(Status.SESSION_STATE_CHANGED)
 _SESSION_TRACK = int(Capability.SESSION_TRACK)
-_STATUS_WARNINGS = struct.Struct("<HH")
+STATUS_WARNINGS = struct.Struct("<HH")
 _COLUMN_TAIL = struct.Struct("<BHIBHBH")
 
 OK_HEADER = 0x00
@@ -96,7 +96,7 @@ def build_ok(ok: Ok, capabilities: int) -> bytes:
         bytes((ok.header,)),
         lenenc_int(ok.affected_rows),
         lenenc_int(ok.last_insert_id),
-        _STATUS_WARNINGS.pack(status, ok.warnings),
+        STATUS_WARNINGS.pack(status, ok.warnings),
     ]
     if ok.info or session_data:
         parts.append(lenenc_bytes(ok.info))
@@ -117,7 +117,7 @@ def rewrite_ok(payload: bytes, received_with: int, sent_with: int) -> bytes:
         size = len(payload)
         _, at = lenenc_at(payload, 1, size)
         _, at = lenenc_at(payload, at, size)
-        end = at + _STATUS_WARNINGS.size
+        end = at + STATUS_WARNINGS.size
         if end < size:
             length, behind = lenenc_at(payload, end, size)
             end = behind + length if length else end
@@ -172,7 +172,7 @@ def parse_eof(payload: bytes) -> Eof:
 
 def build_eof(eof: Eof) -> bytes:
     """An EOF packet's payload."""
-    return b"\xfe" + _STATUS_WARNINGS.pack(eof.warnings, eof.status)
+    return b"\xfe" + STATUS_WARNINGS.pack(eof.warnings, eof.status)
 
 
 def build_result_end(eof: Eof, capabilities: int) -> bytes:
