@@ -2,6 +2,7 @@
 
 import statistics
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -19,10 +20,7 @@ from wolfscale.mysql.client import Connection
 from wolfscale.open_files import allow_open_files
 
 BASE, LEADER, FOLLOWER = "single MariaDB", "leader's proxy", "follower's proxy"
-STATEMENTS = {
-    "connect and read": "SELECT 1",
-    "connect and write": "UPDATE counted SET n = n + 1 WHERE id = 1",
-}
+WRITE = "UPDATE counted SET n = n + 1 WHERE id = 1"
 REPEATS = 100
 SESSIONS, BUSY, AT_ONCE = 10_000, 200, 50
 READ = "SELECT n FROM counted WHERE id = 1"
@@ -47,19 +45,42 @@ def settings(numbers: range) -> dict[int, Settings]:
     return {number: {"proxy": {"max_connections": 2 * SESSIONS}} for number in numbers}
 
 
-def measure(endpoint: Endpoint, statement: str) -> float:
-    """Milliseconds from connecting to the answer, the median of many in a row."""
+def measure(endpoint: Endpoint, statement: str, *, alike: bool = True) -> float:
+    """Milliseconds from connecting to the answer, the median of many clients in a row, alike or not."""
     taken = []
-    for _ in range(REPEATS):
+    for number in range(REPEATS):
+        name = None if alike else f"client {number}"
         began = time.perf_counter()
-        with endpoint.connect() as connection, connection.cursor() as cursor:
+        with endpoint.connect(name) as connection, connection.cursor() as cursor:
             cursor.execute(statement)
             taken.append(time.perf_counter() - began)
     return 1000 * statistics.median(taken)
 
 
+def first_write(endpoint: Endpoint) -> float:
+    """Milliseconds that a connection's first write takes longer than its second; the median of many."""
+    longer = []
+    for _ in range(REPEATS):
+        with endpoint.connect() as connection, connection.cursor() as cursor:
+            began = time.perf_counter()
+            cursor.execute(WRITE)
+            between = time.perf_counter()
+            cursor.execute(WRITE)
+            longer.append((between - began) - (time.perf_counter() - between))
+    return 1000 * statistics.median(longer)
+
+
+FIRST_WRITE = "the first write, more than the second"
+WORK: dict[str, Callable[[Endpoint], float]] = {
+    "connect and read": lambda at: measure(at, "SELECT 1"),
+    "the same, each client with other attributes": lambda at: measure(at, "SELECT 1", alike=False),
+    "connect and write": lambda at: measure(at, WRITE),
+    FIRST_WRITE: first_write,
+}
+
+
 def create_counted(endpoint: Endpoint) -> None:
-    """Make the table that `STATEMENTS` are about."""
+    """Make the table that `WRITE` changes."""
     with endpoint.connect() as connection, connection.cursor() as cursor:
         cursor.execute(CREATE)
         cursor.execute("INSERT INTO counted VALUES (1, 0)")
@@ -79,11 +100,11 @@ async def connections(cluster: DemoCluster, directory: Path, *, rounds: int) -> 
         ]
         for endpoint in systems[:2]:
             create_counted(endpoint)
-        await cluster.wait_for(level(*cluster.numbers), "all nodes to be level")
-        for _ in range(rounds):
-            for what, statement in STATEMENTS.items():
+        for what, work in WORK.items():
+            await cluster.wait_for(level(*cluster.numbers), "all nodes to be level")
+            for _ in range(rounds):
                 for endpoint in systems:
-                    taken = await trio.to_thread.run_sync(measure, endpoint, statement)
+                    taken = await trio.to_thread.run_sync(work, endpoint)
                     found.milliseconds.setdefault((what, endpoint.name), []).append(taken)
                     print(f"{what}, {endpoint.name}: {taken:.2f} ms", flush=True)
     found.sessions = await _open_many(cluster, follower)
@@ -156,10 +177,10 @@ def section(found: Found, rounds: int) -> str:
         f"| milliseconds | {BASE} | {LEADER} | {FOLLOWER} | ratios |",
         "|---|--:|--:|--:|--:|",
     ]
-    for what in STATEMENTS:
+    for what in WORK:
         base, *ours = (statistics.median(found.milliseconds[what, name]) for name in (BASE, LEADER, FOLLOWER))
-        ratios = " / ".join(f"{value / base:.1f}" for value in ours)
-        lines.append(f"| {what} | {base:.1f} | {ours[0]:.1f} | {ours[1]:.1f} | {ratios} |")
+        ratios = "" if what == FIRST_WRITE else " / ".join(f"{value / base:.1f}" for value in ours)
+        lines.append(f"| {what} | {base:.2f} | {ours[0]:.2f} | {ours[1]:.2f} | {ratios} |")
     lines += ["", f"| {SESSIONS:,} sessions through a follower's proxy | |", "|---|--:|"]
     lines += [f"| {what} | {value} |" for what, value in found.sessions.items()]
     return "\n".join(lines) + "\n"

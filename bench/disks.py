@@ -74,9 +74,7 @@ async def disks(
         everyday.SCHEMA_FILE: lambda at: everyday.run_file(at, schema),
         f"{INSERTS:,} INSERTs by one client, s": inserting(1, seconds),
         f"{INSERTS:,} INSERTs by 16 clients, s": inserting(16, seconds),
-        "connect and write, ms": lambda at: connections.measure(
-            at, connections.STATEMENTS["connect and write"]
-        ),
+        "connect and write, ms": lambda at: connections.measure(at, connections.WRITE),
     }
     with single_mariadb(directory) as single:
         systems = [
