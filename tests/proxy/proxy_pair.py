@@ -161,6 +161,7 @@ class Cluster:
         bounds: Bounds | None = None,
         tls: ClientTls | None = None,
         server_connections: int = 0,
+        reuse_connections: bool = True,
     ) -> None:
         self.pair = pair
         self.leads = leads
@@ -178,7 +179,11 @@ class Cluster:
             )
         )
         self.listener = Listener(
-            self, bounds=bounds or BOUNDS, tls=tls, server_connections=server_connections
+            self,
+            bounds=bounds or BOUNDS,
+            tls=tls,
+            server_connections=server_connections,
+            reuse_connections=reuse_connections,
         )
         self.intents: list[tuple[str, int]] = []
         self.address = ("127.0.0.1", 0)
@@ -422,9 +427,17 @@ async def cluster(
     bounds: Bounds | None = None,
     tls: ClientTls | None = None,
     server_connections: int = 0,
+    reuse_connections: bool = True,
 ) -> AsyncIterator[Cluster]:
     """A proxy before the pair, serving."""
-    stand_in = Cluster(pair, leads=leads, bounds=bounds, tls=tls, server_connections=server_connections)
+    stand_in = Cluster(
+        pair,
+        leads=leads,
+        bounds=bounds,
+        tls=tls,
+        server_connections=server_connections,
+        reuse_connections=reuse_connections,
+    )
     listening = socket.create_server(("127.0.0.1", 0))
     stand_in.address = listening.getsockname()
     async with trio.open_nursery() as nursery:

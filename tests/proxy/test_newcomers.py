@@ -1,5 +1,6 @@
 """Clients that repeat a log-in are served without a task, and find what any other client finds."""
 
+import random
 import socket
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager
@@ -19,7 +20,7 @@ from wolfscale.mysql.results import parse_error
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend import spare_connections
 from wolfscale.proxy.listener import Listener
-from wolfscale.proxy.login import recent_accounts
+from wolfscale.proxy.login import recent_accounts, regulars
 from wolfscale.proxy.session import newcomers
 from wolfscale.sockets import NonblockingStream
 
@@ -167,7 +168,8 @@ async def test_first_write_has_its_own_settings_whatever_was_expected(
             await _visit(proxy, zones[hours - 1], write)
             newest = servers.primary.execute("SELECT v FROM demo.t ORDER BY id DESC LIMIT 1")
             assert newest == ((f"1970-01-02 0{hours}:00:00 demo",),)
-        assert tasks == []
+        # A write may need a task: the only spare connection may still be told what was expected.
+        assert "log_in" not in tasks
 
 
 async def test_leaders_connection_is_kept_for_others_if_no_write_comes(
@@ -175,12 +177,12 @@ async def test_leaders_connection_is_kept_for_others_if_no_write_comes(
 ) -> None:
     async with _expecting(servers, tasks, READ, WRITE) as proxy:
         opened = len(proxy.leader_streams)
-        with await _connect(proxy) as connection:
-            # The leader has answered when its connection sleeps in the schema.
-            asleep = "SELECT 1 FROM information_schema.processlist WHERE user = 'regular' AND db = 'demo'"
-            await _until(lambda: servers.primary.execute(f"{asleep} AND command = 'Sleep'"))
-            await proxy.run(rows, connection, READ)
-        await _until(lambda: not proxy.listener.statistics.sessions)
+        servers.primary.pause()
+        try:
+            assert await _visit(proxy, READ) == [("one",)]
+        finally:
+            servers.primary.resume()
+        await _until(lambda: not proxy.listener._newcomers._unwanted.under_way)
         await _visit(proxy, WRITE)
         assert (len(proxy.leader_streams), tasks) == (opened, [])
 
@@ -372,3 +374,54 @@ async def test_newcomers_end_with_the_proxy(servers: Pair, tasks: list[str]) -> 
     assert proxy.listener.statistics.sessions == 0
     with pytest.raises(pymysql.err.OperationalError):
         rows(connection, READ)
+
+
+async def test_no_connection_is_reused_where_that_is_switched_off(servers: Pair, tasks: list[str]) -> None:
+    async with cluster(servers, reuse_connections=False) as proxy:
+        for _ in range(4):
+            await _visit(proxy, READ, WRITE)
+        assert (tasks, len(proxy.leader_streams)) == (["log_in"] * 4, 4)
+        assert proxy.listener.statistics.reused_connections == 0
+
+
+async def test_regular_that_stays_away_is_forgotten(
+    servers: Pair, tasks: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with _expecting(servers, tasks) as proxy:
+        known = proxy.listener._worker.regulars
+        known.forget_old()
+        assert known.expected("127.0.0.1") is not None
+        monkeypatch.setattr(regulars, "REMEMBERED_SECONDS", -3600)
+        known.forget_old()
+        assert known.expected("127.0.0.1") is None
+
+
+async def test_task_may_take_over_at_any_moment(
+    servers: Pair, monkeypatch: pytest.MonkeyPatch, leads: bool
+) -> None:
+    monkeypatch.setattr(newcomers, "YOUNG_SECONDS", 0.002)
+    now = "HOUR(FROM_UNIXTIME(86400))"
+
+    def visits(number: int) -> None:
+        choices = random.Random(number)
+        for _ in range(30):
+            hours = choices.choice((1, 1, 1, 2))
+            with (
+                proxy.connect(user="regular", ssl_disabled=True) as connection,
+                connection.cursor() as cursor,
+            ):
+                cursor.execute(f"SET time_zone = '+0{hours}:00'")
+                if choices.random() < 0.6:
+                    cursor.execute(f"INSERT INTO t (v) VALUES ({now})")
+                    assert rows(connection, f"SELECT v FROM t WHERE id = {cursor.lastrowid}") == [
+                        (str(hours),)
+                    ]
+                assert rows(connection, f"SELECT {now}") == [(hours,)]
+
+    async with cluster(servers, leads=leads) as proxy:
+        async with trio.open_nursery() as nursery:
+            for number in range(4):
+                nursery.start_soon(proxy.run, visits, number)
+        statistics = proxy.listener.statistics
+        await _until(lambda: not statistics.sessions)
+        assert (statistics.sessions_failed, statistics.log_ins_failed) == (0, 0)

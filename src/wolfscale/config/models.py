@@ -314,6 +314,11 @@ class ProxyConfig(Section):
         description="Connections to MariaDB that the node's clients may hold. Beyond that, those who are "
         "idle for longest give theirs back until they need one; see docs/sizing.md. 0: any number.",
     )
+    reuse_connections: bool = Field(
+        default=True,
+        description="Whether a new session may log in on the connection to MariaDB that an ended one from "
+        "the same address has left. Without, each has new ones of its own, and connects more slowly.",
+    )
     write_wait_ms: int = Field(
         default=15_000,
         ge=0,

@@ -66,6 +66,7 @@ class Listener:
         max_sessions: int = MAX_SESSIONS,
         max_log_ins: int = MAX_LOG_INS,
         server_connections: int = 0,
+        reuse_connections: bool = True,
         tls: ClientTls | None = None,
         acknowledged: Acknowledged | None = None,
         of_session: Callable[[], AbstractContextManager[Backends]] | None = None,
@@ -78,6 +79,7 @@ class Listener:
             max_sessions: clients that may be connected.
             max_log_ins: of these, that may be logging in.
             server_connections: to MariaDB, which they may hold while idle; 0: any number.
+            reuse_connections: a session may take over those of one that has ended.
             tls: what clients are offered; None: nothing.
             acknowledged: shared with the proxy's other processes; None: there are none.
             of_session: each session's own backends, where not all read from the same server.
@@ -89,6 +91,7 @@ class Listener:
         self._max_sessions = max_sessions
         self._admission = Admission(max_sessions=max_sessions, max_log_ins=max_log_ins)
         self._server_connections = server_connections
+        self._reuse_connections = reuse_connections
         self._worker = Worker(
             bounds=bounds or Bounds(),
             statistics=self.statistics,
@@ -106,6 +109,8 @@ class Listener:
         self._ids = SessionIds()
         self._taken_ids: set[int] = set()
         self._accepting = trio.CancelScope()
+        self._start: Callable[..., None]
+        """Starts a task, while `serve` lasts."""
 
     async def serve(
         self,
@@ -124,7 +129,8 @@ class Listener:
             self._start = nursery.start_soon
             nursery.start_soon(worker.engine.run)
             nursery.start_soon(worker.idle_sessions.run)
-            nursery.start_soon(worker.spare_connections.run)
+            if self._reuse_connections:
+                nursery.start_soon(worker.spare_connections.run)
             if self._server_connections:
                 nursery.start_soon(worker.held_connections.run)
             nursery.start_soon(self._newcomers.run)
@@ -188,9 +194,8 @@ class Listener:
         except OSError:
             stream.close()
             return
-        if self._worker.acknowledged.clients >= self._max_sessions or not self._admission.arrive(
-            client.address
-        ):
+        is_full = self._worker.acknowledged.clients >= self._max_sessions
+        if is_full or not self._admission.arrive(client.address):
             self.statistics.refused_connections += 1
             self._start(_turn_away, client.packets)
             return

@@ -96,6 +96,7 @@ async def _run(options: WorkerOptions) -> None:
                 ),
                 max_sessions=options.max_connections,
                 server_connections=options.server_connections,
+                reuse_connections=options.reuse_connections,
                 tls=client_tls(options.tls, options.secret),
                 acknowledged=acknowledged,
             )

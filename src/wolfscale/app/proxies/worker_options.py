@@ -31,6 +31,7 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
         tls: what clients are offered; None: no TLS.
         log_format: what log lines look like.
         log_level: events below it are dropped.
+        reuse_connections: a session may take over the connections of one that has ended.
     """
 
     name: str
@@ -50,6 +51,7 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
     tls: TlsOptions | None
     log_format: LogFormat
     log_level: int
+    reuse_connections: bool = True
 
 
 def encoded(options: WorkerOptions) -> bytes:

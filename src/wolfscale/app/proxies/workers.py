@@ -243,6 +243,7 @@ class Workers:
             place=place,
             max_connections=proxy.max_connections,
             server_connections=proxy.server_connections,
+            reuse_connections=proxy.reuse_connections,
             write_wait=proxy.write_wait_ms / 1000,
             read_wait=proxy.read_wait_ms / 1000,
             consistency=proxy.consistency,

@@ -63,6 +63,7 @@ async def _run(config: Config, listen: str, peers: tuple[str, ...]) -> int:
         bounds=bounds,
         max_sessions=config.proxy.max_connections,
         server_connections=config.proxy.server_connections,
+        reuse_connections=config.proxy.reuse_connections,
         tls=client_tls(tls, secret),
         of_session=functools.partial(session_backends, cluster),
     )

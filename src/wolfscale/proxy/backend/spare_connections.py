@@ -184,6 +184,10 @@ class SpareConnections:
 
         return self._take((_host(credentials.proxy_header), False), term, suits)
 
+    def has_local(self, proxy_header: bytes) -> bool:
+        """Whether `take_local` may find one."""
+        return bool(self._spare.get((_host(proxy_header), True)))
+
     def take_local(
         self, proxy_header: bytes, view: View, expected: Credentials | None = None
     ) -> Spare | None:

@@ -57,7 +57,7 @@ from wolfscale.proxy.login.client_tls import ClientTls, is_secure
 from wolfscale.proxy.login.compression import begin_compression
 from wolfscale.proxy.login.greeting import hear, shown_greeting
 from wolfscale.proxy.login.recent_accounts import RecentAccounts
-from wolfscale.proxy.login.regulars import Regular
+from wolfscale.proxy.login.regulars import LONGEST_REGULAR_BYTES, Regular
 from wolfscale.proxy.login.restrictions import leader_only, refuse_node_account
 
 MAX_LOG_IN_BYTES = 1 << 17
@@ -207,6 +207,8 @@ class _LogIn:
 
     async def _find_spare(self) -> None:
         """Take a connection to the server beside the node, if one is spare."""
+        if not self._spare_connections.has_local(self._proxy_header):
+            return
         views = self._backends.views
         if await wait_for_accounts(views) <= views.progress.applied_sequence and views.current.database_ready:
             self._spare = self._spare_connections.take_local(self._proxy_header, views.current)
@@ -402,8 +404,12 @@ class _LogIn:
         return LoggedIn(connection=connection, credentials=credentials, database=database, regular=regular)
 
     def _regular(self, credentials: Credentials, database: bytes) -> Regular | None:
+        """The log-in, if it is one that the engine can repeat."""
         response = self._response
         if self._fingerprint or self._compresses or credentials.sha1_password is None:
+            return None
+        until = self._recent_accounts.expected_until(response.user_name)
+        if not until or len(self._said) > LONGEST_REGULAR_BYTES:
             return None
         if response.answer != scramble(credentials.sha1_password, self._greeting.salt):
             return None
@@ -414,5 +420,5 @@ class _LogIn:
             credentials=credentials,
             database=database,
             change_of_user=change_of_user(credentials, response.database),
-            until=self._recent_accounts.expected_until(response.user_name),
+            until=until,
         )

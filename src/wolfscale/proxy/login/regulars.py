@@ -14,6 +14,10 @@ from wolfscale.mysql.handshake import Greeting
 from wolfscale.proxy.backend.credentials import Credentials
 
 MOST = 1024
+LONGEST_REGULAR_BYTES = 2048
+"""Of a log-in's packet, with its connection attributes."""
+REMEMBERED_SECONDS = 5.0
+"""After one is not expected any more, so that a single log-in renews it. What it has proved is a secret."""
 
 
 class Regular(msgspec.Struct, kw_only=True):
@@ -64,3 +68,8 @@ class Regulars:
         """The log-in that the next client from there will probably make; None: none is known."""
         log_in, is_repeated = self._newest.get(address, (None, False))
         return log_in if log_in is not None and is_repeated and time.monotonic() < log_in.until else None
+
+    def forget_old(self) -> None:
+        """Forget those that have not come for a while."""
+        oldest = time.monotonic() - REMEMBERED_SECONDS
+        self._newest = {address: noted for address, noted in self._newest.items() if noted[0].until > oldest}

@@ -11,14 +11,16 @@ from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.login.regulars import Regular
 from wolfscale.proxy.relay.spare_log_in import SpareLogIn
 from wolfscale.proxy.session.assembly import Worker
+from wolfscale.proxy.session.unwanted_log_ins import UnwantedLogIns
 
 
 class FirstWrite:
     """Gets one session that connection."""
 
-    __slots__ = ("_has_come", "_log_in", "_regular", "_runner", "_settings", "_worker")
+    __slots__ = ("_has_come", "_log_in", "_regular", "_runner", "_settings", "_unwanted", "_worker")
 
-    def __init__(self, runner: Runner, regular: Regular, worker: Worker) -> None:
+    def __init__(self, runner: Runner, regular: Regular, worker: Worker, unwanted: UnwantedLogIns) -> None:
+        self._unwanted = unwanted
         self._runner = runner
         self._regular = regular
         self._worker = worker
@@ -64,11 +66,8 @@ class FirstWrite:
         self._put_back()
 
     def _begin(self, settings: list[bytes]) -> SpareLogIn | None:
-        view, credentials, worker = (
-            self._runner.views.current,
-            self._runner.connections.credentials,
-            self._worker,
-        )
+        runner, worker = self._runner, self._worker
+        view, credentials = runner.views.current, runner.connections.credentials
         if view.is_leader or view.ending or not view.writable:
             return None
         spare = worker.spare_connections.take(credentials, view.term, same_user=True)
@@ -81,4 +80,4 @@ class FirstWrite:
     def _put_back(self) -> None:
         log_in, self._log_in = self._log_in, None
         if log_in is not None:
-            self._worker.spare_connections.put_back(log_in.give_up())
+            self._unwanted.add(log_in)

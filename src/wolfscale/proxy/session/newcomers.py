@@ -13,6 +13,7 @@ from wolfscale.proxy.session.assembly import RelayedParts, Worker, relayed_parts
 from wolfscale.proxy.session.client import Client
 from wolfscale.proxy.session.expected_log_in import ExpectedLogIn
 from wolfscale.proxy.session.first_write import FirstWrite
+from wolfscale.proxy.session.unwanted_log_ins import UnwantedLogIns
 from wolfscale.proxy.session.young_session import YoungSession
 
 YOUNG_SECONDS = 0.25
@@ -43,6 +44,7 @@ class Newcomers:
         self._worker = worker
         self._host = host
         self._runs = False
+        self._unwanted = UnwantedLogIns(worker.spare_connections)
         self._sessions: dict[Client, YoungSession] = {}
         self._log_ins: dict[Client, ExpectedLogIn] = {}
         """Of those among them whose clients are not let in yet."""
@@ -61,7 +63,8 @@ class Newcomers:
         log_in = ExpectedLogIn(client, regular, spare, worker.engine, views, self._let_in)
         # Client and server are busy now, and later they would wait for this.
         parts = relayed_parts(client.packets, log_in.expected(), self._backends, worker)
-        self._sessions[client] = YoungSession(client, parts, FirstWrite(parts.runner, regular, worker), self)
+        first_write = FirstWrite(parts.runner, regular, worker, self._unwanted)
+        self._sessions[client] = YoungSession(client, parts, first_write, self)
         self._log_ins[client] = log_in
         return True
 
@@ -96,13 +99,19 @@ class Newcomers:
     async def run(self) -> None:
         """Have some until cancelled; then their tasks end them."""
         self._runs = True
+        unwanted = self._unwanted
         try:
             while True:
-                before = set(self._sessions)
+                clients, log_ins = set(self._sessions), set(unwanted.under_way)
                 await sleep_a_beat(YOUNG_SECONDS)
-                for client in before & self._sessions.keys():
+                for client in clients & self._sessions.keys():
                     self.hand_over(client)
+                for log_in in log_ins & unwanted.under_way:
+                    unwanted.end(log_in)
+                self._worker.regulars.forget_old()
         finally:
             self._runs = False
             for client in list(self._sessions):
                 self.hand_over(client)
+            for log_in in list(unwanted.under_way):
+                unwanted.end(log_in)
