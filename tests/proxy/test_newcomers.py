@@ -425,3 +425,13 @@ async def test_task_may_take_over_at_any_moment(
         statistics = proxy.listener.statistics
         await _until(lambda: not statistics.sessions)
         assert (statistics.sessions_failed, statistics.log_ins_failed) == (0, 0)
+
+
+async def test_connections_of_another_kind_of_client_make_room(
+    servers: Pair, tasks: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(spare_connections, "MOST_LOCAL", 1)
+    async with cluster(servers) as proxy:
+        await _visit(proxy, READ, client_flag=pymysql.constants.CLIENT.FOUND_ROWS)
+        await _become_regular(proxy, tasks)
+        assert tasks == []

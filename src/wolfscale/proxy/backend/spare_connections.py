@@ -118,7 +118,7 @@ class SpareConnections:
         if plain and self.keep_at_once(connection, credentials, local=local):
             return True
         key = _host(credentials.proxy_header), local
-        if not self._has_room(connection, credentials, key):
+        if not self._make_room(connection, credentials, key):
             return False
         # Counted while it is being reset, so that the bound holds.
         self._count += 1
@@ -137,19 +137,28 @@ class SpareConnections:
     def keep_at_once(self, connection: BackendConnection, credentials: Credentials, *, local: bool) -> bool:
         """The same of a plain session; false also where its server has to be asked first."""
         key = _host(credentials.proxy_header), local
-        kept = self._is_allowed(connection, credentials) and self._has_room(connection, credentials, key)
+        kept = self._is_allowed(connection, credentials) and self._make_room(connection, credentials, key)
         if kept:
             self._add(connection, credentials, key)
         return kept
 
-    def _has_room(self, connection: BackendConnection, credentials: Credentials, key: _Key) -> bool:
-        if not self._runs or self._count >= MOST or connection.closed or not connection.tracker.done:
-            return False
+    def _make_room(self, connection: BackendConnection, credentials: Credentials, key: _Key) -> bool:
+        """Whether one can be kept; where there are too many, in place of one that its like cannot use."""
         _, local = key
-        full = len(self._spare.get(key, ())) >= MOST_LOCAL
-        if local and (not self._keeps_local or credentials.tls or full):
+        if not self._runs or connection.closed or not connection.tracker.done:
             return False
-        return isinstance(connection.packets.stream, NonblockingStream)
+        if not isinstance(connection.packets.stream, NonblockingStream):
+            return False
+        if local and (not self._keeps_local or credentials.tls):
+            return False
+        spares = self._spare.get(key, deque())
+        if self._count < MOST and not (local and len(spares) >= MOST_LOCAL):
+            return True
+        if not spares or spares[0].fits(credentials.response.capabilities, tls=credentials.tls):
+            return False
+        self._count -= 1
+        spares.popleft().connection.close()
+        return True
 
     def _add(self, connection: BackendConnection, credentials: Credentials, key: _Key) -> None:
         _, local = key
