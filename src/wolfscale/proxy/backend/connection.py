@@ -404,9 +404,11 @@ class BackendConnection:
 
     async def quit(self) -> None:
         """Say good-bye and close."""
-        if not self.closed and not self.send_at_once(_QUIT):
+        if isinstance(self.packets.stream, NonblockingStream):
+            self.close()
+            return
+        if not self.closed:
             with trio.move_on_after(1) as scope, contextlib.suppress(ConnectionLost):
                 scope.shield = True
                 await self.packets.command(_QUIT)
-        self.closed = True
-        await self.packets.aclose_forcefully()
+        await self.abort()

@@ -9,7 +9,7 @@ import time
 import msgspec
 
 from wolfscale.mysql.auth import scramble
-from wolfscale.mysql.framing import header
+from wolfscale.mysql.framing import packet
 from wolfscale.mysql.handshake import Greeting
 from wolfscale.proxy.backend.credentials import Credentials
 
@@ -45,7 +45,7 @@ class Regular(msgspec.Struct, kw_only=True):
         """Whether these bytes are the same log-in, whole, with the same password, for another challenge."""
         assert self.credentials.sha1_password is not None
         payload = scramble(self.credentials.sha1_password, salt).join(self.around)
-        return hmac.compare_digest(data, header(len(payload), 1) + payload)
+        return hmac.compare_digest(data, packet(payload, 1))
 
 
 class Regulars:
