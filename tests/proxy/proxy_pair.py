@@ -126,6 +126,16 @@ class Pair:
         position = self.primary.execute("SELECT @@gtid_binlog_pos")[0][0]
         assert self.replica.execute(f"SELECT MASTER_GTID_WAIT('{position}', 60)") == ((0,),)
 
+    def change(self, *statements: str) -> None:
+        """Run statements on the primary, and wait until the replica has them."""
+        self.primary.execute(*statements)
+        self.catch_up()
+
+    def create_account(self, user: str, options: str = "") -> None:
+        """Make one anew that may do anything in `demo`."""
+        create = f"CREATE OR REPLACE USER {user}@'%' IDENTIFIED BY '{PASSWORD}' {options}"
+        self.change(create, f"GRANT ALL ON demo.* TO {user}@'%'")
+
     def stop(self) -> None:
         self.primary.remove()
         self.replica.remove()

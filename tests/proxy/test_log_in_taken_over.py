@@ -63,19 +63,6 @@ def leads(request: pytest.FixtureRequest) -> bool:
     return bool(request.param)
 
 
-def _change(servers: Pair, *statements: str) -> None:
-    servers.primary.execute(*statements)
-    servers.catch_up()
-
-
-def _create(servers: Pair, options: str = "") -> None:
-    _change(
-        servers,
-        f"CREATE OR REPLACE USER next@'%' IDENTIFIED BY '{PASSWORD}' {options}",
-        "GRANT ALL ON demo.* TO next@'%'",
-    )
-
-
 def _ask(proxy: Cluster, *statements: str, **options: Any) -> list[tuple[Any, ...]]:
     """What the last statement of a new session gives."""
     with proxy.connect(**options) as connection:
@@ -144,7 +131,7 @@ async def test_log_in_ends_with_the_same_words(
 
 
 async def test_what_the_account_may_is_looked_at_each_time(servers: Pair, leads: bool) -> None:
-    _create(servers)
+    servers.create_account("next")
     async with cluster(servers, leads=leads) as proxy:
 
         async def refused(*statements: str, **options: Any) -> int:
@@ -152,7 +139,7 @@ async def test_what_the_account_may_is_looked_at_each_time(servers: Pair, leads:
             await proxy.run(lambda: _ask(proxy, "SELECT 1", user="next"))
             await _until_left(proxy)
             if statements:
-                _change(servers, *statements)
+                servers.change(*statements)
             number, message = await refusal(proxy, **{"user": "next", **options})
             assert "next" in message or number not in (1045, 1044)
             return number
@@ -160,18 +147,18 @@ async def test_what_the_account_may_is_looked_at_each_time(servers: Pair, leads:
         assert await refused(password="wrong") == 1045
         assert await refused(database="none") == 1044
         assert await refused("ALTER USER next@'%' ACCOUNT LOCK") == 4151
-        _change(servers, "ALTER USER next@'%' ACCOUNT UNLOCK")
+        servers.change("ALTER USER next@'%' ACCOUNT UNLOCK")
         assert await refused("REVOKE ALL ON demo.* FROM next@'%'") == 1044
-        _create(servers)
+        servers.create_account("next")
         assert await refused("ALTER USER next@'%' IDENTIFIED BY 'another'") == 1045
-        _create(servers)
+        servers.create_account("next")
         assert await refused("ALTER USER next@'%' REQUIRE SSL") == 1045
-        _create(servers)
+        servers.create_account("next")
         assert await refused("DROP USER next@'%'") == 1045
 
 
 async def test_expired_password_has_to_be_changed(servers: Pair, taken_over: list[bool]) -> None:
-    _create(servers)
+    servers.create_account("next")
 
     def client() -> int:
         with proxy.connect(user="next") as connection:
@@ -184,24 +171,24 @@ async def test_expired_password_has_to_be_changed(servers: Pair, taken_over: lis
     async with cluster(servers) as proxy:
         await proxy.run(lambda: _ask(proxy, "SELECT 1", user="next"))
         await _until_left(proxy)
-        _change(servers, "ALTER USER next@'%' PASSWORD EXPIRE")
+        servers.change("ALTER USER next@'%' PASSWORD EXPIRE")
         assert await proxy.run(client) == 1820
         assert taken_over == [False, True]
 
 
 async def test_new_password_is_good_at_once(servers: Pair, taken_over: list[bool]) -> None:
-    _create(servers)
+    servers.create_account("next")
     async with cluster(servers) as proxy:
         await proxy.run(lambda: _ask(proxy, "SELECT 1", user="next"))
         await _until_left(proxy)
-        _change(servers, "ALTER USER next@'%' IDENTIFIED BY 'another'")
+        servers.change("ALTER USER next@'%' IDENTIFIED BY 'another'")
         found = await proxy.run(lambda: _ask(proxy, "SELECT CURRENT_USER()", user="next", password="another"))
         assert found == [("next@%",)]
         assert taken_over == [False, False]
 
 
 async def test_init_connect_runs_for_each_session(servers: Pair, taken_over: list[bool], leads: bool) -> None:
-    _create(servers)
+    servers.create_account("next")
     server = servers.primary if leads else servers.replica
     async with cluster(servers, leads=leads) as proxy:
 
@@ -232,7 +219,7 @@ async def test_global_variables_of_now_hold(servers: Pair, taken_over: list[bool
 
 
 async def test_only_connection_that_an_account_may_have_is_free_again(servers: Pair) -> None:
-    _create(servers, "WITH MAX_USER_CONNECTIONS 1")
+    servers.create_account("next", "WITH MAX_USER_CONNECTIONS 1")
 
     def two() -> int:
         with proxy.connect(user="next") as connection:
@@ -248,7 +235,7 @@ async def test_only_connection_that_an_account_may_have_is_free_again(servers: P
 
 
 async def test_each_session_counts_for_connections_in_an_hour(servers: Pair, taken_over: list[bool]) -> None:
-    _create(servers, "WITH MAX_CONNECTIONS_PER_HOUR 3")
+    servers.create_account("next", "WITH MAX_CONNECTIONS_PER_HOUR 3")
     async with cluster(servers) as proxy:
         for _ in range(3):
             assert await proxy.run(lambda: _ask(proxy, "SELECT 1", user="next")) == [(1,)]

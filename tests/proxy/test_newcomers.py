@@ -42,9 +42,9 @@ def _nothing_expires(monkeypatch: pytest.MonkeyPatch, servers: Pair) -> Iterator
     monkeypatch.setattr(newcomers, "YOUNG_SECONDS", 600.0)
     for name in ("LOCAL_SECONDS", "KEPT_SECONDS", "RULES_SECONDS"):
         monkeypatch.setattr(spare_connections, name, 600.0)
-    _create(servers)
+    servers.create_account("regular")
     yield
-    _change(servers, "DROP USER IF EXISTS regular@'%'", "DELETE FROM demo.t WHERE id > 3")
+    servers.change("DROP USER IF EXISTS regular@'%'", "DELETE FROM demo.t WHERE id > 3")
 
 
 @pytest.fixture(autouse=True)
@@ -69,16 +69,6 @@ def tasks(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 @pytest.fixture(params=[False, True], ids=["follower", "leader"])
 def leads(request: pytest.FixtureRequest) -> bool:
     return bool(request.param)
-
-
-def _change(servers: Pair, *statements: str) -> None:
-    servers.primary.execute(*statements)
-    servers.catch_up()
-
-
-def _create(servers: Pair, options: str = "") -> None:
-    create = f"CREATE OR REPLACE USER regular@'%' IDENTIFIED BY '{PASSWORD}' {options}"
-    _change(servers, create, "GRANT ALL ON demo.* TO regular@'%'")
 
 
 async def _until(holds: Callable[[], object]) -> None:
@@ -219,7 +209,7 @@ async def test_account_is_looked_at_each_time(
     servers: Pair, tasks: list[str], change: str, error: int
 ) -> None:
     async with _expecting(servers, tasks) as proxy:
-        _change(servers, change)
+        servers.change(change)
         number, _ = await refusal(proxy, user="regular", ssl_disabled=True)
         assert number == error
 
@@ -297,7 +287,7 @@ async def test_client_that_only_connects_costs_no_connection(servers: Pair, task
 
 @pytest.mark.parametrize("limit", ["MAX_CONNECTIONS_PER_HOUR 100", "MAX_USER_CONNECTIONS 10"])
 async def test_account_with_a_limit_is_never_expected(servers: Pair, tasks: list[str], limit: str) -> None:
-    _create(servers, f"WITH {limit}")
+    servers.create_account("regular", f"WITH {limit}")
     async with cluster(servers) as proxy:
         for _ in range(5):
             await _visit(proxy, READ)
@@ -319,7 +309,7 @@ async def test_global_variables_of_now_hold(servers: Pair, tasks: list[str]) -> 
 
 async def test_expired_password_has_to_be_changed(servers: Pair, tasks: list[str]) -> None:
     async with _expecting(servers, tasks) as proxy:
-        _change(servers, "ALTER USER regular@'%' PASSWORD EXPIRE")
+        servers.change("ALTER USER regular@'%' PASSWORD EXPIRE")
         with await _connect(proxy) as connection:
             with pytest.raises(pymysql.err.OperationalError, match="1820"):
                 await proxy.run(rows, connection, READ)
