@@ -1,11 +1,14 @@
 """Calls between nodes."""
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
 from pathlib import Path
 
 import pytest
 import trio
 import trio.testing
-from node_cluster import cluster
+from node_cluster import PATIENCE, cluster
 
 from wolfscale.api.switching import ClusterChangeFailed
 from wolfscale.app.node.leader_change import ask_leader
@@ -13,7 +16,7 @@ from wolfscale.app.node.removal import Call
 from wolfscale.errors import WolfScaleError
 from wolfscale.node import RpcFailed, RpcUnavailable, RpcUncertain
 from wolfscale.node.node import Node
-from wolfscale.node.rpc import RpcClient
+from wolfscale.node.rpc import IDLE_TIMEOUT, RpcClient, RpcServer
 
 
 class Refusal(WolfScaleError):
@@ -167,13 +170,102 @@ async def test_call_whose_node_dies_is_uncertain(tmp_path: Path) -> None:
             await two.node.call(one.node.address, "double", b"1")
 
 
-async def test_cancelled_call_leaves_the_stream_usable(tmp_path: Path) -> None:
+@pytest.mark.parametrize("payload", [b"", b"x" * 3_000_000], ids=["short", "long"])
+async def test_call_cancelled_at_any_step_disturbs_no_other(tmp_path: Path, payload: bytes) -> None:
+    arrived, released = trio.Event(), trio.Event()
+
+    async def hold(_payload: bytes) -> bytes:
+        arrived.set()
+        await released.wait()
+        return b"held"
+
     async with cluster(tmp_path) as nodes:
         one = await nodes.start("node-1", bootstrap=True, prepare=prepare)
         two = await nodes.start("node-2", prepare=prepare)
-        with trio.move_on_after(0.05):
-            await two.node.call(one.node.address, "hang")
-        assert await two.node.call(one.node.address, "double", b"1") == b"11"
+        one.node.handle_rpc("hold", hold)
+        call = partial(two.node.call, one.node.address, timeout=PATIENCE)
+
+        async def wait_meanwhile() -> None:
+            assert await call("hold") == b"held"
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(wait_meanwhile)
+            await arrived.wait()
+            for steps in range(10):
+                async with trio.open_nursery() as cancelled:
+                    cancelled.start_soon(call, "hang", payload)
+                    for _ in range(steps):
+                        await trio.lowlevel.checkpoint()
+                    cancelled.cancel_scope.cancel()
+                assert await call("double", b"1") == b"11"
+            released.set()
+
+
+@asynccontextmanager
+async def client_over(*streams: trio.abc.Stream) -> AsyncIterator[RpcClient]:
+    """A client that gets the next of these streams whenever it dials."""
+    unused = iter(streams)
+
+    class Dialer:
+        async def open_stream(self, _address: str, _kind: str, *, timeout: float) -> trio.abc.Stream:
+            return next(unused)
+
+    client = RpcClient(Dialer())  # type: ignore[arg-type]
+    async with trio.open_nursery() as nursery:
+        await nursery.start(client.run)
+        yield client
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.autojump
+async def test_calls_that_time_out_at_a_node_that_does_not_read_know_whether_they_left() -> None:
+    ours, theirs = trio.testing.lockstep_stream_pair()
+    ran: list[bytes] = []
+
+    async def note(payload: bytes) -> bytes:
+        ran.append(payload)
+        return payload
+
+    server = RpcServer()
+    server.handle("note", note)
+    async with client_over(ours) as client, trio.open_nursery() as nursery:
+        with pytest.raises(RpcUncertain):
+            await client.call("peer:7400", "note", b"under way", timeout=1)
+        with pytest.raises(RpcUnavailable, match="did not take the call within 1 s"):
+            await client.call("peer:7400", "note", b"never sent", timeout=1)
+        nursery.start_soon(server.serve, "rpc", b"", theirs)
+        assert await client.call("peer:7400", "note", b"later", timeout=1) == b"later"
+        assert ran == [b"under way", b"later"]
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.autojump
+async def test_call_that_waits_to_be_sent_when_the_stream_ends_did_not_run() -> None:
+    ours, theirs = trio.testing.lockstep_stream_pair()
+    async with client_over(ours) as client, trio.open_nursery() as nursery:
+
+        async def fail_with(kind: type[Exception]) -> None:
+            with pytest.raises(kind, match="was lost"):
+                await client.call("peer:7400", "double", b"", timeout=5)
+
+        for kind in (RpcUncertain, RpcUnavailable):
+            nursery.start_soon(fail_with, kind)
+            await trio.testing.wait_all_tasks_blocked()
+        await theirs.aclose()
+
+
+@pytest.mark.autojump
+async def test_call_at_the_moment_when_an_idle_stream_is_closed_gets_a_new_one() -> None:
+    pairs = [trio.testing.memory_stream_pair() for _ in range(21)]
+    server = RpcServer()
+    server.handle("double", double)
+    async with client_over(*(ours for ours, _ in pairs)) as client, trio.open_nursery() as nursery:
+        for _, theirs in pairs:
+            nursery.start_soon(server.serve, "rpc", b"", theirs)
+        for _ in pairs:
+            assert await client.call("peer:7400", "double", b"1", timeout=1) == b"11"
+            trio.lowlevel.current_clock().jump(1 + IDLE_TIMEOUT)
+        nursery.cancel_scope.cancel()
 
 
 async def test_call_to_a_leader_that_does_not_exist_is_unavailable(tmp_path: Path) -> None:

@@ -172,6 +172,24 @@ async def test_request_that_is_not_answered_fails_in_time() -> None:
             await client.intent_begin(1, term=1)
 
 
+@pytest.mark.parametrize("user", ["app", "x" * 3_000_000], ids=["short", "long"])
+async def test_request_cancelled_at_any_step_leaves_the_stream_whole(user: str) -> None:
+    node = _Node()
+    proxy_end, node_end = map(trio.SocketStream, trio.socket.socketpair())
+    async with proxy_end, node_end, trio.open_nursery() as nursery:
+        nursery.start_soon(serve_control, node_end, node.views, node.handle)
+        client = ControlClient(proxy_end)
+        await nursery.start(client.run)
+        for steps in range(10):
+            async with trio.open_nursery() as cancelled:
+                cancelled.start_soon(client.accounts, user)
+                for _ in range(steps):
+                    await trio.lowlevel.checkpoint()
+                cancelled.cancel_scope.cancel()
+            assert await client.take_ids(1) == [7]
+        nursery.cancel_scope.cancel()
+
+
 @pytest.mark.autojump
 async def test_worker_outlives_a_node_that_stands_still() -> None:
     node = _Node()

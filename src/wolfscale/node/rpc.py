@@ -16,6 +16,7 @@ from wolfscale.node.errors import (
     RpcUncertain,
 )
 from wolfscale.node.frames import FrameBuffer, build_frame
+from wolfscale.sender import Sender
 
 log = logs.logger(__name__)
 
@@ -129,13 +130,13 @@ class RpcServer:
 class _Channel:
     """One stream to one address, with the calls that wait for an answer on it."""
 
-    __slots__ = ("closed", "number", "scope", "sending", "stream", "waiting")
+    __slots__ = ("closed", "number", "scope", "sender", "stream", "waiting")
 
     def __init__(self, stream: trio.abc.Stream) -> None:
         self.stream = stream
         self.waiting: dict[int, tuple[trio.Event, list[Response]]] = {}
         self.number = 0
-        self.sending = trio.Lock()
+        self.sender = Sender(stream)
         self.scope = trio.CancelScope()
         self.closed = False
 
@@ -161,7 +162,9 @@ class RpcClient:
                 self._nursery = None
 
     async def call(self, address: str, name: str, payload: bytes, *, timeout: float) -> bytes:
-        """Call a node and wait for its answer. A checkpoint; a cancelled call may still run over there.
+        """Call a node and wait for its answer.
+
+        A checkpoint; a cancelled call may still run over there, and disturbs no other.
 
         Raises:
             RpcUnavailable: it did not run; its cause says why the node cannot be reached.
@@ -180,12 +183,14 @@ class RpcClient:
         channel.scope.deadline = max(channel.scope.deadline, deadline + IDLE_TIMEOUT)
         frame = build_frame(msgspec.msgpack.encode(Request(number, name, payload)))
         try:
+            with trio.move_on_at(deadline) as unsent:
+                await channel.sender.send(frame)
+            if unsent.cancelled_caught:
+                raise RpcUnavailable(f"{name}: {address} did not take the call within {timeout:.3g} s")
             with trio.move_on_at(deadline):
-                async with channel.sending:
-                    if channel.closed:
-                        raise RpcUnavailable(f"{name}: the connection to {address} was lost")
-                    await self._send(channel, frame, f"{name}: the connection to {address} was lost")
                 await answered.wait()
+        except trio.BrokenResourceError:
+            raise RpcUnavailable(f"{name}: the connection to {address} was lost") from None
         finally:
             channel.waiting.pop(number, None)
         if not answers:
@@ -196,22 +201,11 @@ class RpcClient:
             raise RpcFailed(name, response.error_kind, response.error_message)
         return response.payload
 
-    async def _send(self, channel: _Channel, frame: bytes, lost: str) -> None:
-        sent = False
-        try:
-            await channel.stream.send_all(frame)
-            sent = True
-        except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
-            raise RpcUncertain(f"{lost}; whether that call was carried out is unknown") from error
-        finally:
-            if not sent:  # half a frame is on the wire: nothing can follow it
-                channel.scope.cancel()
-
     async def _channel(self, address: str) -> _Channel:
         arrived = trio.current_time()
         async with self._opening.setdefault(address, trio.Lock()):
             channel = self._channels.get(address)
-            if channel is not None and not channel.closed:
+            if channel is not None and not channel.scope.cancel_called:
                 return channel
             self._running(address)
             failed_at, failure = self._failures.pop(address, (0.0, None))
@@ -231,7 +225,7 @@ class RpcClient:
                 raise
             channel = self._channels[address] = _Channel(stream)
             channel.scope.deadline = trio.current_time() + IDLE_TIMEOUT
-            nursery.start_soon(self._read, address, channel)
+            nursery.start_soon(self._keep, address, channel)
             return channel
 
     def _running(self, address: str) -> trio.Nursery:
@@ -240,21 +234,19 @@ class RpcClient:
             raise RpcUnavailable(f"{address}: this node is not running")
         return self._nursery
 
-    async def _read(self, address: str, channel: _Channel) -> None:
-        frames = FrameBuffer(MAX_FRAME_BYTES)
+    async def _keep(self, address: str, channel: _Channel) -> None:
+        """Send and receive until either direction ends, or the stream has been idle for long."""
+
+        async def send() -> None:
+            await channel.sender.run()
+            channel.scope.cancel()
+
         try:
             with channel.scope:
-                while data := await _receive(channel.stream):
-                    for payload in frames.feed(data):
-                        response = msgspec.msgpack.decode(payload, type=Response)
-                        waiting = channel.waiting.get(response.number)
-                        if waiting is not None:
-                            waiting[1].append(response)
-                            waiting[0].set()
-        except (FrameError, msgspec.MsgspecError) as error:
-            log.warning(
-                "closed the calls to a peer that answered nonsense", address=address, reason=str(error)
-            )
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(send)
+                    await _read_answers(address, channel)
+                    channel.scope.cancel()
         finally:
             channel.closed = True
             if self._channels.get(address) is channel:
@@ -262,6 +254,20 @@ class RpcClient:
             for answered, _ in channel.waiting.values():
                 answered.set()
             await trio.aclose_forcefully(channel.stream)
+
+
+async def _read_answers(address: str, channel: _Channel) -> None:
+    frames = FrameBuffer(MAX_FRAME_BYTES)
+    try:
+        while data := await _receive(channel.stream):
+            for payload in frames.feed(data):
+                response = msgspec.msgpack.decode(payload, type=Response)
+                waiting = channel.waiting.get(response.number)
+                if waiting is not None:
+                    waiting[1].append(response)
+                    waiting[0].set()
+    except (FrameError, msgspec.MsgspecError) as error:
+        log.warning("closed the calls to a peer that answered nonsense", address=address, reason=str(error))
 
 
 async def _receive(stream: trio.abc.Stream) -> bytes | bytearray:

@@ -26,6 +26,7 @@ from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.standing_marks import StandingMarks
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
+from wolfscale.sender import Sender
 
 MAX_FRAME_BYTES = 1 << 24
 """Much more than the list of all sessions of a cluster, with what they run."""
@@ -70,20 +71,19 @@ _decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
 
 
 class _Frames:
-    """Messages over a trio stream; one task reads, any number write."""
+    """Messages over a trio stream; one task reads, any number write while `sender` runs."""
 
     def __init__(self, stream: trio.abc.Stream) -> None:
         self._stream = stream
         self._buffer = bytearray()
-        self._sending = trio.Lock()
+        self.sender = Sender(stream)
 
     async def send(self, message: Message) -> None:
         payload = _encoder.encode(message)
-        async with self._sending:
-            try:
-                await self._stream.send_all(_LENGTH.pack(len(payload)) + payload)
-            except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
-                raise ControlLost("the control stream to the node broke") from error
+        try:
+            await self.sender.send(_LENGTH.pack(len(payload)) + payload)
+        except trio.BrokenResourceError as error:
+            raise ControlLost("the control stream to the node broke") from error
 
     async def receive(self) -> Message | None:
         """The next message; None when the peer closed.
@@ -206,6 +206,7 @@ class ControlClient:
         """
         lost = ControlLost("the node closed the control stream")
         async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._frames.sender.run)
             nursery.start_soon(self._follow_requests.run)
             nursery.start_soon(self._marks.run)
             try:
@@ -390,6 +391,7 @@ async def serve_control(
         callers.add(caller)
     try:
         async with stream, trio.open_nursery() as nursery:
+            nursery.start_soon(frames.sender.run)
             nursery.start_soon(push)
             while (message := await frames.receive()) is not None:
                 if isinstance(message, ControlRequest):
