@@ -224,6 +224,12 @@ class Cluster:
     def change(self, **fields: Any) -> None:
         self.views.update(msgspec.structs.replace(self.views.current, **fields))
 
+    async def next_term(self, *connections: Any) -> None:
+        """Begin one when these sessions' user variables are read: behind an answer, and before the next."""
+        for connection in connections:
+            await self.run(connection.ping)
+        self.change(term=self.views.current.term + 1)
+
     @property
     def node(self) -> "Cluster":
         return self

@@ -634,7 +634,7 @@ async def test_session_is_restored_when_it_has_given_back_what_it_named(
         connection = await proxy.run(proxy.connect)
         for statement in statements:
             await proxy.run(rows, connection, statement)
-        proxy.change(term=2)
+        await proxy.next_term(connection)
         if errno:
             await proxy.run(_expect, connection, "SELECT 1 FOR UPDATE", errno)
         else:

@@ -195,7 +195,7 @@ async def test_what_programs_may_set_stays_as_it_was(servers: Pair) -> None:
             "CALL runs(\"SET time_zone = '+03:00'\")",
         ):
             await proxy.run(rows, connection, statement)
-        proxy.change(term=2)
+        await proxy.next_term(connection)
         assert await proxy.run(rows, connection, "SELECT @@time_zone FOR UPDATE") == [("+03:00",)]
         connection.close()
         assert _failures(proxy) == 0

@@ -115,6 +115,7 @@ async def test_what_a_procedure_sets_holds_on_the_next_leader_and_what_passes_do
         with proxy.connect(autocommit=True) as connection:
             rows(connection, "CALL sets()")
             for term in (2, 3):
+                connection.ping()  # what a procedure has set is read behind its answer
                 trio.from_thread.run_sync(functools.partial(proxy.change, term=term))
                 assert rows(connection, asked) == [(5, "Montag", Decimal("0.33"), 0, 1)]
 
@@ -145,6 +146,7 @@ async def test_checks_that_a_procedure_switches_hold_on_the_next_leader(servers:
             ):
                 for sql in statements:
                     rows(connection, sql)
+                connection.ping()  # what a procedure has set is read behind its answer
                 trio.from_thread.run_sync(functools.partial(proxy.change, term=term))
                 for where in ("", " FOR UPDATE"):
                     assert rows(connection, asked + where) == [(checks, checks, checks, 70 + checks)]

@@ -121,7 +121,7 @@ async def test_variable_comes_back_with_its_value_type_and_collation(
                 for one in (connection, twin):
                     await proxy.run(rows, one, statement.replace("NOW(6)", "'2026-11-26 01:02:03.000004'"))
                 expected = await proxy.run(look, twin)
-                proxy.change(term=proxy.views.current.term + 1)
+                await proxy.next_term(connection)
                 assert await proxy.run(look, connection) == expected, (statement, turn)
                 connection._force_close()
                 twin._force_close()
@@ -133,7 +133,7 @@ async def test_variables_that_only_a_procedure_names_come_back(servers: Pair) ->
         connection = await proxy.run(functools.partial(proxy.connect, charset="utf8mb4"))
         await proxy.run(rows, connection, "SET @`a b` = 1 + 1, @`c``d` = 'x', @e.f = 2, @1g = NULL")
         await proxy.run(rows, connection, "CALL assigns(@out)")
-        proxy.change(term=2)
+        await proxy.next_term(connection)
         ask = "SELECT @out, @inside, @`a b`, @`c``d`, @e.f, @1g FOR UPDATE"
         assert await proxy.run(rows, connection, ask) == [(5, "in\u00e9", 2, "x", 2, None)]
         connection.close()
@@ -144,6 +144,7 @@ async def test_prepared_statements_assign_too(servers: Pair) -> None:
         number = await client.prepare("SELECT 'text' INTO @a")
         for _ in range(2):
             await client.execute(number)
+        await client.command(bytes((Command.PING,)))
         proxy.change(term=2)
         assert (await client.query("SELECT @a FOR UPDATE"))[2] == b"\x04text"
 
@@ -156,7 +157,7 @@ async def test_load_data_into_a_variable(servers: Pair, tmp_path: Any) -> None:
         await proxy.run(
             rows, connection, f"LOAD DATA LOCAL INFILE '{source}' INTO TABLE loaded (i, @v) SET i = i + 0"
         )
-        proxy.change(term=2)
+        await proxy.next_term(connection)
         assert await proxy.run(rows, connection, "SELECT @v FOR UPDATE") == [("two",)]
         connection.close()
 
@@ -200,7 +201,7 @@ async def test_what_is_too_large_ends_the_session_until_it_is_smaller(servers: P
     async with cluster(servers) as proxy:
         connection = await proxy.run(proxy.connect)
         await proxy.run(rows, connection, statement)
-        proxy.change(term=2)
+        await proxy.next_term(connection)
         with pytest.raises(pymysql.err.MySQLError) as failure:
             await proxy.run(rows, connection, "SELECT 1 FOR UPDATE")
         assert failure.value.args[0] == 1927
@@ -209,7 +210,7 @@ async def test_what_is_too_large_ends_the_session_until_it_is_smaller(servers: P
         connection = await proxy.run(proxy.connect)
         await proxy.run(rows, connection, "SET @a = REPEAT('x', 1048577)")
         await proxy.run(rows, connection, "SET @a = REPEAT('x', 10)")
-        proxy.change(term=3)
+        await proxy.next_term(connection)
         assert await proxy.run(rows, connection, "SELECT @a FOR UPDATE") == [("x" * 10,)]
         connection.close()
 
@@ -221,9 +222,7 @@ async def test_many_and_long_variables_come_back(servers: Pair) -> None:
         await proxy.run(rows, connection, "SET @a = REPEAT('x', 4096), @b = REPEAT('y', 4097)")
         await proxy.run(rows, connection, "SET @c = REPEAT(_latin1 X'e9', 400000)")
         await proxy.run(rows, connection, "CALL does_nothing()")
-        # They are read behind the answer, and before the next command's.
-        await proxy.run(connection.ping)
-        proxy.change(term=2)
+        await proxy.next_term(connection)
         ask = "SELECT @v0, @v500, @v999, LENGTH(@a), LENGTH(@b), LENGTH(@c), HEX(RIGHT(@c, 1)) FOR UPDATE"
         assert await proxy.run(rows, connection, ask) == [(1, 501, 1000, 4096, 4097, 400000, "E9")]
         connection.close()
@@ -433,7 +432,7 @@ async def test_several_statements_in_one_text(servers: Pair) -> None:
                     pass
 
         await proxy.run(use)
-        proxy.change(term=2)
+        await proxy.next_term(connection)
         assert await proxy.run(rows, connection, "SELECT @a, @b, @c FOR UPDATE") == [(1, "x", 3)]
         connection.close()
 
@@ -463,7 +462,7 @@ async def test_named_lock_of_a_procedure_is_not_lost_without_a_word(servers: Pai
         for sql in ("CALL takes()", "CALL gives()", "CALL does_nothing()"):
             await proxy.run(rows, giving, sql)
         await proxy.run(rows, keeping, "CALL takes()")
-        proxy.change(term=2)
+        await proxy.next_term(keeping, giving)
         assert await proxy.run(rows, giving, "SELECT 1 FOR UPDATE") == [(1,)]
         await proxy.run(_expect, keeping, "SELECT 1 FOR UPDATE", 1927)
         giving.close()
@@ -480,7 +479,7 @@ async def test_server_without_the_list_loses_only_sessions_with_variables(
         await proxy.run(rows, assigning, "SET @a = 1")
         for connection in (plain, assigning):
             await proxy.run(rows, connection, "CALL does_nothing()")
-        proxy.change(term=2)
+        await proxy.next_term(plain, assigning)
         assert await proxy.run(rows, plain, "SELECT 1 FOR UPDATE") == [(1,)]
         await proxy.run(_expect, assigning, "SELECT 1 FOR UPDATE", 1927)
         plain.close()
@@ -504,7 +503,7 @@ async def test_bounds_of_the_session_do_not_stop_the_list(servers: Pair) -> None
         connection = await proxy.run(proxy.connect)
         await proxy.run(rows, connection, "SET max_join_size = 1, sql_big_selects = 0, sql_select_limit = 0")
         await proxy.run(rows, connection, "CALL assigns(@a)")
-        proxy.change(term=2)
+        await proxy.next_term(connection)
         assert await proxy.run(rows, connection, "SELECT @a LIMIT 1 FOR UPDATE") == [(5,)]
         connection.close()
 
@@ -514,7 +513,7 @@ async def test_locks_that_are_given_back_leave_variables_to_be_restored(servers:
         connection = await proxy.run(proxy.connect)
         for statement in ("LOCK TABLES t READ", "SET @a = 1 + 1", "UNLOCK TABLES"):
             await proxy.run(rows, connection, statement)
-        proxy.change(term=2)
+        await proxy.next_term(connection)
         assert await proxy.run(rows, connection, "SELECT @a FOR UPDATE") == [(2,)]
         connection.close()
 
@@ -526,6 +525,7 @@ async def test_session_that_was_reset_has_no_variables(servers: Pair) -> None:
         proxy.change(term=2)
         assert (await client.query("SELECT @a FOR UPDATE"))[2] == b"\xfb"
         await client.query("SET @a = 1 + 1")
+        await client.command(bytes((Command.PING,)))
         proxy.change(term=3)
         assert (await client.query("SELECT @a FOR UPDATE"))[2] == b"\x012"
 
