@@ -16,6 +16,9 @@ from wolfscale.demo.processes import processor_seconds, resident_bytes
 
 pytestmark = pytest.mark.cluster
 
+SETTINGS = {}
+"""A new cluster: one that other modules have used has up to 16 MiB more in each node's cache of entries."""
+
 MEBIBYTE = 1 << 20
 LARGE_MEBIBYTES = 200
 ROWS_A_STATEMENT = 4
