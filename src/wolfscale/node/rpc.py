@@ -130,7 +130,7 @@ class RpcServer:
 class _Channel:
     """One stream to one address, with the calls that wait for an answer on it."""
 
-    __slots__ = ("closed", "number", "scope", "sender", "stream", "waiting")
+    __slots__ = ("number", "scope", "sender", "stream", "waiting")
 
     def __init__(self, stream: trio.abc.Stream) -> None:
         self.stream = stream
@@ -138,7 +138,6 @@ class _Channel:
         self.number = 0
         self.sender = Sender(stream)
         self.scope = trio.CancelScope()
-        self.closed = False
 
 
 class RpcClient:
@@ -194,7 +193,7 @@ class RpcClient:
         finally:
             channel.waiting.pop(number, None)
         if not answers:
-            reason = "the connection was lost" if channel.closed else f"no answer within {timeout:.3g} s"
+            reason = "the connection was lost" if answered.is_set() else f"no answer within {timeout:.3g} s"
             raise RpcUncertain(f"{name}: {reason} ({address}); whether that call was carried out is unknown")
         response = answers[0]
         if response.error_kind:
@@ -248,7 +247,6 @@ class RpcClient:
                     await _read_answers(address, channel)
                     channel.scope.cancel()
         finally:
-            channel.closed = True
             if self._channels.get(address) is channel:
                 del self._channels[address]
             for answered, _ in channel.waiting.values():
