@@ -1,4 +1,4 @@
-"""Clients of a name that has logged in a moment ago: let in by one exchange with MariaDB, and by its word."""
+"""Clients of a name that has logged in a moment ago: MariaDB still decides about each."""
 
 import functools
 
@@ -7,8 +7,7 @@ import pytest
 from proxy_pair import PASSWORD, Cluster, Pair, cluster, rows, shared_servers
 from test_log_in_accounts import command_line
 
-from wolfscale.proxy.cluster.accounts import Proven
-from wolfscale.proxy.login import login, recent_accounts
+from wolfscale.proxy.login import recent_accounts
 
 servers = shared_servers
 pytestmark = pytest.mark.mariadb
@@ -17,27 +16,6 @@ pytestmark = pytest.mark.mariadb
 @pytest.fixture(autouse=True)
 def _known_for_long(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(recent_accounts, "KEPT_SECONDS", 600.0)
-
-
-@pytest.fixture
-def at_once(monkeypatch: pytest.MonkeyPatch) -> list[bytes]:
-    """Who was let in so."""
-    names: list[bytes] = []
-
-    def note(step: str) -> None:
-        enter = getattr(login._LogIn, step)
-
-        async def noted(self: login._LogIn, known: Proven | None) -> login.LoggedIn | None:
-            logged_in: login.LoggedIn | None = await enter(self, known)
-            if logged_in is not None:
-                names.append(logged_in.credentials.response.user)
-            return logged_in
-
-        monkeypatch.setattr(login._LogIn, step, noted)
-
-    note("take_over")
-    note("enter_at_once")
-    return names
 
 
 def _change(servers: Pair, *statements: str) -> None:
@@ -51,14 +29,13 @@ def _refused(proxy: Cluster, **options: str) -> int:
     return int(caught.value.args[0])
 
 
-async def test_second_client_has_a_session_like_the_first(servers: Pair, at_once: list[bytes]) -> None:
+async def test_second_client_has_a_session_like_the_first(servers: Pair) -> None:
     _change(servers, f"CREATE USER soon@'%' IDENTIFIED BY '{PASSWORD}'", "GRANT ALL ON demo.* TO soon@'%'")
     sql = "SELECT CURRENT_USER(), DATABASE(), @@autocommit, @@sql_mode, @@character_set_client"
     try:
         async with cluster(servers) as proxy:
             first, second = [await proxy.run(lambda: rows(proxy.connect(user="soon"), sql)) for _ in range(2)]
             assert first == second
-            assert at_once == [b"soon"]
             assert await proxy.run(lambda: _refused(proxy, user="soon", database="none")) == 1044
             assert await proxy.run(lambda: _refused(proxy, user="soon", password="wrong")) == 1045
             _change(servers, "ALTER USER soon@'%' IDENTIFIED BY 'another'")
@@ -68,18 +45,14 @@ async def test_second_client_has_a_session_like_the_first(servers: Pair, at_once
         _change(servers, "DROP USER soon@'%'")
 
 
-async def test_account_that_has_just_got_another_plugin_is_asked_by_it(
-    servers: Pair, at_once: list[bytes]
-) -> None:
+async def test_account_that_has_just_got_another_plugin_is_asked_by_it(servers: Pair) -> None:
     _change(servers, f"CREATE USER soon@'%' IDENTIFIED BY '{PASSWORD}'", "GRANT ALL ON demo.* TO soon@'%'")
     try:
         async with cluster(servers) as proxy:
             for _ in range(2):
                 assert await command_line(proxy, "soon", "SELECT 1") == "1\n"
-            assert at_once == [b"soon"]
             _change(servers, f"ALTER USER soon@'%' IDENTIFIED VIA ed25519 USING PASSWORD('{PASSWORD}')")
             assert await command_line(proxy, "soon", "SELECT 1") == "1\n"
-            assert at_once == [b"soon"]
     finally:
         _change(servers, "DROP USER soon@'%'")
 

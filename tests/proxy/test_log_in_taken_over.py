@@ -19,9 +19,7 @@ from wolfscale.mysql.handshake import HandshakeResponse, build_handshake_respons
 from wolfscale.mysql.results import Ok, parse_error, parse_ok
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend import spare_connections
-from wolfscale.proxy.cluster.accounts import Proven
 from wolfscale.proxy.login import login, recent_accounts
-from wolfscale.proxy.login.regulars import Regulars
 from wolfscale.sockets import NonblockingStream
 
 servers = shared_servers
@@ -37,7 +35,6 @@ STATE = (
 def _known_for_long(monkeypatch: pytest.MonkeyPatch, servers: Pair) -> Iterator[None]:
     monkeypatch.setattr(recent_accounts, "KEPT_SECONDS", 600.0)
     monkeypatch.setattr(spare_connections, "LOCAL_SECONDS", 600.0)
-    monkeypatch.setattr(Regulars, "expected", lambda *_: None)  # those are `test_newcomers`'s
     yield
     servers.primary.execute("DROP USER IF EXISTS next@'%'")
     servers.catch_up()
@@ -49,8 +46,8 @@ def taken_over(monkeypatch: pytest.MonkeyPatch) -> list[bool]:
     found: list[bool] = []
     take_over = login._LogIn.take_over
 
-    async def noted(self: login._LogIn, known: Proven | None) -> login.LoggedIn | None:
-        logged_in = await take_over(self, known)
+    async def noted(self: login._LogIn) -> login.LoggedIn | None:
+        logged_in = await take_over(self)
         found.append(logged_in is not None)
         return logged_in
 

@@ -2,7 +2,7 @@
 
 import contextlib
 import socket
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from typing import Any
 
@@ -13,7 +13,6 @@ from wolfscale import logs
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
-from wolfscale.mysql.handshake import Greeting
 from wolfscale.mysql.results import build_error
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.spare_connections import SpareConnections
@@ -28,16 +27,14 @@ from wolfscale.proxy.login.authentication import LogInRefused
 from wolfscale.proxy.login.client_tls import ClientTls
 from wolfscale.proxy.login.login import LoggedIn, relay_log_in
 from wolfscale.proxy.login.recent_accounts import RecentAccounts
-from wolfscale.proxy.login.regulars import Regulars
 from wolfscale.proxy.relay.engine import Engine
 from wolfscale.proxy.rules.classifier import Classifier
-from wolfscale.proxy.session.assembly import RelayedParts, Worker, relayed_parts
+from wolfscale.proxy.session.assembly import Worker
 from wolfscale.proxy.session.client import Client
 from wolfscale.proxy.session.cutting import Cutting
 from wolfscale.proxy.session.held_connections import HeldConnections
 from wolfscale.proxy.session.idle import IdleSessions
 from wolfscale.proxy.session.ids import SessionIds, first_id
-from wolfscale.proxy.session.newcomers import Newcomers
 from wolfscale.proxy.session.session import Session
 from wolfscale.proxy.statistics import Statistics
 from wolfscale.sockets import NonblockingStream
@@ -101,10 +98,8 @@ class Listener:
             idle_sessions=IdleSessions(),
             held_connections=HeldConnections(self._share_of_connections),
             spare_connections=SpareConnections(keeps_local=of_session is None),
-            regulars=Regulars(),
         )
         self._sessions: dict[int, Session] = {}
-        self._newcomers = Newcomers(backends, self._worker, self)
         self._recent_accounts = RecentAccounts()
         self._ids = SessionIds()
         self._taken_ids: set[int] = set()
@@ -133,7 +128,6 @@ class Listener:
                 nursery.start_soon(worker.spare_connections.run)
             if self._server_connections:
                 nursery.start_soon(worker.held_connections.run)
-            nursery.start_soon(self._newcomers.run)
             nursery.start_soon(Cutting(self._all_sessions, self._backends.views, worker.bounds).run)
             task_status.started()
             with self._accepting:
@@ -153,7 +147,6 @@ class Listener:
         return self._server_connections * len(self._sessions) / max(1, self._worker.acknowledged.clients)
 
     def _all_sessions(self) -> list[Session]:
-        self._newcomers.hand_over_sessions()
         return list(self._sessions.values())
 
     async def answer(self, name: str, arguments: dict[str, Any]) -> Any:
@@ -201,55 +194,23 @@ class Listener:
             return
         views, statistics = self._backends.views, self.statistics
         client.id = self._ids.take(first_id(views.current.number, views.place), self._taken_ids)
-        if not self._newcomers.welcome(client):
-            self.start_log_in(client)
-        client.set_options()
+        self._start(self._serve_client, client)
         self._taken_ids.add(client.id)
         statistics.sessions += 1
         statistics.sessions_total += 1
         self._worker.acknowledged.count_clients(statistics.sessions)
         self._worker.classifier.node_account = views.current.node_account
 
-    def on_logged_in(self, client: Client) -> None:
-        """The engine has logged a client in."""
-        self._admission.leave(client.address)
-
-    def on_left(self, client: Client) -> None:
-        """A session has ended in the engine."""
-        self._count_out(client)
-        client.stream.socket.close()  # trio has never waited for it, and need not be told
-
-    def start_log_in(self, client: Client, greeting: Greeting | None = None) -> None:
-        """Have a task log a client in and serve it, which was sent this greeting or nothing."""
-        self._start(self._log_in_and_serve, client, greeting)
-
-    def start_session(self, client: Client, parts: RelayedParts) -> None:
-        """Have a task go on with a session that has begun in the engine."""
-        self._sessions[client.id] = session = Session(client, parts, self._backends, self._worker)
-        self._start(self._serve_session, client, session)
-
-    async def _serve_session(self, client: Client, session: Session) -> None:
-        async with self._until_left(client):
-            await session.run()
-
-    async def _log_in_and_serve(self, client: Client, greeting: Greeting | None) -> None:
-        async with self._until_left(client):
+    async def _serve_client(self, client: Client) -> None:
+        try:
             with self._of_session() as backends:
                 try:
-                    logged_in = await self._log_in(client, backends, greeting)
+                    logged_in = await self._log_in(client, backends)
                 finally:
                     self._admission.leave(client.address)
-                self._worker.regulars.note(client.address, logged_in.regular if logged_in else None)
                 if logged_in is not None:
-                    parts = relayed_parts(client.packets, logged_in, backends, self._worker)
-                    self._sessions[client.id] = session = Session(client, parts, backends, self._worker)
+                    self._sessions[client.id] = session = Session(client, logged_in, backends, self._worker)
                     await session.run()
-
-    @contextlib.asynccontextmanager
-    async def _until_left(self, client: Client) -> AsyncIterator[None]:
-        """What is done inside is all that a task does for the client."""
-        try:
-            yield
         except Exception as error:
             # A bug of ours: this session ends by it, and no other one does.
             self.statistics.sessions_failed += 1
@@ -268,7 +229,7 @@ class Listener:
         statistics.classified_from_cache = worker.classifier.hits
         statistics.classified_anew = worker.classifier.misses
 
-    async def _log_in(self, client: Client, backends: Backends, greeting: Greeting | None) -> LoggedIn | None:
+    async def _log_in(self, client: Client, backends: Backends) -> LoggedIn | None:
         """Log a client in; None: it has been told why not."""
         packets, seconds = client.packets, self._worker.bounds.log_in_seconds
         try:
@@ -282,7 +243,6 @@ class Listener:
                         client.id,
                         recent_accounts=self._recent_accounts,
                         spare_connections=self._worker.spare_connections,
-                        greeted=greeting,
                     )
         except LogInRefused:
             pass

@@ -4,7 +4,6 @@
 |---|---|
 | `connection` | `BackendConnection`: logged in, with what its server tells of the session |
 | `credentials`, `log_in`, `server_tls` | how a further connection is opened |
-| `log_in_answers` | what a server answers to a change of user, read without a task |
 | `spare_connections` | those whose sessions have ended, for sessions that begin |
 | `requests`, `upload` | commands on their way; long ones are passed on as they come |
 | `response` | the answer on its way to the client |

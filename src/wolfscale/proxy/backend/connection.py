@@ -194,12 +194,12 @@ class BackendConnection:
         """
         self.profiles = False
         self.postponed = ()
-        setup = self.setup_commands(settings, again=again)
+        setup = (_QUERY + setup_statement(self.version, read_only=not self.leader, again=again), *settings)
         if self.tells_each_option:
             await self.run_all(setup, log_in=log_in)
         else:
             try:
-                answers = await self.run_all(setup, log_in=log_in)
+                answers = await self.run_all((*setup, _QUERY + ASK_MISREPORTED), log_in=log_in)
             except ServerError as error:
                 # Before an expired password is changed, MariaDB takes SET only.
                 if error.errno != Errno.MUST_CHANGE_PASSWORD or settings:
@@ -208,11 +208,6 @@ class BackendConnection:
                 self.variables |= misreported_variables(answers[-1][0])
         self.statement_ids.clear()
         self.types_sent.clear()
-
-    def setup_commands(self, settings: Sequence[bytes], *, again: bool) -> tuple[bytes, ...]:
-        """What `setup` sends."""
-        first = _QUERY + setup_statement(self.version, read_only=not self.leader, again=again)
-        return (first, *settings) if self.tells_each_option else (first, *settings, _QUERY + ASK_MISREPORTED)
 
     def for_next_session(self) -> "BackendConnection":
         """The same connection, of which nothing is known that a session leaves; this one is used no more."""

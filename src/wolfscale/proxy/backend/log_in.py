@@ -77,7 +77,7 @@ async def log_in(
             leader=leader,
             server_version=greeting.server_version,
         )
-        await connection.setup(of_log_in(response.capabilities) if is_named_later else ())
+        await connection.setup(_of_log_in(response.capabilities) if is_named_later else ())
     except BaseException:
         await packets.aclose_forcefully()
         raise
@@ -107,7 +107,7 @@ async def log_in_again(
     packets = connection.packets
     again = connection.for_next_session()
     user, sha1 = credentials.response.user, credentials.sha1_password
-    settings = (*of_log_in(credentials.response.capabilities), *settings)
+    settings = (*_of_log_in(credentials.response.capabilities), *settings)
     ok = challenge = b""
 
     async def read_ok() -> None:
@@ -118,7 +118,7 @@ async def log_in_again(
         if connection.asked is not None and connection.asked[0] == user and sha1:
             # The server will ask what it has asked before. So all goes at once, which saves two journeys.
             again.asked, challenge = connection.asked, connection.asked[1]
-            packets.queue(change_of_user(credentials, database), sequence=0)
+            packets.queue(_change_of_user(credentials, database), sequence=0)
             packets.queue(scramble(sha1, challenge), sequence=2)
             await again.setup(settings, log_in=read_ok, again=True)
         else:
@@ -132,7 +132,7 @@ async def log_in_again(
 
 
 @functools.lru_cache(maxsize=16)
-def of_log_in(capabilities: int) -> tuple[bytes, ...]:
+def _of_log_in(capabilities: int) -> tuple[bytes, ...]:
     """What a client's options have a server set when it logs in, but not at COM_CHANGE_USER."""
     options = (
         (Capability.IGNORE_SPACE, b"sql_mode=CONCAT(@@sql_mode,',IGNORE_SPACE')"),
@@ -143,7 +143,7 @@ def of_log_in(capabilities: int) -> tuple[bytes, ...]:
     )
 
 
-def change_of_user(credentials: Credentials, database: bytes = b"") -> bytes:
+def _change_of_user(credentials: Credentials, database: bytes = b"") -> bytes:
     """COM_CHANGE_USER without an answer, so that the server sends its challenge."""
     response = credentials.response
     return ChangeUser(
@@ -159,7 +159,7 @@ async def _change_user(
     packets: PacketStream, credentials: Credentials, database: bytes = b""
 ) -> tuple[bytes, bytes]:
     """Become the client; as `_finish`."""
-    await packets.command(change_of_user(credentials, database))
+    await packets.command(_change_of_user(credentials, database))
     return await _finish(packets, credentials)
 
 
@@ -171,7 +171,7 @@ async def _read_answered(packets: PacketStream, challenge: bytes) -> bytes:
         if switch.plugin != NATIVE_PASSWORD or switch.salt != challenge:
             raise RemoteProtocolError("the server asks something else than before")
         payload = await packets.read()
-    expect_ok(payload)
+    _expect_ok(payload)
     return payload
 
 
@@ -188,11 +188,11 @@ async def _finish(packets: PacketStream, credentials: Credentials) -> tuple[byte
         challenge = switch.salt if switch.plugin == NATIVE_PASSWORD else b""
         await packets.write(_answer_to(switch, credentials))
         payload = await packets.read()
-    expect_ok(payload)
+    _expect_ok(payload)
     return payload, challenge
 
 
-def expect_ok(payload: bytes) -> None:
+def _expect_ok(payload: bytes) -> None:
     """Raise unless a server has ended a log-in with its OK.
 
     Raises:

@@ -72,12 +72,6 @@ class Spare(msgspec.Struct, frozen=True):
         different = (response.capabilities ^ capabilities) & ~Capability.CONNECT_WITH_DB
         return not different and self.credentials.tls == tls
 
-    def was_used_by(self, credentials: Credentials) -> bool:
-        """Whether it fits, and it is known what its server will ask that user."""
-        asked, response = self.connection.asked, credentials.response
-        is_known = asked is not None and asked[0] == response.user
-        return is_known and self.fits(response.capabilities, tls=credentials.tls)
-
 
 class SpareConnections:
     """Those of one worker.
@@ -183,12 +177,10 @@ class SpareConnections:
             self._allowed[connection.term, credentials.response.user] = until
         return allowed
 
-    def take(self, credentials: Credentials, term: int, *, same_user: bool = False) -> Spare | None:
+    def take(self, credentials: Credentials, term: int) -> Spare | None:
         """A connection to the leader of this term on which the client can log in; None: there is none."""
 
         def suits(spare: Spare) -> bool:
-            if same_user:
-                return spare.was_used_by(credentials)
             return spare.fits(credentials.response.capabilities, tls=credentials.tls)
 
         return self._take((_host(credentials.proxy_header), False), term, suits)
@@ -197,20 +189,12 @@ class SpareConnections:
         """Whether `take_local` may find one."""
         return bool(self._spare.get((_host(proxy_header), True)))
 
-    def take_local(
-        self, proxy_header: bytes, view: View, expected: Credentials | None = None
-    ) -> Spare | None:
-        """A connection to the server beside the node, for a client that has said nothing yet; None: none.
-
-        Args:
-            proxy_header: the client's.
-            view: the newest.
-            expected: it shall be one on which this user has logged in; None: any.
-        """
+    def take_local(self, proxy_header: bytes, view: View) -> Spare | None:
+        """A connection to the server beside the node, for a client that has said nothing yet; None: none."""
         leads = view.is_leader and view.writable
 
         def suits(spare: Spare) -> bool:
-            return spare.connection.leader is leads and (expected is None or spare.was_used_by(expected))
+            return spare.connection.leader is leads
 
         return self._take((_host(proxy_header), True), view.term, suits)
 

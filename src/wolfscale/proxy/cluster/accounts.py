@@ -50,7 +50,6 @@ class Account:
         methods: ways to log in, tried in this order.
         tls: whether MariaDB takes it under TLS only (REQUIRE SSL, X509, SUBJECT ...).
         certificate: whether it must show a certificate.
-        limited: whether MariaDB bounds its connections, in an hour or at once.
     """
 
     user: str
@@ -58,7 +57,6 @@ class Account:
     methods: tuple[Method, ...]
     tls: bool = False
     certificate: bool = False
-    limited: bool = False
 
     @property
     def trusts_the_socket(self) -> bool:
@@ -134,10 +132,7 @@ def _account(user: str, host: str, privileges: Mapping[str, Any]) -> Account:
         ]
     kind = privileges.get("ssl_type")
     kind = kind if isinstance(kind, int) else 0
-    limited = bool(privileges.get("max_connections") or privileges.get("max_user_connections"))
-    return Account(
-        user=user, host=host, methods=tuple(methods), tls=kind > 0, certificate=kind > 1, limited=limited
-    )
+    return Account(user=user, host=host, methods=tuple(methods), tls=kind > 0, certificate=kind > 1)
 
 
 def matched(accounts: Sequence[Account], current_user: str) -> tuple[Account, ...]:

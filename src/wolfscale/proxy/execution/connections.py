@@ -397,14 +397,6 @@ class Connections:
         self.writer = self.reader = None
         self._statistics.released_connections += held
 
-    def leave_at_once(self) -> bool:
-        """Leave them to other sessions, at the end of a plain one; false: `aclose` has to see to the rest."""
-        if self.writer is not None and self._opening.leave_at_once(self.writer, self.credentials):
-            self.writer = None
-        if self.reader is not None and self._opening.leave_at_once(self.reader, self.credentials):
-            self.reader = None
-        return self.writer is None and self.reader is None
-
     async def aclose(self, *, spare: bool = False, local: bool = True, plain: bool = False) -> None:
         """Close both, politely if they live.
 

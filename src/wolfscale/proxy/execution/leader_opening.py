@@ -70,13 +70,6 @@ class LeaderOpening:
             and await self._spare_connections.keep(connection, credentials, local=is_local, plain=plain)
         )
 
-    def leave_at_once(self, connection: BackendConnection, credentials: Credentials) -> bool:
-        """The same of a plain session that has ended, where nothing has to be waited for."""
-        spares, local = self._spare_connections, self._is_local(connection)
-        return self._is_free(connection, credentials) and spares.keep_at_once(
-            connection, credentials, local=local
-        )
-
     def _is_local(self, connection: BackendConnection) -> bool:
         return not connection.leader or self._backends.views.current.is_leader
 

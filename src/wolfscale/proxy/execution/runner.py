@@ -112,7 +112,7 @@ class Runner:
         )
         connections.on_moved = partial(_on_moved, self.consistency, backends)
 
-    # The engine needs none of the following, and many a session ends in it.
+    # A short session needs few of the following.
 
     @cached_property
     def table_checks(self) -> TableChecks:

@@ -7,7 +7,6 @@
 | `authentication` | the dialogue of the plugins, and what it has proved |
 | `greeting` | greeting a client, up to what it answers |
 | `recent_accounts` | accounts, and the server's greeting, as they were a moment ago |
-| `regulars` | the log-in that is expected from an address |
 | `restrictions` | who may not log in, and who is the leader's alone |
 | `change_user` | COM_CHANGE_USER |
 | `client_tls`, `compression` | what the client's stream changes to |

@@ -11,10 +11,9 @@ class _Address:
 
     __slots__ = ("half_open", "turns")
 
-    def __init__(self) -> None:
+    def __init__(self, at_once: int) -> None:
         self.half_open = 0
-        self.turns: trio.Semaphore | None = None
-        """None until one is asked for: the engine's log-ins need none."""
+        self.turns = trio.Semaphore(at_once)
 
 
 class Admission:
@@ -45,7 +44,7 @@ class Admission:
         """
         entry = self._addresses.get(address)
         if entry is None:
-            entry = self._addresses[address] = _Address()
+            entry = self._addresses[address] = _Address(self._at_once_of_one)
         elif entry.half_open >= self._half_open_of_one:
             return False
         entry.half_open += 1
@@ -54,11 +53,9 @@ class Admission:
     @asynccontextmanager
     async def turn(self, address: str) -> AsyncIterator[None]:
         """Wait for the turn to log in, and have it."""
-        entry = self._addresses[address]
-        entry.turns = entry.turns or trio.Semaphore(self._at_once_of_one)
         taken: list[trio.Semaphore] = []
         try:
-            for turns in (entry.turns, self._turns):
+            for turns in (self._addresses[address].turns, self._turns):
                 try:
                     turns.acquire_nowait()  # costs no turn of trio's loop, as `acquire` does
                 except trio.WouldBlock:

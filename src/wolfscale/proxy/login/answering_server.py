@@ -128,16 +128,7 @@ async def ask_leader(
         stream = await backends.open_leader(proxy_header)
     except OSError:
         return None
-    return await ask_anew(_packets(stream), True, view.term, asked, tls=tls)
-
-
-async def ask_anew(
-    packets: PacketStream, leader: bool, term: int, asked: HandshakeResponse, *, tls: bool = False
-) -> AnsweringServer:
-    """Begin the client's log-in at a server that has just been connected to.
-
-    Raises: as `ask_leader`.
-    """
+    packets = _packets(stream)
     try:
         greeting = parse_greeting(await server_word(packets))
         flag = await begin_tls(packets, greeting, asked) if tls else 0
@@ -150,4 +141,4 @@ async def ask_anew(
     except BaseException:
         await packets.aclose_forcefully()
         raise
-    return AnsweringServer(packets, leader, term, greeting)
+    return AnsweringServer(packets, True, view.term, greeting)

@@ -15,21 +15,20 @@ from collections.abc import Sequence
 import msgspec
 from msgspec.structs import replace
 
-from wolfscale.mysql.auth import new_salt, scramble
+from wolfscale.mysql.auth import new_salt
 from wolfscale.mysql.constants import NATIVE_PASSWORD, Capability
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.handshake import (
-    Greeting,
     build_greeting,
     build_handshake_response,
     parse_greeting,
     parse_handshake_response,
 )
-from wolfscale.mysql.results import EOF_HEADER, OK_HEADER, build_error, parse_ok, rewrite_ok
+from wolfscale.mysql.results import build_error, parse_ok, rewrite_ok
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
-from wolfscale.proxy.backend.log_in import change_of_user, log_in_again
+from wolfscale.proxy.backend.log_in import log_in_again
 from wolfscale.proxy.backend.server_tls import begin_tls
 from wolfscale.proxy.backend.spare_connections import Spare, SpareConnections
 from wolfscale.proxy.cluster.accounts import Account, Proof, Proven
@@ -37,7 +36,6 @@ from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.login.answering_server import (
     AnsweringServer,
-    ask_anew,
     ask_leader,
     open_server,
     wait_for_accounts,
@@ -57,7 +55,6 @@ from wolfscale.proxy.login.client_tls import ClientTls, is_secure
 from wolfscale.proxy.login.compression import begin_compression
 from wolfscale.proxy.login.greeting import hear, shown_greeting
 from wolfscale.proxy.login.recent_accounts import RecentAccounts
-from wolfscale.proxy.login.regulars import LONGEST_REGULAR_BYTES, Regular
 from wolfscale.proxy.login.restrictions import leader_only, refuse_node_account
 
 MAX_LOG_IN_BYTES = 1 << 17
@@ -86,13 +83,11 @@ class LoggedIn(msgspec.Struct, frozen=True, kw_only=True):
         connection: to the server that answered the log-in.
         credentials: what opens others.
         database: the schema asked for, in UTF-8.
-        regular: the log-in, if it is one that the next client can be expected to repeat.
     """
 
     connection: BackendConnection
     credentials: Credentials
     database: bytes
-    regular: Regular | None = None
 
 
 async def relay_log_in(
@@ -104,7 +99,6 @@ async def relay_log_in(
     *,
     recent_accounts: RecentAccounts,
     spare_connections: SpareConnections,
-    greeted: Greeting | None = None,
 ) -> LoggedIn:
     """Log a client in.
 
@@ -116,7 +110,6 @@ async def relay_log_in(
         session_id: what the client is told as its connection's id.
         recent_accounts: the worker's.
         spare_connections: the worker's; the client may log in on one.
-        greeted: what the client has been sent; None: nothing.
 
     Raises:
         LogInRefused: the client has been told.
@@ -126,27 +119,16 @@ async def relay_log_in(
     """
     log_in = _LogIn(client, backends, proxy_header, recent_accounts, spare_connections)
     try:
-        await log_in.greet(tls, session_id, greeted)
-        known = log_in.known()
-        logged_in = await log_in.take_over(known)
+        await log_in.greet(tls, session_id)
+        logged_in = await log_in.take_over()
         if logged_in is not None:
             return logged_in
-        if known is None or is_secure(client):
-            # Since a moment ago the account may need TLS.
-            await log_in.answer_server()
-        else:
-            logged_in = await log_in.enter_at_once(known)
-            if logged_in is not None:
-                return logged_in
+        await log_in.answer_server()
         ok, proof = await log_in.authenticate()
         return await log_in.finish(ok, proof)
     except BaseException:
         await log_in.aclose()
         raise
-
-
-class _AskedAgain(Exception):
-    """The server wants another answer than the client has given."""
 
 
 class _LogIn:
@@ -170,8 +152,6 @@ class _LogIn:
         self._packets: PacketStream | None = None
         self._accounts: Sequence[Account] | None = None
         self._tls_account = False
-        self._first: bytes | None = None
-        """What the server has said already to the client's answer."""
 
     async def aclose(self) -> None:
         """It came to nothing: close the connection to the server."""
@@ -180,15 +160,13 @@ class _LogIn:
         if self._packets is not None:
             await self._packets.aclose_forcefully()
 
-    async def greet(self, tls: ClientTls | None, session_id: int, greeted: Greeting | None) -> None:
+    async def greet(self, tls: ClientTls | None, session_id: int) -> None:
         """Let the client answer a server's greeting."""
         client, recent = self._client, self._recent_accounts.greeting
         client.max_payload_bytes = MAX_LOG_IN_BYTES
-        if greeted is not None or recent is not None:
+        if recent is not None:
             await self._find_spare()
-        if greeted is not None:
-            greeting = greeted
-        elif recent is not None and self._spare is not None:
+        if recent is not None and self._spare is not None:
             # To a challenge that was used before, whoever has listened could repeat the answer.
             greeting = replace(recent, salt=new_salt())
         else:
@@ -196,10 +174,9 @@ class _LogIn:
             greeting = self._server.greeting
         offered = self._offered = greeting.capabilities & ~NOT_RELAYED
         self._greeting = shown_greeting(greeting, offered, tls, session_id)
-        if greeted is None:
-            await client.write(build_greeting(self._greeting), sequence=0)
-        self._said, self._fingerprint = await hear(client, tls)
-        response = self._response = parse_handshake_response(self._said)
+        await client.write(build_greeting(self._greeting), sequence=0)
+        said, self._fingerprint = await hear(client, tls)
+        response = self._response = parse_handshake_response(said)
         self._compresses = bool(response.capabilities & Capability.COMPRESS)
         refuse_node_account(self._backends, response.user_name)
         self._shared = response.capabilities & (offered | Capability.MYSQL | Capability.CONNECT_WITH_DB)
@@ -230,11 +207,8 @@ class _LogIn:
                 await packets.aclose_forcefully()
         self._server = AnsweringServer(packets, leader, term, greeting)
 
-    async def take_over(self, known: Proven | None) -> LoggedIn | None:
+    async def take_over(self) -> LoggedIn | None:
         """Log in on the spare connection, if there is one.
-
-        Args:
-            known: as `known` says.
 
         Returns:
             None where a server has greeted, and can be answered with what the client has said. That is so too
@@ -243,7 +217,7 @@ class _LogIn:
         if self._packets is not None:
             return None
         spare, self._spare = self._spare, None
-        asked, proof = self._asked, self._proof()
+        asked, proof, known = self._asked, self._proof(), self._known()
         if spare is not None and known is not None and spare.fits(asked.capabilities, tls=False):
             credentials = self._credentials(known, proof, spare.connection)
             try:
@@ -278,11 +252,9 @@ class _LogIn:
     async def authenticate(self) -> tuple[bytes, Proof]:
         """Have the dialogue, with the leader's server if it has to be; the OK, and what the client said."""
         client, server, proof = self._client, self._server, self._proof()
-        encrypted, first = is_secure(client), self._first
+        encrypted = is_secure(client)
         try:
-            ok = await authenticate(
-                client, server.packets, proof, secure=encrypted, final=server.leader, first=first
-            )
+            ok = await authenticate(client, server.packets, proof, secure=encrypted, final=server.leader)
         except LeaderWanted as wanted:
             moved = await ask_leader(self._backends, self._proxy_header, self._asked, tls=self._tls_account)
             if moved is None:
@@ -295,7 +267,7 @@ class _LogIn:
             ok = await authenticate(client, server.packets, proof, secure=encrypted, final=True, first=first)
         return ok, proof
 
-    def known(self) -> Proven | None:
+    def _known(self) -> Proven | None:
         """What the client's answer proves by accounts as of just now, if the server will ask no more."""
         user, recent = self._response.user_name, self._recent_accounts
         secure = is_secure(self._client)
@@ -310,39 +282,6 @@ class _LogIn:
         if response.plugin:
             proof.plugin = response.plugin.decode(errors="replace")
         return proof
-
-    async def enter_at_once(self, known: Proven) -> LoggedIn | None:
-        """Send the server the client's answer together with what its session begins with.
-
-        Returns:
-            None where the account has just got another plugin or password: a server has been asked anew.
-        """
-        packets, asked, said = self._server.packets, self._asked, b""
-
-        async def read_ok() -> None:
-            nonlocal said
-            said = await server_word(packets)
-            if said[:1] == bytes((EOF_HEADER,)):
-                raise _AskedAgain
-            if said[:1] != bytes((OK_HEADER,)):
-                await self._client.write(said)
-                raise LogInRefused
-            connection.tracker.status = parse_ok(said, asked.capabilities).status
-
-        connection = self._connection(status=0)
-        packets.queue(build_handshake_response(asked))
-        try:
-            await connection.setup(log_in=read_ok)
-        except _AskedAgain:
-            server = await open_server(self._backends, self._proxy_header)
-            self._server = await ask_anew(*server, asked)
-            self._packets = self._server.packets
-            self._first = await past_refused(self._packets, self._proof())
-            return None
-        except ServerError as error:
-            raise ProxyError(error.errno, error.sqlstate, error.message, fatal=True) from error
-        credentials = self._credentials(known, self._proof(), connection)
-        return await self._let_in(said, connection, known, credentials)
 
     def _connection(self, status: int) -> BackendConnection:
         server = self._server
@@ -400,25 +339,4 @@ class _LogIn:
             begin_compression(self._client)
         has_database = response.capabilities & Capability.CONNECT_WITH_DB
         database = response.text(response.database).encode() if has_database else b""
-        regular = self._regular(credentials, database)
-        return LoggedIn(connection=connection, credentials=credentials, database=database, regular=regular)
-
-    def _regular(self, credentials: Credentials, database: bytes) -> Regular | None:
-        """The log-in, if it is one that the engine can repeat."""
-        response = self._response
-        if self._fingerprint or self._compresses or credentials.sha1_password is None:
-            return None
-        until = self._recent_accounts.expected_until(response.user_name)
-        if not until or len(self._said) > LONGEST_REGULAR_BYTES:
-            return None
-        if response.answer != scramble(credentials.sha1_password, self._greeting.salt):
-            return None
-        before, _, after = self._said.partition(response.answer)
-        return Regular(
-            around=(before, after),
-            greeting=self._greeting,
-            credentials=credentials,
-            database=database,
-            change_of_user=change_of_user(credentials, response.database),
-            until=until,
-        )
+        return LoggedIn(connection=connection, credentials=credentials, database=database)

@@ -53,16 +53,6 @@ class RecentAccounts:
             for method in account.methods
         )
 
-    def expected_until(self, user: str) -> float:
-        """How long a server may be asked to log that user in before a client has; by the monotonic clock.
-
-        Never where a log-in that no client wants would count against the account.
-        """
-        since, accounts = self._known.get(user, (0.0, ()))
-        if not accounts or not self.have_passwords_only(user) or any(item.limited for item in accounts):
-            return 0.0
-        return min(since, self._greeted[0]) + KEPT_SECONDS
-
     def proven(self, user: str, proof: Proof) -> Proven | None:
         """What an answer proves by them; None: they are too old, or it is not by a native password."""
         since, accounts = self._known.get(user, (0.0, ()))

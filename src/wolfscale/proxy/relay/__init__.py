@@ -8,7 +8,6 @@
 | `response_path` | its half that follows a response |
 | `destinations` | where a session's statements go now |
 | `verdict`, `taking_over` | its decisions; what the task does with a command that was begun |
-| `spare_log_in` | a log-in on a spare connection |
 | `preparing` | the statement that is being prepared |
 | `postponed` | BEGIN, SET autocommit and the like, which go to the leader with what follows them |
 """

@@ -46,7 +46,7 @@ class Arrival(Enum):
 
 
 class Held(Protocol):
-    """A response whose end waits for the log, or a log-in that waits for the server to apply it."""
+    """A response whose end waits for the log."""
 
     def on_view(self) -> None:
         """The view has changed."""

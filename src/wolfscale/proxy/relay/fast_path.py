@@ -10,7 +10,6 @@ import struct
 from time import monotonic
 
 from wolfscale.mysql.constants import Command
-from wolfscale.mysql.framing import read_header
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy.execution.prepared import PreparedStatements, preparing
 from wolfscale.proxy.execution.prepared_requests import executed_in_place
@@ -21,7 +20,7 @@ from wolfscale.proxy.relay.response_path import ResponsePath
 from wolfscale.proxy.relay.verdict import DONE, HAND_OVER, SEND, Verdict
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Kind
-from wolfscale.proxy.state.routing import Target, beginning, route
+from wolfscale.proxy.state.routing import beginning
 from wolfscale.proxy.statistics import Statistics
 
 _QUERY = int(Command.QUERY)
@@ -168,25 +167,6 @@ class FastPath(ResponsePath):
             self._postponed_answers = PostponedAnswers(connection, len(connection.postponed))
             self.data = connection.take_postponed() + self.data
         return SEND
-
-    def lacks_only_writer(self, data: bytes) -> bool:
-        """Whether a command was handed over only because the session has no connection to the leader yet.
-
-        Args:
-            data: what the client has sent, from that command's header on.
-        """
-        if (
-            self._runner.connections.writer is not None
-            or len(data) < 5
-            or read_header(data)[0] != len(data) - 4
-        ):
-            return False
-        destinations = self._destinations
-        texts = {_QUERY: destinations.texts, _STMT_PREPARE: destinations.preparable}.get(data[4], NO_TEXTS)
-        statement = texts.find(data[5:])
-        if statement is None or not statement.relayable:
-            return False
-        return route(statement, self._facts).target is Target.LEADER
 
     def _look(self) -> None:
         self._seen = self._views.current

@@ -26,7 +26,6 @@ class Lane:
         "_ended",
         "_ends",
         "_engine",
-        "_entered",
         "_failure",
         "_fast_path",
         "_holding",
@@ -38,7 +37,6 @@ class Lane:
         "_send",
         "_task",
         "hands_over",
-        "on_arrival",
     )
 
     def __init__(self, engine: Engine, client: PacketStream, fast_path: FastPath) -> None:
@@ -47,9 +45,6 @@ class Lane:
         assert isinstance(stream, NonblockingStream)
         self.hands_over = False
         """Each command is the session's task's."""
-        self.on_arrival: Callable[[Arrival, bytes], None] | None = None
-        """Called where the session has no task to be woken, with what the client has sent for one."""
-        self._entered = False
         self._engine = engine
         self._client = client
         self._fast_path = fast_path
@@ -82,28 +77,22 @@ class Lane:
         """Whether the client has not taken all of an answer."""
         return bool(self._outbound)
 
-    def enter(self) -> None:
-        """Leave the session to the engine. What the client's stream has buffered is taken first."""
-        self._entered, self._arrival = True, None
+    async def relay_until_needed(self) -> Arrival:
+        """Leave the session to the engine until its task is needed.
+
+        What the client's stream has buffered is taken first. A checkpoint if it has to wait. When cancelled,
+        nothing of the session is in the engine any more, and both of its connections may be in the middle of
+        something: close them.
+        """
         self._fast_path.look_again()
         self._fast_path.connection = None
         self._inbound = self._client.take_buffered()
-        self._guarded(self._next)
-
-    async def relay_until_needed(self) -> Arrival:
-        """Enter, unless that was done without a task, and wait until the session's task is needed.
-
-        A checkpoint if it has to wait. When cancelled, nothing of the session is in the engine any more, and
-        both of its connections may be in the middle of something: close them.
-        """
         try:
-            if not self._entered:
-                self.enter()
+            self._next()
             if self._arrival is None:
                 self._task = trio.lowlevel.current_task()
                 await trio.lowlevel.wait_task_rescheduled(self._on_cancelled)
         finally:
-            self._entered = False
             self._leave()
         failure, self._failure = self._failure, None
         arrival, self._arrival = self._arrival, None
@@ -138,13 +127,11 @@ class Lane:
     def _arrive(self, arrival: Arrival) -> None:
         """Wake the session's task. Until it runs, nothing more may happen here."""
         if self._arrival is None:
-            self._arrival, unread = arrival, self._inbound
+            self._arrival = arrival
             self._leave()
             task, self._task = self._task, None
             if task is not None:
                 trio.lowlevel.reschedule(task)
-            elif self.on_arrival is not None:
-                self.on_arrival(arrival, unread)
 
     def call_idle_task(self) -> None:
         """Wake the session's task if nothing at all is under way."""

@@ -3,9 +3,6 @@
 | module | what it has |
 |---|---|
 | `client` | one that has connected |
-| `newcomers` | clients that have no task yet |
-| `expected_log_in`, `young_session`, `first_write` | what the engine does for one of them |
-| `unwanted_log_ins` | those at the leader for a write that has not come |
 | `session` | `Session`, the loop: a command in, its answer out |
 | `commands` | `Commands`: each kind of command, and what it comes to |
 | `assembly` | the parts of a session, and which of them knows which |

@@ -20,20 +20,14 @@ class Activity:
     """The command of one session that is under way: its task's, or one that the relay engine carries."""
 
     def __init__(
-        self,
-        *,
-        interruption: Interruption,
-        waits: Waits,
-        fast_path: FastPath,
-        prepared: PreparedStatements,
-        since: float,
+        self, *, interruption: Interruption, waits: Waits, fast_path: FastPath, prepared: PreparedStatements
     ) -> None:
         self._interruption = interruption
         self._waits = waits
         self._fast_path = fast_path
         self._prepared = prepared
         self._payload = b""
-        self._since = since
+        self._since = time.monotonic()
 
     def begin(self, payload: bytes) -> None:
         """The session's task has a command."""

@@ -1,7 +1,5 @@
 """The parts that run one client's commands, and which of them knows which."""
 
-from time import monotonic
-
 import msgspec
 
 from wolfscale.mysql.transport import PacketStream
@@ -14,7 +12,6 @@ from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.login.login import LoggedIn
-from wolfscale.proxy.login.regulars import Regulars
 from wolfscale.proxy.relay.engine import Engine
 from wolfscale.proxy.relay.fast_path import FastPath
 from wolfscale.proxy.relay.lane import Lane
@@ -46,7 +43,6 @@ class Worker(msgspec.Struct, frozen=True, kw_only=True):
         idle_sessions: ends one whose client has asked for nothing for too long.
         held_connections: has them give their connections back when there are too many.
         spare_connections: those that ended sessions have left.
-        regulars: the log-ins that are expected.
     """
 
     bounds: Bounds
@@ -57,49 +53,36 @@ class Worker(msgspec.Struct, frozen=True, kw_only=True):
     idle_sessions: IdleSessions
     held_connections: HeldConnections
     spare_connections: SpareConnections
-    regulars: Regulars
 
 
-class RelayedParts(msgspec.Struct, frozen=True, kw_only=True):
-    """The parts of one session that the engine needs.
+class SessionParts(msgspec.Struct, frozen=True, kw_only=True):
+    """The parts of one session.
 
     Attributes:
         runner: runs a statement on a connection; has the connections, and what the session has set.
-        executor: chooses the connection.
         prepared: the binary protocol's statements.
         fast_path: decides for the engine.
         lane: the session's in the engine; None: its client's stream has none.
-        began: when the client was logged in, by the monotonic clock.
-    """
-
-    runner: Runner
-    executor: Executor
-    prepared: PreparedStatements
-    fast_path: FastPath
-    lane: Lane | None
-    began: float
-
-
-class TaskParts(msgspec.Struct, frozen=True, kw_only=True):
-    """Those that only its task needs.
-
-    Attributes:
         commands: runs what the client asks for.
         process_lists: SHOW PROCESSLIST and its kin.
         interruption: KILL of this client.
         activity: what it does, for those who ask.
     """
 
+    runner: Runner
+    prepared: PreparedStatements
+    fast_path: FastPath
+    lane: Lane | None
     commands: Commands
     process_lists: ProcessLists
     interruption: Interruption
     activity: Activity
 
 
-def relayed_parts(
-    client: PacketStream, logged_in: LoggedIn, backends: Backends, worker: Worker
-) -> RelayedParts:
-    """Build those of a session that begins."""
+def assemble(
+    client: PacketStream, session_id: int, logged_in: LoggedIn, backends: Backends, worker: Worker
+) -> SessionParts:
+    """Build the parts of a session that begins."""
     classifier, statistics, bounds = worker.classifier, worker.statistics, worker.bounds
     credentials = logged_in.credentials
     journal, facts = SettingsJournal(), RoutingFacts()
@@ -138,18 +121,6 @@ def relayed_parts(
         views=backends.views,
     )
     lane = Lane(worker.engine, client, fast_path) if isinstance(client.stream, NonblockingStream) else None
-    return RelayedParts(
-        runner=runner, executor=executor, prepared=prepared, fast_path=fast_path, lane=lane, began=monotonic()
-    )
-
-
-def task_parts(
-    client: PacketStream, parts: RelayedParts, backends: Backends, worker: Worker, session_id: int
-) -> TaskParts:
-    """Build the others."""
-    classifier, statistics, bounds = worker.classifier, worker.statistics, worker.bounds
-    runner, executor, prepared = parts.runner, parts.executor, parts.prepared
-    connections, credentials = runner.connections, runner.connections.credentials
     killing = Killing(runner=runner, backends=backends, session_id=session_id)
     process_lists = ProcessLists(runner, backends)
     proxy_answers = ProxyAnswers(
@@ -182,12 +153,15 @@ def task_parts(
     )
     interruption = Interruption(connections, backends)
     activity = Activity(
-        interruption=interruption,
-        waits=connections.waits,
-        fast_path=parts.fast_path,
-        prepared=prepared,
-        since=parts.began,
+        interruption=interruption, waits=connections.waits, fast_path=fast_path, prepared=prepared
     )
-    return TaskParts(
-        commands=commands, process_lists=process_lists, interruption=interruption, activity=activity
+    return SessionParts(
+        runner=runner,
+        prepared=prepared,
+        fast_path=fast_path,
+        lane=lane,
+        commands=commands,
+        process_lists=process_lists,
+        interruption=interruption,
+        activity=activity,
     )

@@ -37,10 +37,6 @@ class Client:
             self.address, self.proxy_header = str(peer[0]), build_v1(peer[:2], sock.getsockname()[:2])
         else:
             self.address, self.proxy_header = "", build_local()
-
-    def set_options(self) -> None:
-        """Set those of its socket, before it is sent more than a greeting."""
-        sock = self.stream.plain_socket
         with contextlib.suppress(OSError):
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             # As MariaDB does: else a client's lost machine keeps its locks for as long as `wait_timeout`.

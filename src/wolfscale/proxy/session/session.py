@@ -16,9 +16,10 @@ from wolfscale.proxy.cluster.kill_calls import KillCall
 from wolfscale.proxy.errors import ConnectionKilled, ProxyError, ProxyStopping
 from wolfscale.proxy.execution.release import ConnectionRelease
 from wolfscale.proxy.login.compression import CompressedStream
+from wolfscale.proxy.login.login import LoggedIn
 from wolfscale.proxy.relay.engine import Arrival
 from wolfscale.proxy.relay.taking_over import answer_lost, go_on
-from wolfscale.proxy.session.assembly import RelayedParts, Worker, task_parts
+from wolfscale.proxy.session.assembly import Worker, assemble
 from wolfscale.proxy.session.client import Client
 from wolfscale.proxy.session.lifetime import Lifetime
 from wolfscale.proxy.session.proxy_answers import SESSION_COLUMNS
@@ -33,29 +34,29 @@ _EMPTY = bytes((Command.SLEEP,))
 class Session:
     """A logged-in client."""
 
-    def __init__(self, client: Client, parts: RelayedParts, backends: Backends, worker: Worker) -> None:
-        """Take a session from its beginning, or from wherever the engine is with it.
+    def __init__(self, client: Client, logged_in: LoggedIn, backends: Backends, worker: Worker) -> None:
+        """Begin a session.
 
         Args:
             client: logged in.
-            parts: those that the engine needs.
+            logged_in: what its login has left.
             backends: where the servers are.
             worker: what it has in common with the others.
         """
         self.id = client.id
-        self._began = parts.began
+        self._began = time.monotonic()
         self._client = client.packets
         self._backends = backends
-        of_task = task_parts(client.packets, parts, backends, worker, client.id)
+        parts = assemble(client.packets, client.id, logged_in, backends, worker)
         self._runner = parts.runner
         self._journal = parts.runner.journal
         self._facts = parts.runner.facts
         self.connections = parts.runner.connections
         self._fast_path = parts.fast_path
-        self._process_lists = of_task.process_lists
-        self._commands = of_task.commands
-        self.interruption = of_task.interruption
-        self._activity = of_task.activity
+        self._process_lists = parts.process_lists
+        self._commands = parts.commands
+        self.interruption = parts.interruption
+        self._activity = parts.activity
         self._release = ConnectionRelease(parts.runner, parts.prepared)
         self._held_connections = worker.held_connections
         self._is_plain = True

@@ -81,7 +81,8 @@ class SettingsTracker:
         self.on_counts: Callable[[bytes | None, bytes | None], None] = lambda _found, _changed: None
         self.on_set: OnSet = lambda _sql, _assignments, _variables: None
         self.mode = LexerMode(server_version=version_number(first.server_version))
-        self.on_logged_in(first)
+        self._first_engine = _engine_of(first)
+        self.on_new_session(first)
 
     @property
     def status(self) -> int:
@@ -294,11 +295,6 @@ class SettingsTracker:
         connection.keep_variables(known.variables)
         if _OWN_VARIABLES & known.variables.keys():
             self.on_variables(connection)
-
-    def on_logged_in(self, first: BackendConnection) -> None:
-        """Take over what the server of the log-in has told; again where it had not answered before."""
-        self._first_engine = _engine_of(first)
-        self.on_new_session(first)
 
     def on_new_session(self, connection: BackendConnection) -> None:
         """Take over what holds on a connection whose session has just begun, or begun anew."""
