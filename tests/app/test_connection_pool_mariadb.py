@@ -10,17 +10,22 @@ from wolfscale.api.errors import ApiError
 from wolfscale.app.http.connection_pool import Pool
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.replication.mariadb.process import Account
 from wolfscale.testing.mariadb import ScratchMariaDB
 
 pytestmark = pytest.mark.mariadb
 
 SETUP = "SET SESSION sql_mode=''"
+API = Account(user="api", password="secret")
 
 
 @pytest.fixture(scope="module")
 def server() -> Iterator[ScratchMariaDB]:
     with ScratchMariaDB() as server:
         server.execute("CREATE DATABASE app", "CREATE TABLE app.t (id INT PRIMARY KEY) ENGINE=InnoDB")
+        server.execute(
+            "CREATE USER api@localhost IDENTIFIED BY 'secret'", "GRANT ALL ON *.* TO api@localhost"
+        )
         yield server
 
 
@@ -34,9 +39,9 @@ def opened() -> list[int]:
 def pool(server: ScratchMariaDB, opened: list[int]) -> Pool:
     async def connect(epoch: int) -> Connection:
         opened.append(epoch)
-        return await server.connect()
+        return await Connection.connect(user=API.user, password=API.password, socket_path=server.socket_path)
 
-    return Pool(connect, size=2)
+    return Pool(connect, API, size=2)
 
 
 async def test_connection_is_used_again_and_nothing_is_left(pool: Pool, opened: list[int]) -> None:
@@ -54,6 +59,61 @@ async def test_connection_is_used_again_and_nothing_is_left(pool: Pool, opened: 
     assert opened == [1]
     await pool.close()
     assert second.closed
+
+
+async def _request(pool: Pool, *statements: str, database: str | None = None) -> list[tuple[str | None, ...]]:
+    """Run statements as one request does, and return the rows of the last."""
+    connection = await pool.get(1, SETUP, database)
+    async with pool.using(connection):
+        return [(await connection.query(sql)).rows for sql in statements][-1]
+
+
+@pytest.mark.parametrize(
+    ("statement", "connections"),
+    [
+        ("SET ROLE left_over", 1),
+        ("DO NEXTVAL(app.numbers)", 1),
+        ("SET profiling = 1", 2),
+        ("SET net_write_timeout = 1", 2),
+    ],
+)
+async def test_request_finds_nothing_that_a_stored_function_did_in_the_last(
+    server: ScratchMariaDB, pool: Pool, opened: list[int], statement: str, connections: int
+) -> None:
+    server.execute(
+        "CREATE OR REPLACE ROLE left_over WITH ADMIN api@localhost",
+        "CREATE OR REPLACE SEQUENCE app.numbers",
+        "CREATE OR REPLACE FUNCTION app.leaves() RETURNS INT SQL SECURITY INVOKER "
+        f"BEGIN {statement}; RETURN 1; END",
+    )
+    state = (
+        "SELECT FOUND_ROWS(), CURRENT_ROLE(), DATABASE(), LASTVAL(app.numbers), @@sql_mode, "
+        "(SELECT COUNT(*) FROM information_schema.PROFILING)"
+    )
+    await _request(pool, "SELECT leaves()", "SELECT * FROM seq_1_to_7", database="app")
+    assert await _request(pool, state) == [("0", None, None, None, "", "0")]
+    assert len(opened) == connections
+    await pool.close()
+
+
+async def test_lock_is_released_when_its_request_ends(server: ScratchMariaDB, pool: Pool) -> None:
+    assert await _request(pool, "SELECT GET_LOCK('left', 0)") == [("1",)]
+    assert server.execute("SELECT GET_LOCK('left', 60)") == ((1,),)
+    await pool.close()
+
+
+async def test_privilege_that_was_revoked_is_gone_at_the_next_request(
+    server: ScratchMariaDB, pool: Pool, opened: list[int]
+) -> None:
+    await _request(pool, "SELECT * FROM app.t")
+    server.execute("REVOKE SELECT ON *.* FROM api@localhost")
+    try:
+        with pytest.raises(ServerError, match="SELECT command denied"):
+            await _request(pool, "SELECT * FROM app.t")
+    finally:
+        server.execute("GRANT SELECT ON *.* TO api@localhost")
+    assert opened == [1]
+    await pool.close()
 
 
 @pytest.mark.parametrize("error", [ApiError("the client's"), ServerError(1, "HY000", "the server's")])

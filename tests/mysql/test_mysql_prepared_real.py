@@ -13,7 +13,7 @@ from wolfscale.mysql.client import DEFAULT_CAPABILITIES, Connection
 from wolfscale.mysql.constants import Capability
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.prepared_client import ParameterCountError, execute
-from wolfscale.mysql.session_reset import reset_session
+from wolfscale.mysql.session_reset import begin_first_session, begin_next_session, end_session
 from wolfscale.testing.mariadb import ScratchMariaDB
 
 pytestmark = pytest.mark.mariadb
@@ -104,26 +104,29 @@ async def test_execute_stops_at_its_limits_and_gives_the_connection_up(
             await connection.ping()
 
 
-async def test_reset_leaves_nothing_of_the_last_user_and_keeps_the_settings(server: ScratchMariaDB) -> None:
-    async with await server.connect(database="app") as connection:
+async def test_next_session_has_nothing_of_the_last_and_its_own_settings(server: ScratchMariaDB) -> None:
+    server.execute("CREATE OR REPLACE USER pooled IDENTIFIED BY 'secret'", "GRANT ALL ON *.* TO pooled")
+    account = {"user": "pooled", "password": "secret"}
+    async with await Connection.connect(socket_path=server.socket_path, **account) as connection:
+        await begin_first_session(connection, "SET @a = 1, sql_mode = ''", "app")
         await connection.query("DELETE FROM t")
-        await connection.query("SET @a = 1, sql_mode = ''")
         await connection.query("BEGIN")
         await connection.query("INSERT INTO t VALUES (1, '')")
-        await reset_session(connection, ["SET SESSION time_zone = '+02:00'"], database="mysql")
+        await end_session(connection)
+        assert await begin_next_session(connection, "SET SESSION time_zone = '+02:00'", "mysql", **account)
         result = await execute(connection, "SELECT @a, @@time_zone, DATABASE(), COUNT(*) FROM app.t")
         assert result.rows == [(None, b"+02:00", b"mysql", 0)]
+        await end_session(connection)
         with pytest.raises(ServerError, match="Unknown database"):
-            await reset_session(connection, database="nope")
-        await reset_session(connection)
-        assert await connection.value("SELECT @@time_zone") == "SYSTEM"
+            await begin_next_session(connection, "DO 0", "nope", **account)
+        assert connection.closed
 
 
 async def test_reset_of_a_killed_connection_says_that_it_is_gone(server: ScratchMariaDB) -> None:
     async with await server.connect() as other, await server.connect() as connection:
         await _kill(other, connection.connection_id)
         with pytest.raises(ConnectionLost):
-            await reset_session(connection)
+            await begin_first_session(connection, "DO 0", None)
         assert connection.closed
 
 

@@ -154,6 +154,25 @@ async def test_what_the_account_may_is_looked_at_each_time(servers: Pair, leads:
         assert await refused("DROP USER next@'%'") == 1045
 
 
+@pytest.mark.parametrize(("user", "error"), [("app", 1049), ("next", 1044)])
+async def test_unknown_database_fails_no_change_of_user(
+    servers: Pair, leads: bool, user: str, error: int
+) -> None:
+    """MariaDB sleeps for a second after one that fails, and logs the database with each."""
+    servers.create_account("next")
+    server = servers.primary if leads else servers.replica
+    async with cluster(servers, leads=leads) as proxy:
+        await proxy.run(lambda: _ask(proxy, "SELECT 1", user=user))
+        await _until_left(proxy)
+        server.execute("TRUNCATE mysql.general_log", "SET GLOBAL log_output = 'TABLE', general_log = ON")
+        try:
+            assert (await refusal(proxy, user=user, database="absent"))[0] == error
+        finally:
+            server.execute("SET GLOBAL general_log = OFF, log_output = DEFAULT")
+    [(logged,)] = server.execute("SELECT argument FROM mysql.general_log WHERE command_type = 'Change user'")
+    assert "absent" not in logged
+
+
 async def test_expired_password_has_to_be_changed(servers: Pair, taken_over: list[bool]) -> None:
     servers.create_account("next")
 
@@ -170,7 +189,7 @@ async def test_expired_password_has_to_be_changed(servers: Pair, taken_over: lis
         await _until_left(proxy)
         servers.change("ALTER USER next@'%' PASSWORD EXPIRE")
         assert await proxy.run(client) == 1820
-        assert taken_over == [False, True]
+        assert taken_over == [False, False]
 
 
 async def test_new_password_is_good_at_once(servers: Pair, taken_over: list[bool]) -> None:

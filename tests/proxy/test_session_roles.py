@@ -116,6 +116,19 @@ async def test_role_of_the_next_user_is_its_own(servers: Pair) -> None:
         if (await client.packets.read())[:1] == b"\xfe":
             await client.packets.write(b"")
             assert (await client.packets.read())[:1] == b"\0"
-        assert lenenc_bytes(b"reader") not in await client.query("SELECT CURRENT_ROLE()")
+        for sql in ("SELECT CURRENT_ROLE()", "SELECT CURRENT_ROLE() FOR UPDATE"):
+            assert lenenc_bytes(b"reader") not in await client.query(sql)
         await client.query("EXECUTE IMMEDIATE 'SET ROLE reader'")
+        assert lenenc_bytes(b"reader") in await client.query("SELECT CURRENT_ROLE()")
+
+
+async def test_role_outlasts_a_change_of_user_that_is_refused(servers: Pair) -> None:
+    servers.change("GRANT reader TO app@'%'")
+    refused = ChangeUser(user=b"member", collation=45, plugin=b"mysql_native_password")
+    async with cluster(servers, leads=True) as proxy, raw_client(proxy) as client:
+        await client.query("SET ROLE reader")
+        await client.send(refused.build())
+        assert (await client.packets.read())[:1] == b"\xfe"
+        await client.packets.write(b"")
+        assert (await client.packets.read())[:1] == b"\xff"
         assert lenenc_bytes(b"reader") in await client.query("SELECT CURRENT_ROLE()")

@@ -89,12 +89,7 @@ async def test_options_of_a_log_in_hold_on_a_spare_connection(servers: Pair) -> 
         servers.primary.execute("SET GLOBAL interactive_timeout = DEFAULT, sql_mode = DEFAULT")
 
 
-async def test_next_session_has_its_own_account_with_the_rights_of_now(servers: Pair) -> None:
-    def privileges(user: str) -> list[tuple[Any, ...]]:
-        with proxy.connect(user=user) as connection:
-            rows(connection, "SET @a = 1 + 1")
-            return rows(connection, "SELECT CURRENT_USER(), LAST_INSERT_ID()")
-
+async def test_next_session_has_the_privileges_of_now(servers: Pair) -> None:
     def write() -> None:
         with proxy.connect(user="other") as connection:
             rows(connection, "UPDATE t SET v = v")
@@ -103,10 +98,8 @@ async def test_next_session_has_its_own_account_with_the_rights_of_now(servers: 
         create = f"CREATE OR REPLACE USER other@'%' IDENTIFIED BY '{PASSWORD}'"
         servers.primary.execute(create, "GRANT ALL ON demo.* TO other@'%'")
         servers.catch_up()
-        assert await proxy.run(privileges, "app") == [("app@%", 0)]
+        await proxy.run(write)
         id = await _spare(proxy)
-        assert await proxy.run(privileges, "other") == [("other@%", 0)]
-        assert await _spare(proxy) == id
         await proxy.run(write)
         assert await _spare(proxy) == id
         servers.primary.execute("REVOKE ALL ON demo.* FROM other@'%'", "GRANT SELECT ON demo.* TO other@'%'")
@@ -154,6 +147,9 @@ async def test_option_to_send_several_statements_ends_with_its_session(
             assert await takes_several(client) is not at_first
             proxy.change(term=2)
             assert await takes_several(client) is not at_first
+        async with raw_client(proxy, capabilities) as client:
+            await client.command(bytes((Command.SET_OPTION, at_first, 0)))
+            await client.query("UPDATE t SET v = v")
         await _spare(proxy)
         async with raw_client(proxy, capabilities) as client:
             assert await takes_several(client) is at_first

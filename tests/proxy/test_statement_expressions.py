@@ -133,7 +133,7 @@ def _source(sql: str) -> tuple[Tokens, tuple[int, int]]:
 def test_the_question_keeps_what_stands_before(sql: str, asked: str, settings: bool) -> None:
     tokens, source = _source(sql)
     text = question(sql.encode(), tokens, source).decode()
-    assert text.startswith(asked + "CONCAT('SELECT ''',")
+    assert text.startswith(asked + "CONCAT('SELECT _binary''',")
     assert "((@q\n)" in text
     assert has_settings(tokens, source) == settings
 

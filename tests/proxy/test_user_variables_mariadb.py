@@ -336,6 +336,7 @@ async def test_reading_them_shows_nowhere(servers: Pair) -> None:
         connection = connect()
         try:
             # A server's threads are used again: what a new connection begins with is what another one left.
+            rows(connection, "SELECT 1 FOR UPDATE")
             rows(connection, "SELECT 1")
             for statement in statements:
                 # Some fail, and are asked about too.

@@ -316,8 +316,8 @@ class ProxyConfig(Section):
     )
     reuse_connections: bool = Field(
         default=True,
-        description="Whether a new session may log in on the connection to MariaDB that an ended one from "
-        "the same address has left. Without, each has new ones of its own, and connects more slowly.",
+        description="Whether a new session may log in on the connection to MariaDB that an ended one of "
+        "the same account and address has left; see docs/security.md. Without, each has new ones of its own.",
     )
     write_wait_ms: int = Field(
         default=15_000,

@@ -21,7 +21,8 @@ rest are pure functions and small state machines that are fed bytes. The binary 
 | `response_status`, `result_rows` | what a response said; runs of rows, for the tracker |
 | `transport`, `client` | `PacketStream`; `Connection`, `Result` |
 | `binary`, `prepared_client` | bound values, typed rows; `execute`: one prepared statement |
-| `session_reset` | `reset_session`: a used connection as good as new |
+| `session_reset` | the steps between two sessions on a pooled connection |
+| `own_queries` | queries that no session variable changes |
 | `literals` | `literal`, `identifier`: quoting |
 | `proxy_protocol` | PROXY headers v1 and v2 |
 | `mimic` | typed result sets, through mysql-mimic (expensive to import) |

@@ -48,7 +48,7 @@ DEFAULT_CAPABILITIES = (
     | Capability.DEPRECATE_EOF
 )
 
-_ATTRIBUTES = {b"program_name": b"wolfscale"}
+ATTRIBUTES = {b"program_name": b"wolfscale"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -182,7 +182,7 @@ class Connection:
                         user=user.encode(),
                         answer=scramble(sha1_password, greeting.salt) if sha1_password else b"",
                         database=(database or "").encode(),
-                        attributes=_ATTRIBUTES,
+                        attributes=ATTRIBUTES,
                     )
                 )
             )
@@ -225,7 +225,7 @@ class Connection:
             await self.packets.command(bytes((Command.QUERY,)) + text)
             results = []
             while True:
-                outcome = await self._read_result()
+                outcome = await self.read_result()
                 if not isinstance(outcome, Result):
                     exchange.over = True
                     raise parse_error(outcome)
@@ -294,8 +294,8 @@ class Connection:
     async def __aexit__(self, *exception: object) -> None:
         await self.aclose()
 
-    async def _read_result(self) -> Result | bytes:
-        """One result, or the payload of the error that came instead."""
+    async def read_result(self) -> Result | bytes:
+        """Read one result, or the payload of the error that came instead; within an `exchange`."""
         first = await read_past_progress(self.packets)
         if not first:
             raise RemoteProtocolError("an empty packet starts no result")

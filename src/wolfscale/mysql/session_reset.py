@@ -1,45 +1,190 @@
-"""A used connection made as good as new: everything that its last user left is gone."""
+"""The steps between two sessions on one connection, for the proxy's pool and the HTTP API's.
+
+COM_RESET_CONNECTION and COM_CHANGE_USER run `THD::change_user` (MariaDB sql/sql_class.cc). It ends the
+transaction, drops locks, handlers, temporary tables, prepared statements, user variables and the last values
+of sequences, and copies the session variables from the global ones. It leaves, and a stored function or a
+trigger can have changed:
+
+* the role, which `acl_authenticate` (sql/sql_acl.cc) replaces only with a default role: it is set to NONE;
+* the profiling history: a connection that has one is closed;
+* FOUND_ROWS(): a query without rows overwrites it;
+* the socket's timeouts and packet limits, copied from variables at connect and by SET: they are part of the
+  connection's identity, with its account, and a connection whose identity changes at the login is closed.
+
+Only COM_CHANGE_USER reads the account's privileges anew, so every session begins with it.
+"""
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
-from wolfscale.mysql.client import Connection
-from wolfscale.mysql.constants import Command
+from wolfscale.mysql.auth import scramble, sha1_of_password
+from wolfscale.mysql.client import ATTRIBUTES, Connection, Result
+from wolfscale.mysql.commands import ChangeUser
+from wolfscale.mysql.constants import NATIVE_PASSWORD, UTF8MB4_GENERAL_CI, Command
 from wolfscale.mysql.errors import RemoteProtocolError
-from wolfscale.mysql.results import ERROR_HEADER, OK_HEADER, parse_error
+from wolfscale.mysql.handshake import parse_auth_switch
+from wolfscale.mysql.own_queries import NO_ROWS, in_utf8, select
+from wolfscale.mysql.results import EOF_HEADER, ERROR_HEADER, OK_HEADER, parse_error
+from wolfscale.mysql.transport import PacketStream
+
+_QUERY = bytes((Command.QUERY,))
+_RESET = bytes((Command.RESET_CONNECTION,))
+_IDENTITY = (
+    "CONCAT_WS(',',CURRENT_USER(),@@max_allowed_packet,@@net_buffer_length,@@net_read_timeout,"
+    "@@net_retry_count,@@net_write_timeout,@@init_connect)"
+)
+END_SESSION = (
+    _QUERY + select(_IDENTITY, "LENGTH(@@init_connect)+@@GLOBAL.max_user_connections>0"),
+    _RESET,
+    _QUERY + b"SET ROLE NONE",
+    _QUERY + b"SET STATEMENT sql_select_limit=1 FOR SHOW PROFILES",
+)
+"""These commands end a session; `parse_ended` reads their rows."""
 
 
-async def reset_session(
-    connection: Connection, statements: Sequence[str] = (), *, database: str | None = None
-) -> None:
-    """Reset a connection, and run statements without rows on it, all sent at once.
+class Ended(NamedTuple):
+    """A connection whose session has ended without leaving anything.
 
-    Transactions, locks, temporary tables, user and session variables are dropped; the default database stays
-    as it was where none is given. Serves as a test whether the connection is still there, too.
+    Attributes:
+        identity: its account and its socket's settings, for `identity_check`.
+        is_restricted: its server runs `init_connect` for new connections, or counts those of each account.
+    """
 
-    Args:
-        connection: idle.
-        statements: such as SET.
-        database: the default database from here on.
+    identity: bytes
+    is_restricted: bool
+
+
+def parse_ended(results: Sequence[Sequence[Sequence[bytes | None]]]) -> Ended | None:
+    """Read the rows of each of `END_SESSION`; None means that the connection must be closed."""
+    match results:
+        case [[[bytes(identity), restricted]], _, _, []]:
+            return Ended(identity, restricted != b"0")
+    return None
+
+
+def identity_check(identity: bytes) -> bytes:
+    """Build the command that follows the next login: a row means that the connection must be closed.
+
+    Without a row it also makes FOUND_ROWS() 0.
+    """
+    return _QUERY + f"SELECT 1 FROM DUAL WHERE {in_utf8(_IDENTITY)}<>X'{identity.hex()}' LIMIT 1".encode()
+
+
+def queue_change_user(packets: PacketStream, command: ChangeUser, sha1: bytes, challenge: bytes) -> None:
+    """Queue a login together with its authentication response, since a server repeats its challenge."""
+    packets.queue(command.build(), sequence=0)
+    packets.queue(scramble(sha1, challenge), sequence=2)
+
+
+async def read_change_user(packets: PacketStream, challenge: bytes) -> bytes:
+    """Read the server's side of a login that `queue_change_user` has sent, and return its OK packet.
+
+    Raises: as `expect_ok`.
+    """
+    payload = await packets.read()
+    if payload[:1] == bytes((EOF_HEADER,)):
+        switch = parse_auth_switch(payload)
+        if switch.plugin != NATIVE_PASSWORD or switch.salt != challenge:
+            raise RemoteProtocolError("the server asks something else than before")
+        payload = await packets.read()
+    return expect_ok(payload)
+
+
+def expect_ok(payload: bytes) -> bytes:
+    """Return a packet that is the OK at the end of a login.
 
     Raises:
-        ServerError: the first error that a step gave; those behind it may have been done.
-        ConnectionLost: it is gone, and closed now.
+        ServerError: the server has refused.
+        RemoteProtocolError: it says something else.
     """
-    commands = [bytes((Command.RESET_CONNECTION,))]
-    commands += [bytes((Command.QUERY,)) + statement.encode() for statement in statements]
+    if payload[:1] == bytes((ERROR_HEADER,)):
+        raise parse_error(payload)
+    if payload[:1] != bytes((OK_HEADER,)):
+        raise RemoteProtocolError("the server's login ended in no OK packet")
+    return payload
+
+
+async def begin_first_session(connection: Connection, setup: str, database: str | None) -> None:
+    """Prepare a new connection, without what `init_connect` has set on it.
+
+    Args:
+        connection: has just logged in.
+        setup: a statement such as SET.
+        database: the default database; None: there is none.
+
+    Raises:
+        ServerError: the server refused the statement or the database.
+        ConnectionLost: it is gone. After either the connection is closed.
+    """
+    async with connection.exchange() as exchange:
+        await _run(connection, [_RESET, _QUERY + NO_ROWS, *_beginning(setup, database)])
+        exchange.over = True
+
+
+async def end_session(connection: Connection) -> None:
+    """Have the server release all that a session holds, without waiting: `begin_next_session` must follow.
+
+    Raises:
+        ConnectionLost: the connection is gone, and closed now.
+    """
+    async with connection.exchange() as exchange:
+        await _send(connection, END_SESSION)
+        exchange.over = True
+
+
+async def begin_next_session(
+    connection: Connection, setup: str, database: str | None, *, user: str, password: str
+) -> bool:
+    """Log in again after `end_session`, in one round trip; false means that the connection was closed.
+
+    Args:
+        connection: logged in by mysql_native_password.
+        setup: as for `begin_first_session`.
+        database: likewise.
+        user: the same as before.
+        password: that account's.
+
+    Raises: as `begin_first_session`; the server may also refuse the login.
+    """
+    packets, challenge = connection.packets, connection.greeting.salt
+    login = ChangeUser(
+        user=user.encode(),
+        collation=UTF8MB4_GENERAL_CI,
+        plugin=NATIVE_PASSWORD.encode(),
+        attributes=ATTRIBUTES,
+    )
+    async with connection.exchange() as exchange:
+        ended = parse_ended([await _read_rows(connection) for _ in END_SESSION])
+        if ended is not None:
+            commands = [identity_check(ended.identity), *_beginning(setup, database)]
+            queue_change_user(packets, login, sha1_of_password(password), challenge)
+            await _send(connection, commands)
+            await read_change_user(packets, challenge)
+            exchange.over = not any([await _read_rows(connection) for _ in commands])
+    return exchange.over
+
+
+def _beginning(setup: str, database: str | None) -> list[bytes]:
+    commands = [_QUERY + setup.encode()]
     if database is not None:
         commands.append(bytes((Command.INIT_DB,)) + database.encode(errors="surrogateescape"))
-    failure = None
-    async with connection.exchange() as exchange:
-        for command in commands:
-            connection.packets.queue(command, sequence=0)
-        await connection.packets.flush()
-        for _ in commands:
-            payload = await connection.packets.read()
-            if payload[:1] == bytes((ERROR_HEADER,)):
-                failure = failure or parse_error(payload)
-            elif payload[:1] != bytes((OK_HEADER,)):
-                raise RemoteProtocolError("a statement of a session's reset gave rows")
-        exchange.over = True
-    if failure is not None:
-        raise failure
+    return commands
+
+
+async def _run(connection: Connection, commands: Sequence[bytes]) -> None:
+    await _send(connection, commands)
+    for _ in commands:
+        await _read_rows(connection)
+
+
+async def _send(connection: Connection, commands: Sequence[bytes]) -> None:
+    for command in commands:
+        connection.packets.queue(command, sequence=0)
+    await connection.packets.flush()
+
+
+async def _read_rows(connection: Connection) -> list[list[bytes]]:
+    result = await connection.read_result()
+    if not isinstance(result, Result):
+        raise parse_error(result)
+    return [[(value or "").encode(errors="surrogateescape") for value in row] for row in result.rows]

@@ -1,14 +1,15 @@
 """A few connections that are used again and again; each belongs to an epoch and ends with it."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 import trio
 
 from wolfscale.api.errors import ApiError
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
-from wolfscale.mysql.session_reset import reset_session
+from wolfscale.mysql.session_reset import begin_first_session, begin_next_session, end_session
+from wolfscale.replication.mariadb.process import Account
 
 
 class Pool:
@@ -18,10 +19,14 @@ class Pool:
 
     Args:
         open_connection: logs in, for an epoch.
+        account: the only one that they log in to.
         size: connections at most.
     """
 
-    def __init__(self, open_connection: Callable[[int], Awaitable[Connection]], *, size: int) -> None:
+    def __init__(
+        self, open_connection: Callable[[int], Awaitable[Connection]], account: Account, *, size: int
+    ) -> None:
+        self._account = account
         self._open = open_connection
         self._slots = trio.Semaphore(size)
         self._idle: list[Connection] = []
@@ -47,31 +52,31 @@ class Pool:
             ServerError: the server refused the log-in, the statement or the database.
             ConnectionLost, RemoteProtocolError, OSError: there is no server.
         """
+        user, password = self._account.user, self._account.password
         while self._idle:
             connection = self._idle.pop()
-            if connection.closed or self._epochs[connection] != epoch:
-                await self._drop(connection)
-                continue
             try:
-                await self._set_up(connection, setup, database)
+                if self._epochs[connection] != epoch:
+                    await self._drop(connection)
+                elif await begin_next_session(connection, setup, database, user=user, password=password):
+                    return connection
             except (ConnectionLost, RemoteProtocolError):
                 continue  # it had ended while nobody looked
-            return connection
+            except ServerError:
+                break  # a new connection says why, and the others stay
+            finally:
+                self._forget_if_closed(connection)
         connection = await self._open(epoch)
         self._epochs[connection] = epoch
-        await self._set_up(connection, setup, database)
+        try:
+            await begin_first_session(connection, setup, database)
+        finally:
+            self._forget_if_closed(connection)
         return connection
 
-    async def _set_up(self, connection: Connection, setup: str, database: str | None) -> None:
-        try:
-            await reset_session(connection, [setup], database=database)
-        except ServerError:
-            # Usable still, but it is not worth a rule which of the steps was done.
-            await self._drop(connection)
-            raise
-        except BaseException:
+    def _forget_if_closed(self, connection: Connection) -> None:
+        if connection.closed:
             self._epochs.pop(connection, None)
-            raise
 
     def epoch_of(self, connection: Connection) -> int:
         """The epoch in which a connection was opened."""
@@ -79,10 +84,7 @@ class Pool:
 
     @asynccontextmanager
     async def using(self, connection: Connection) -> AsyncIterator[None]:
-        """Use a connection, and keep it for the next request, which resets it.
-
-        Not after an error that nobody answers with: it may hold locks until then.
-        """
+        """Use a connection, then reset it and keep it; not after an error that nobody answers with."""
         kept = False
         try:
             yield
@@ -91,6 +93,10 @@ class Pool:
             kept = True
             raise
         finally:
+            if kept:
+                # Its statements may have been committed, which must be reported whatever happens here.
+                with suppress(ConnectionLost), trio.move_on_after(1, shield=True):
+                    await end_session(connection)
             if kept and not connection.closed:
                 self._idle.append(connection)
             else:

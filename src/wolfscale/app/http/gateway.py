@@ -153,9 +153,9 @@ class Gateway:
         self._node_account = node_account
         self._committed = CommittedSequence(node.log)
         # Apart, so that slow reads never keep writes waiting.
-        self._writers = Pool(self._open_leader, size=WRITING_CONNECTIONS)
-        self._leader_readers = Pool(self._open_leader, size=LEADER_READING_CONNECTIONS)
-        self._replicas = Pool(self._open_replica, size=REPLICA_CONNECTIONS)
+        self._writers = Pool(self._open_leader, account, size=WRITING_CONNECTIONS)
+        self._leader_readers = Pool(self._open_leader, account, size=LEADER_READING_CONNECTIONS)
+        self._replicas = Pool(self._open_replica, account, size=REPLICA_CONNECTIONS)
 
     async def run(self) -> None:
         """Close connections that belong to an earlier term, until cancelled."""

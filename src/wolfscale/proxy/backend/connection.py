@@ -11,7 +11,9 @@ from wolfscale.mysql.constants import Command, Status
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.framing import packet
+from wolfscale.mysql.own_queries import NO_ROWS, select
 from wolfscale.mysql.results import Column, parse_column, parse_text_row
+from wolfscale.mysql.session_reset import identity_check
 from wolfscale.mysql.tracker import ResponseTracker
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.timeouts import TIMEOUT_VARIABLES, Timeouts
@@ -38,6 +40,8 @@ _NOTHING = bytes((Command.STMT_CLOSE,)) + bytes(4)
 _QUIT = bytes((Command.QUIT,))
 _NO_PROFILING = _QUERY + b"SET profiling=0"
 _PROFILING = _QUERY + b"SET profiling=1"
+_ASK_AT_FIRST = tuple(_QUERY + sql for sql in (ASK_MISREPORTED, NO_ROWS, b"DO 0"))
+"""The last two leave FOUND_ROWS() and ROW_COUNT() as a new connection has them."""
 _TIMEOUT_NAMES = frozenset(name.encode() for name in TIMEOUT_VARIABLES)
 _IN_TRANS = int(Status.IN_TRANS)
 
@@ -67,13 +71,13 @@ class BackendConnection:
         runs_again: what runs on it may have run on a former leader, see `second_runs`.
         may_have_logged: since it told a GTID, a statement has failed that may have committed something, and
             errors tell none.
+        may_have_run_programs: it has run more than plain reads, SETs and transaction control.
         version: of its server.
         used: when the last command on it began, by the monotonic clock.
         interrupted: when a client last had its statement interrupted (KILL), by the same clock.
         sandboxed: the account's password has expired, and only the leader is of use: there it can be changed.
         profiles: its server profiles what runs on it, but for what is the proxy's own.
-        asked: the user of its last log-in, and the challenge that the server sent for the password, if it was
-            of mysql_native_password: it will be the same one next time.
+        challenge: what the server has sent for mysql_native_password, if it has: it sends the same again.
     """
 
     def __init__(
@@ -108,12 +112,13 @@ class BackendConnection:
         self.committed_before = 0
         self._heads = heads_of(packets.stream)
         self.may_have_logged = False
+        self.may_have_run_programs = False
         self.runs_again = False
         self.used = time.monotonic()
         self.interrupted = 0.0
         self.sandboxed = False
         self.profiles = False
-        self.asked: tuple[bytes, bytes] | None = None
+        self.challenge = b""
 
     @property
     def committed_sequence(self) -> int:
@@ -176,7 +181,7 @@ class BackendConnection:
         settings: Sequence[bytes] = (),
         *,
         log_in: Callable[[], Awaitable[None]] | None = None,
-        again: bool = False,
+        identity: bytes | None = None,
     ) -> None:
         """Have it track what the proxy needs to know and, beside the leader, refuse changes of data.
 
@@ -185,33 +190,37 @@ class BackendConnection:
         Args:
             settings: further commands, sent with it.
             log_in: reads the rest of a log-in whose packets are queued, so that all goes at once.
-            again: another session has had it.
+            identity: what a pooled connection had before this login.
 
         Raises:
-            ServerError: the server refused, which no account is denied: an unusual server; or `again`, and it
-                has something for new connections alone.
-            ConnectionLost: it is gone.
+            ServerError: the server refused, which no account is denied: an unusual server; or the password of
+                a pooled connection's account has expired.
+            ConnectionLost: it is gone, or has another identity now.
         """
         self.profiles = False
         self.postponed = ()
-        setup = (_QUERY + setup_statement(self.version, read_only=not self.leader, again=again), *settings)
-        if self.tells_each_option:
-            await self.run_all(setup, log_in=log_in)
+        first = _QUERY + NO_ROWS if identity is None else identity_check(identity)
+        commands = (first, _QUERY + setup_statement(self.version, read_only=not self.leader), *settings)
+        try:
+            results = await self.run_all(
+                commands if self.tells_each_option else (*commands, *_ASK_AT_FIRST), log_in=log_in
+            )
+        except ServerError as error:
+            # Before an expired password is changed, MariaDB takes SET only.
+            if error.errno != Errno.MUST_CHANGE_PASSWORD or identity is not None:
+                raise
         else:
-            try:
-                answers = await self.run_all((*setup, _QUERY + ASK_MISREPORTED), log_in=log_in)
-            except ServerError as error:
-                # Before an expired password is changed, MariaDB takes SET only.
-                if error.errno != Errno.MUST_CHANGE_PASSWORD or settings:
-                    raise
-            else:
-                self.variables |= misreported_variables(answers[-1][0])
+            if results[0]:
+                self.close()
+                raise ConnectionLost("a pooled connection has another account or other limits than a new one")
+            if not self.tells_each_option:
+                self.variables |= misreported_variables(results[len(commands)][0])
         self.statement_ids.clear()
         self.types_sent.clear()
 
     def for_next_session(self) -> "BackendConnection":
         """The same connection, of which nothing is known that a session leaves; this one is used no more."""
-        return BackendConnection(
+        again = BackendConnection(
             self.packets,
             capabilities=self.capabilities,
             status=int(Status.AUTOCOMMIT),
@@ -220,6 +229,8 @@ class BackendConnection:
             leader=self.leader,
             server_version=self.server_version,
         )
+        again.challenge = self.challenge
+        return again
 
     @property
     def tells_each_option(self) -> bool:
@@ -250,6 +261,9 @@ class BackendConnection:
 
     async def ask(self, query: bytes) -> tuple[bytes | None, ...]:
         """The one row of a question between the client's statements, whose newest status stays.
+
+        Args:
+            query: as `wolfscale.mysql.own_queries.select` builds it.
 
         Raises: as `run`.
         """
@@ -373,15 +387,15 @@ class BackendConnection:
         """The variables that nobody may set and a stored program has set on it."""
         return WATCHED_VARIABLES.intersection(self.variables)
 
-    async def value(self, sql: str) -> bytes | None:
-        """The first value of the first row of a query of the proxy's own.
+    async def value(self, expression: str) -> bytes | None:
+        """Ask for the value of an expression, as text in UTF-8.
 
         Raises:
             ServerError: its error.
             ConnectionLost: it is gone.
         """
-        rows = await self.run((_QUERY + sql.encode(),))
-        return rows[0][0] if rows and rows[0] else None
+        [[value]] = await self.run((_QUERY + select(expression),))
+        return value
 
     async def abort(self) -> None:
         """Close at once; also when cancelled."""

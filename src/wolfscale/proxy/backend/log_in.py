@@ -17,11 +17,13 @@ from wolfscale.mysql.handshake import (
     parse_auth_switch,
     parse_greeting,
 )
-from wolfscale.mysql.results import EOF_HEADER, ERROR_HEADER, OK_HEADER, parse_error
+from wolfscale.mysql.results import EOF_HEADER
+from wolfscale.mysql.session_reset import expect_ok, queue_change_user, read_change_user
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import RECEIVE_BYTES, BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
 from wolfscale.proxy.backend.server_tls import begin_tls
+from wolfscale.proxy.backend.spare_connections import Spare
 
 CLEAR_TEXT = frozenset({"dialog", "mysql_clear_password"})
 """Client plugins whose answer is the password itself, ended by a NUL byte."""
@@ -85,46 +87,42 @@ async def log_in(
 
 
 async def log_in_again(
-    connection: BackendConnection,
-    credentials: Credentials,
-    settings: Sequence[bytes] = (),
-    *,
-    database: bytes = b"",
+    spare: Spare, credentials: Credentials, settings: Sequence[bytes] = (), *, database: bytes = b""
 ) -> tuple[BackendConnection, bytes]:
-    """Log in as another client on a connection whose session has ended.
+    """Log in on a pooled connection.
 
     Args:
-        connection: nothing is left on it.
+        spare: fits the client.
         credentials: the client's.
         settings: commands that its session begins with.
         database: its default schema, in the client's character set; empty: none.
 
     Returns:
-        It, and the OK packet that the log-in ended in.
+        The connection, and the OK packet that the login ended in.
 
-    Raises: as `log_in`, and where the server has something for new connections alone; it is closed then.
+    Raises: as `log_in`, and `ConnectionLost` where it is not as a new one would be; it is closed then.
     """
-    packets = connection.packets
-    again = connection.for_next_session()
-    user, sha1 = credentials.response.user, credentials.sha1_password
-    settings = (*_of_log_in(credentials.response.capabilities), *settings)
-    ok = challenge = b""
+    packets, challenge, sha1 = spare.connection.packets, spare.connection.challenge, credentials.sha1_password
+    again = spare.connection.for_next_session()
+    ok = b""
 
-    async def read_ok() -> None:
+    async def read_login() -> None:
         nonlocal ok
-        ok = await _read_answered(packets, challenge)
+        ok = ok or await read_change_user(packets, challenge)
+        if database:
+            ok = expect_ok(await packets.read())
 
     try:
-        if connection.asked is not None and connection.asked[0] == user and sha1:
-            # The server will ask what it has asked before. So all goes at once, which saves two journeys.
-            again.asked, challenge = connection.asked, connection.asked[1]
-            packets.queue(_change_of_user(credentials, database), sequence=0)
-            packets.queue(scramble(sha1, challenge), sequence=2)
-            await again.setup(settings, log_in=read_ok, again=True)
+        if challenge and sha1:
+            # All goes at once, which saves two round trips.
+            queue_change_user(packets, _change_of_user(credentials), sha1, challenge)
         else:
-            ok, challenge = await _change_user(packets, credentials, database)
-            again.asked = (user, challenge) if challenge else None
-            await again.setup(settings, again=True)
+            ok, again.challenge = await _change_user(packets, credentials)
+        if database:
+            # Not with COM_CHANGE_USER, after whose failure the server sleeps for a second.
+            packets.queue(bytes((Command.INIT_DB,)) + database, sequence=0)
+        settings = (*_of_log_in(credentials.response.capabilities), *settings)
+        await again.setup(settings, log_in=read_login, identity=spare.identity)
     except BaseException:
         await packets.aclose_forcefully()
         raise
@@ -143,36 +141,21 @@ def _of_log_in(capabilities: int) -> tuple[bytes, ...]:
     )
 
 
-def _change_of_user(credentials: Credentials, database: bytes = b"") -> bytes:
+def _change_of_user(credentials: Credentials) -> ChangeUser:
     """COM_CHANGE_USER without an answer, so that the server sends its challenge."""
     response = credentials.response
     return ChangeUser(
         user=response.user,
-        database=database,
         collation=response.collation,
         plugin=NATIVE_PASSWORD.encode(),
         attributes=response.attributes,
-    ).build()
+    )
 
 
-async def _change_user(
-    packets: PacketStream, credentials: Credentials, database: bytes = b""
-) -> tuple[bytes, bytes]:
+async def _change_user(packets: PacketStream, credentials: Credentials) -> tuple[bytes, bytes]:
     """Become the client; as `_finish`."""
-    await packets.command(_change_of_user(credentials, database))
+    await packets.command(_change_of_user(credentials).build())
     return await _finish(packets, credentials)
-
-
-async def _read_answered(packets: PacketStream, challenge: bytes) -> bytes:
-    """Read a server's question that has been answered already, and its OK; that one."""
-    payload = await packets.read()
-    if payload[:1] == bytes((EOF_HEADER,)):
-        switch = parse_auth_switch(payload)
-        if switch.plugin != NATIVE_PASSWORD or switch.salt != challenge:
-            raise RemoteProtocolError("the server asks something else than before")
-        payload = await packets.read()
-    _expect_ok(payload)
-    return payload
 
 
 async def _finish(packets: PacketStream, credentials: Credentials) -> tuple[bytes, bytes]:
@@ -188,21 +171,7 @@ async def _finish(packets: PacketStream, credentials: Credentials) -> tuple[byte
         challenge = switch.salt if switch.plugin == NATIVE_PASSWORD else b""
         await packets.write(_answer_to(switch, credentials))
         payload = await packets.read()
-    _expect_ok(payload)
-    return payload, challenge
-
-
-def _expect_ok(payload: bytes) -> None:
-    """Raise unless a server has ended a log-in with its OK.
-
-    Raises:
-        ServerError: it has refused.
-        RemoteProtocolError: it says something else.
-    """
-    if payload[:1] == bytes((ERROR_HEADER,)):
-        raise parse_error(payload)
-    if payload[:1] != bytes((OK_HEADER,)):
-        raise RemoteProtocolError("the server's log-in ended in no OK packet")
+    return expect_ok(payload), challenge
 
 
 def _answer_to(switch: AuthSwitch, credentials: Credentials) -> bytes:

@@ -4,6 +4,7 @@ import functools
 from collections.abc import Mapping, Sequence
 
 from wolfscale.mariadb_versions import STORAGE_ENGINE, TRANSACTION_VARIABLES, Version
+from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.timeouts import TIMEOUT_VARIABLES
 from wolfscale.proxy.rules.refusals import WATCHED_VARIABLES
 
@@ -38,14 +39,15 @@ _OURS = ",".join(
 )
 
 _USUAL_NAMES = {b"storage_engine": b"default_storage_engine", b"transaction_isolation": b"tx_isolation"}
+_TRACKED = frozenset(
+    (*f"{TRACKED_VARIABLES},{_OURS}".split(","), "storage_engine", "tx_isolation", "transaction_isolation")
+)
 
 MISREPORTED_VARIABLES = frozenset({"SQL_AUTO_IS_NULL", "SKIP_REPLICATION"})
 """Some versions tell them as `autocommit`, like `CHECKS`. They have to be known after each SET."""
 _MISREPORTED = ("skip_replication", "sql_auto_is_null", *CHECKS)
-ASK_MISREPORTED = (
-    f"SELECT FOUND_ROWS(), ROW_COUNT(), {', '.join('@@' + name for name in _MISREPORTED)} LIMIT 1".encode()
-)
-"""Asks for them, and for what this query changes; with a LIMIT, since sql_select_limit may be 0."""
+ASK_MISREPORTED = select("FOUND_ROWS()", "ROW_COUNT()", *(f"@@{name}+0" for name in _MISREPORTED))
+"""Asks for them, and for what this query changes."""
 
 # A server that lacks one of them refuses the whole list. This one runs on whichever leads later.
 _ENGINE_UNTIL = STORAGE_ENGINE.until[0] if STORAGE_ENGINE.until else ""
@@ -60,24 +62,21 @@ KEEP_TRACKING = (
 
 
 @functools.lru_cache(maxsize=16)
-def setup_statement(version: Version, *, read_only: bool, again: bool = False) -> bytes:
+def setup_statement(version: Version, *, read_only: bool) -> bytes:
     """What a connection begins with, so that its server tells what the proxy needs to know.
 
     Args:
         version: the server's.
         read_only: it takes no changes of data.
-        again: the connection has had a session before. Refused (1231) where the server does something at new
-            connections only.
     """
     # By the name that causes no warning: the client would be shown it.
     prefix = "transaction" if TRANSACTION_VARIABLES.is_in(version) else "tx"
     engine = ",storage_engine" if STORAGE_ENGINE.is_in(version) else ""
     tracked = f"{TRACKED_VARIABLES},{_OURS}{engine},{prefix}_isolation"
-    sql_mode = "IF(@@init_connect='',@@sql_mode,'new')" if again else "@@sql_mode"
     # Setting these to themselves makes the server tell them once, since it tells changes only.
     sql = (
         f"SET SESSION session_track_system_variables='{tracked}', "
-        f"sql_mode={sql_mode}, character_set_client=@@character_set_client, "
+        "sql_mode=@@sql_mode, character_set_client=@@character_set_client, "
         "sql_auto_is_null=@@sql_auto_is_null, default_storage_engine=@@default_storage_engine, "
         f"{prefix}_isolation=@@{prefix}_isolation, "
         + ", ".join(f"{name}=@@{name}" for name in TIMEOUT_VARIABLES)
@@ -85,6 +84,11 @@ def setup_statement(version: Version, *, read_only: bool, again: bool = False) -
     if read_only:
         sql += f", {prefix}_read_only=1"
     return sql.encode()
+
+
+def is_tracked(name: str) -> bool:
+    """Tell whether servers report each change of a variable, by any of its names."""
+    return name.lower() in _TRACKED
 
 
 def by_usual_names(told: Mapping[bytes, bytes]) -> dict[bytes, bytes]:

@@ -53,6 +53,7 @@ class Connections:
         reader: to the local MariaDB, read-only; None while there is none.
         writer: to the leader's of one term; None while there is none.
         killed: the session is being ended: what it runs must not be begun again elsewhere.
+        reusable: the session has done only what a reset is known to undo, so its connections may be pooled.
         passing_on: a command is on its way to the leader, or runs there, that cannot be sent again.
         waits: what the session waits for.
         backends: where the servers are.
@@ -76,6 +77,7 @@ class Connections:
         self.writer = first if first.leader else None
         self.credentials = credentials
         self.killed = False
+        self.reusable = True
         self.passing_on = False
         self.failed_replicas = 0
         self.waits = Waits()
@@ -397,16 +399,16 @@ class Connections:
         self.writer = self.reader = None
         self._statistics.released_connections += held
 
-    async def aclose(self, *, spare: bool = False, local: bool = True, plain: bool = False) -> None:
+    async def aclose(self, *, spare: bool = False, local: bool = True) -> None:
         """Close both, politely if they live.
 
         Args:
             spare: other sessions may have them, if nothing lives on them.
             local: also one to the server beside the node.
-            plain: as `SpareConnections.keep`.
         """
+        spare = spare and self.reusable
         for connection in (self.writer, self.reader):
             if connection is not None and not (
-                spare and await self._opening.leave(connection, self.credentials, local=local, plain=plain)
+                spare and await self._opening.leave(connection, self.credentials, local=local)
             ):
                 await connection.quit()

@@ -9,6 +9,7 @@ import contextlib
 from dataclasses import replace
 
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
+from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.rewrites.row_counts import StatementCounts
@@ -18,7 +19,7 @@ from wolfscale.proxy.state.routing import RoutingFacts
 
 _NOT_BEGUN = "42"
 """How the states begin of errors that a statement gets before it is carried out: FOUND_ROWS() stands."""
-_ASK = b"SELECT FOUND_ROWS(), ROW_COUNT(), @@warning_count, @@error_count"
+_ASK = select("FOUND_ROWS()", "ROW_COUNT()", "@@warning_count", "@@error_count")
 
 
 class EarlierAnswers:

@@ -80,7 +80,7 @@ class Freshness:
                 trio.move_on_after(self._bounds.replica_seconds),
                 contextlib.suppress(ConnectionLost, ServerError),
             ):
-                position = await writer.value("SELECT @@GLOBAL.gtid_binlog_pos") or b""
+                position = await writer.value("@@GLOBAL.gtid_binlog_pos") or b""
                 return max(sequence_of(item) for item in position.decode().split(","))
         if self._backends.views.current.elsewhere:
             # What the server showed that was read from before, only a majority knows for sure.

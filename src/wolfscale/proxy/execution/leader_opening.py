@@ -52,26 +52,20 @@ class LeaderOpening:
         given, gtid = connection.given_insert_id
         self.given_insert_id = given if gtid == connection.last_gtid else 0
 
-    async def leave(
-        self, connection: BackendConnection, credentials: Credentials, *, local: bool, plain: bool
-    ) -> bool:
+    async def leave(self, connection: BackendConnection, credentials: Credentials, *, local: bool) -> bool:
         """Leave one of the session's connections to other sessions if nothing lives on it; say whether.
 
         Args:
             connection: the one.
             credentials: the client's.
             local: also if it is one to the server beside the node.
-            plain: as `SpareConnections.keep`.
         """
-        is_local = self._is_local(connection)
+        is_local = not connection.leader or self._backends.views.current.is_leader
         return (
             (local or not is_local)
             and self._is_free(connection, credentials)
-            and await self._spare_connections.keep(connection, credentials, local=is_local, plain=plain)
+            and await self._spare_connections.keep(connection, credentials, local=is_local)
         )
-
-    def _is_local(self, connection: BackendConnection) -> bool:
-        return not connection.leader or self._backends.views.current.is_leader
 
     def _is_free(self, connection: BackendConnection, credentials: Credentials) -> bool:
         facts = self._facts
@@ -151,7 +145,7 @@ class LeaderOpening:
             if journal.pending_in_utf8(0, leader=True) or self._facts.profiles:
                 known, settings = 0, []  # `tell_settings` knows how
             with contextlib.suppress(ConnectionLost, ServerError, RemoteProtocolError):
-                writer, _ = await log_in_again(spare.connection, credentials, settings)
+                writer, _ = await log_in_again(spare, credentials, settings)
                 writer.applied_settings = known
                 return writer
         return None

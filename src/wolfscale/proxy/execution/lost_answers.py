@@ -14,9 +14,10 @@ from wolfscale.mysql.binlog.rows import ChangedRows, WrittenGroup, changed_rows
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import literal
+from wolfscale.mysql.own_queries import select
 from wolfscale.mysql.results import Ok, build_ok
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.backend.connection import MOST_ROWS, BackendConnection
 from wolfscale.proxy.backend.requests import CommandCutShort
 from wolfscale.proxy.backend.response import ClientGone
 from wolfscale.proxy.backend.tracked_variables import CHANGES_OF_COMMITS
@@ -183,18 +184,22 @@ class LostAnswers:
         if self._settings.journal.lives_on_leader:
             return None  # the session ends with its next statement, which says why
         where = f"TABLE_SCHEMA={literal(change.table.schema)} AND TABLE_NAME={literal(change.table.name)}"
-        columns = (
-            "SELECT COLUMN_NAME, COLUMN_TYPE, EXTRA LIKE '%auto_increment%' FROM information_schema.COLUMNS "
-            f"WHERE {where} ORDER BY ORDINAL_POSITION"
+        columns = select(
+            *("COLUMN_NAME", "COLUMN_TYPE", "EXTRA LIKE '%auto_increment%'"),
+            rest=f"FROM information_schema.COLUMNS WHERE {where} ORDER BY ORDINAL_POSITION",
+            limit=MOST_ROWS,
+            reads_tables=True,
         )
-        keys = (
-            "SELECT INDEX_NAME, COLUMN_NAME FROM information_schema.STATISTICS "
-            f"WHERE {where} AND NOT NON_UNIQUE"
+        keys = select(
+            *("INDEX_NAME", "COLUMN_NAME"),
+            rest=f"FROM information_schema.STATISTICS WHERE {where} AND NOT NON_UNIQUE",
+            limit=MOST_ROWS,
+            reads_tables=True,
         )
         try:
             writer = await self._connections.leader()
             await self._connections.bring_up_to_date(writer)
-            found, parts = await writer.run_all((_QUERY + columns.encode(), _QUERY + keys.encode()))
+            found, parts = await writer.run_all((_QUERY + columns, _QUERY + keys))
         except (ProxyError, ServerError, ConnectionLost):
             return None
         by_key: dict[bytes | None, set[str]] = {}

@@ -12,6 +12,7 @@ from wolfscale import logs
 from wolfscale.mysql.constants import Status
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import CommandCutShort, NotCarriedOut
 from wolfscale.proxy.backend.response import PartlySent
@@ -309,7 +310,7 @@ class Outcomes:
         if not is_interruption(error) and statement.one_result and not statement.intent:
             return  # refused at its beginning, or rolled back at its end
         try:
-            [gtid] = await writer.ask(b"SELECT @@last_gtid")
+            [gtid] = await writer.ask(select("@@last_gtid"))
         except (ConnectionLost, ServerError) as lost:
             await self.on_lost(statement, lost)
         committed = sequence_of((gtid or b"").decode())
@@ -334,8 +335,8 @@ class Outcomes:
 
     async def _ask(self, writer: BackendConnection, variable: str) -> bytes:
         """A variable's value after a client's statement, whose FOUND_ROWS() and ROW_COUNT() are kept."""
-        query = f"SELECT {variable}, FOUND_ROWS(), ROW_COUNT(), LAST_INSERT_ID()"
-        value, found_rows, row_count, insert_id = await writer.ask(query.encode())
+        query = select(variable, "FOUND_ROWS()", "ROW_COUNT()", "LAST_INSERT_ID()")
+        value, found_rows, row_count, insert_id = await writer.ask(query)
         writer.last_insert_id = int(insert_id or 0)
         self._settings.on_counts(found_rows, row_count)
         return value or b""

@@ -38,7 +38,8 @@ from wolfscale.proxy.execution.second_runs import may_write_twice, reading_only
 from wolfscale.proxy.execution.table_checks import TableChecks
 from wolfscale.proxy.execution.user_variable_reads import UserVariableReads
 from wolfscale.proxy.execution.waits import LeaderWait
-from wolfscale.proxy.rules.statement import Effect, Kind, Statement
+from wolfscale.proxy.rules.statement import RUNS_PROGRAMS, Effect, Kind, Statement
+from wolfscale.proxy.state.reuse import is_reusable_after
 from wolfscale.proxy.state.routing import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 from wolfscale.proxy.state.tracking import SettingsTracker
@@ -345,6 +346,8 @@ class Runner:
         """Send a command and relay its response; false when it was declined and another must run it."""
         tracker, command = connection.tracker, request.command
         self.last = connection
+        connection.may_have_run_programs |= statement.kind in RUNS_PROGRAMS
+        self.connections.reusable &= is_reusable_after(statement)
         connection.committed_before = self.views.progress.committed_sequence
         connection.used = monotonic()
         if request.once:

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.errors import RefusedStatement
 from wolfscale.proxy.rules.refusals import CASCADES_IN_HISTORY
@@ -25,7 +26,7 @@ _QUERY = bytes((Command.QUERY,))
 _PLAIN_MODE = LexerMode()
 # The session's own settings would change what is shown. Not so character_set_results: MariaDB does not give
 # that its collation back afterwards, which clients see in each column's metadata.
-_SETTINGS = "SET STATEMENT sql_mode='',max_statement_time=0 FOR "
+_SETTINGS = "SET STATEMENT sql_mode='',max_statement_time=0,sql_big_selects=1 FOR "
 _TEMPORARY = re.compile(r"CREATE TEMPORARY (TABLE|SEQUENCE)\b")
 
 
@@ -118,10 +119,10 @@ class TableChecks:
             )
 
     async def _check_expressions(self, writer: BackendConnection, tables: LoggedTables) -> None:
-        # Without settings of its own, which the server would tell with the next answer: this is often asked.
+        # Without tracked settings that the server would tell with the next answer: this is often asked.
         settings = expression_settings(writer.version)
         differ = " OR ".join(f"@@{name}<>@@GLOBAL.{name}" for name in settings)
-        question = encode_sql(f"SELECT 1 FROM DUAL WHERE {differ}", self._settings.character_set)
+        question = select("1", rest=f"FROM DUAL WHERE {differ}")
         if tables.changes_expressions or await writer.run((_QUERY + question,)):
             names = ", ".join(name.lower() for name in settings)
             raise _refused(

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from wolfscale.mysql.auth import certificate_proof, scramble
 from wolfscale.mysql.buffer import PacketBuffer
-from wolfscale.mysql.constants import NATIVE_PASSWORD
+from wolfscale.mysql.constants import NATIVE_PASSWORD, Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.handshake import build_auth_switch, parse_auth_switch
@@ -354,7 +354,7 @@ async def verify(
         ConnectionLost: it is gone.
     """
     if any(account.trusts_the_socket for account in accounts):
-        current = await connection.value("SELECT CAST(CURRENT_USER() AS BINARY)") or b""
+        current = await connection.value("CURRENT_USER()") or b""
         accounts = matched(accounts, current.decode(errors="replace"))
     found = proven(accounts, proof)
     if found is None and proof.plugin == PARSEC:
@@ -385,10 +385,10 @@ async def verify(
 async def _own_account(connection: BackendConnection) -> Account:
     """A connection's account of parsec as its own server has it: each server salts the password by itself."""
     try:
-        shown = await connection.value("SHOW CREATE USER") or b""
+        [[shown]] = await connection.run((b"%cSHOW CREATE USER" % Command.QUERY,))
     except ServerError:
         shown = b""  # the password has expired
-    found = _PARSEC_ACCOUNT.search(shown.decode(errors="replace"))
+    found = _PARSEC_ACCOUNT.search((shown or b"").decode(errors="replace"))
     methods = (Method(PARSEC, found[1]),) if found else ()
     return Account(user="", host="", methods=methods)
 

@@ -1,11 +1,13 @@
 """COM_CHANGE_USER: a log-in in the middle of a session, relayed like the first one."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
 
 from msgspec.structs import replace
 
 from wolfscale.mysql.commands import ChangeUser
-from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.constants import Command
+from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.results import rewrite_ok
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import BackendConnection
@@ -13,9 +15,18 @@ from wolfscale.proxy.backend.credentials import Credentials
 from wolfscale.proxy.cluster.accounts import Proof
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import ProxyError
-from wolfscale.proxy.login.authentication import KeptChallenge, LeaderWanted, authenticate, prove
+from wolfscale.proxy.login.authentication import (
+    KeptChallenge,
+    LeaderWanted,
+    LogInRefused,
+    authenticate,
+    prove,
+)
 from wolfscale.proxy.login.client_tls import is_secure
 from wolfscale.proxy.login.restrictions import leader_only, refuse_node_account
+from wolfscale.proxy.sql.set_statement import role_command
+
+_IN_UTF8 = bytes((Command.QUERY,)) + b"SET NAMES utf8mb4"
 
 
 async def relay_change_user(
@@ -56,16 +67,20 @@ async def relay_change_user(
         proof.plugin = command.plugin.decode(errors="replace")
     secure = is_secure(client)
     kept = KeptChallenge(before.challenge, user, backends) if before.challenge else None
-    await _begin(connection, payload)
+
+    async def change(carrier: BackendConnection, *, final: bool) -> bytes:
+        # The session whose it was ends here; the next one must not get it with the first question.
+        carrier.postponed = ()
+        async with _without_role(carrier):
+            await carrier.packets.command(payload)
+            return await authenticate(client, carrier.packets, proof, secure=secure, final=final, kept=kept)
+
     try:
-        ok = await authenticate(
-            client, connection.packets, proof, secure=secure, final=connection.leader, kept=kept
-        )
+        ok = await change(connection, final=connection.leader)
     except LeaderWanted:
         await connection.abort()
         connection = await leader()
-        await _begin(connection, payload)
-        ok = await authenticate(client, connection.packets, proof, secure=secure, final=True, kept=kept)
+        ok = await change(connection, final=True)
     try:
         proven = await prove(backends, connection, user, proof)
     except ServerError as error:
@@ -81,7 +96,20 @@ async def relay_change_user(
     return connection, credentials, rewrite_ok(ok, connection.capabilities, before.client_capabilities)
 
 
-async def _begin(connection: BackendConnection, payload: bytes) -> None:
-    # The session whose it was ends here; the next one must not get it with the first question.
-    connection.postponed = ()
-    await connection.packets.command(payload)
+@asynccontextmanager
+async def _without_role(connection: BackendConnection) -> AsyncIterator[None]:
+    """Drop the role, which MariaDB would leave to the next account; a refused login gets it back."""
+    role = None
+    # An expired password allows the SET and not the query; an account that was dropped allows no SET ROLE.
+    with suppress(ServerError):
+        role = await connection.value("CURRENT_ROLE()")
+    with suppress(ServerError):
+        await connection.run((role_command(None),))
+    try:
+        yield
+    except LogInRefused:
+        if role is not None:
+            # The reset that follows a refusal restores the character set.
+            with suppress(ServerError, ConnectionLost):
+                await connection.run((_IN_UTF8, role_command(role)))
+        raise

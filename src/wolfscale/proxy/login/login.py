@@ -30,7 +30,7 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
 from wolfscale.proxy.backend.log_in import log_in_again
 from wolfscale.proxy.backend.server_tls import begin_tls
-from wolfscale.proxy.backend.spare_connections import Spare, SpareConnections
+from wolfscale.proxy.backend.spare_connections import SpareConnections
 from wolfscale.proxy.cluster.accounts import Account, Proof, Proven
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import ProxyError
@@ -145,8 +145,6 @@ class _LogIn:
         self._client = client
         self._recent_accounts = recent_accounts
         self._spare_connections = spare_connections
-        self._spare: Spare | None = None
-        """For this client, if it is one that can log in there."""
         self._backends = backends
         self._proxy_header = proxy_header
         self._packets: PacketStream | None = None
@@ -155,8 +153,6 @@ class _LogIn:
 
     async def aclose(self) -> None:
         """It came to nothing: close the connection to the server."""
-        if self._spare is not None:
-            self._spare_connections.put_back(self._spare)
         if self._packets is not None:
             await self._packets.aclose_forcefully()
 
@@ -164,9 +160,7 @@ class _LogIn:
         """Let the client answer a server's greeting."""
         client, recent = self._client, self._recent_accounts.greeting
         client.max_payload_bytes = MAX_LOG_IN_BYTES
-        if recent is not None:
-            await self._find_spare()
-        if recent is not None and self._spare is not None:
+        if recent is not None and await self._may_find_spare():
             # To a challenge that was used before, whoever has listened could repeat the answer.
             greeting = replace(recent, salt=new_salt())
         else:
@@ -182,13 +176,13 @@ class _LogIn:
         self._shared = response.capabilities & (offered | Capability.MYSQL | Capability.CONNECT_WITH_DB)
         self._asked = replace(response, capabilities=int(self._shared | Capability.SESSION_TRACK))
 
-    async def _find_spare(self) -> None:
-        """Take a connection to the server beside the node, if one is spare."""
+    async def _may_find_spare(self) -> bool:
+        """Tell whether the server beside the node can answer the login, and has a pooled connection."""
         if not self._spare_connections.has_local(self._proxy_header):
-            return
+            return False
         views = self._backends.views
-        if await wait_for_accounts(views) <= views.progress.applied_sequence and views.current.database_ready:
-            self._spare = self._spare_connections.take_local(self._proxy_header, views.current)
+        needed = await wait_for_accounts(views)
+        return needed <= views.progress.applied_sequence and views.current.database_ready
 
     async def _connect(self) -> None:
         """Connect to a server, and read its greeting."""
@@ -216,18 +210,17 @@ class _LogIn:
         """
         if self._packets is not None:
             return None
-        spare, self._spare = self._spare, None
-        asked, proof, known = self._asked, self._proof(), self._known()
-        if spare is not None and known is not None and spare.fits(asked.capabilities, tls=False):
-            credentials = self._credentials(known, proof, spare.connection)
-            try:
-                connection, ok = await log_in_again(spare.connection, credentials, database=asked.database)
-            except (ConnectionLost, ServerError, RemoteProtocolError):
-                pass
-            else:
-                return await self._let_in(ok, connection, known, credentials)
-        elif spare is not None:
-            self._spare_connections.put_back(spare)
+        asked, proof, known, view = self._asked, self._proof(), self._known(), self._backends.views.current
+        if known is not None and view.database_ready:
+            spare = self._spare_connections.take_local(self._proxy_header, asked, view)
+            if spare is not None:
+                credentials = self._credentials(known, proof, spare.connection)
+                try:
+                    connection, ok = await log_in_again(spare, credentials, database=asked.database)
+                except (ConnectionLost, ServerError, RemoteProtocolError):
+                    pass
+                else:
+                    return await self._let_in(ok, connection, known, credentials)
         await self._connect()
         if self._offered & ~self._server.greeting.capabilities:
             raise ConnectionLost("another server answers than the one that the client was greeted for")
@@ -294,7 +287,7 @@ class _LogIn:
             leader=server.leader,
             server_version=server.greeting.server_version,
         )
-        connection.asked = self._asked.user, server.greeting.salt
+        connection.challenge = server.greeting.salt
         return connection
 
     async def finish(self, ok: bytes, proof: Proof) -> LoggedIn:

@@ -36,7 +36,7 @@ def value_question(expression: bytes) -> bytes:
     value = b"HEX(CONVERT((" + expression + b"\n) USING utf8mb4))"
     # Not CONCAT, to which NULL is an empty text in sql_mode ORACLE.
     value = b"IFNULL(INSERT('" + _VALUE + b"?',2,1," + value + b"),'" + _NULL + b"')"
-    return b"EXECUTE IMMEDIATE CONCAT('SELECT '''," + value + b",'''')"
+    return b"EXECUTE IMMEDIATE CONCAT('SELECT _binary'''," + value + b",''' LIMIT 1')"
 
 
 def answer(rows: list[tuple[bytes | None, ...]]) -> bytes | None:

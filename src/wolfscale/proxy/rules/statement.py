@@ -31,6 +31,8 @@ class Kind(Enum):
 
 WRITE_WORDS = frozenset({"INSERT", "REPLACE", "UPDATE", "DELETE"})
 """First words of changes of rows, LOAD DATA apart."""
+RUNS_PROGRAMS = (Kind.WRITE, Kind.OTHER)
+"""Statements of these kinds may fire a trigger, call a stored function or advance a sequence."""
 _RELAYABLE = frozenset({Kind.READ, Kind.WRITE, Kind.TRANSACTION, Kind.OTHER})
 
 

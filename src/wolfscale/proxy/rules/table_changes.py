@@ -125,7 +125,7 @@ def order_question(schema: str, name: str) -> str:
     return (
         f"SELECT 1 FROM information_schema.TABLES WHERE {this} AND ENGINE='InnoDB' AND NOT EXISTS "
         f"(SELECT 1 FROM information_schema.STATISTICS WHERE {this} AND NON_UNIQUE=0 "
-        "GROUP BY INDEX_NAME HAVING MAX(NULLABLE)='')"
+        "GROUP BY INDEX_NAME HAVING MAX(NULLABLE)='') LIMIT 1"
     )
 
 

@@ -58,5 +58,5 @@ def versioned_question(schema: str, name: str) -> str:
     """The query that finds a table if it has system versioning; the arguments as above."""
     return (
         f"SELECT 1 FROM information_schema.TABLES WHERE TABLE_SCHEMA={schema} AND TABLE_NAME={name} "
-        "AND TABLE_TYPE='SYSTEM VERSIONED'"
+        "AND TABLE_TYPE='SYSTEM VERSIONED' LIMIT 1"
     )

@@ -22,6 +22,7 @@ from wolfscale.proxy.session.binlog_dump import BinlogDump
 from wolfscale.proxy.session.kill import Killing
 from wolfscale.proxy.session.queries import QueryHandler
 from wolfscale.proxy.session.refresh import refresh_text
+from wolfscale.proxy.state.reuse import REUSABLE_AFTER
 from wolfscale.proxy.statistics import Statistics
 
 _SCHEMA_CHANGE = Statement(
@@ -68,6 +69,7 @@ class Commands:
     async def run(self, payload: bytes) -> None:
         """Run one and answer it."""
         self._connections.waits.begin_command()
+        self._connections.reusable &= payload[0] in REUSABLE_AFTER
         match payload[0]:
             case Command.QUERY:
                 await self._queries.query(payload)

@@ -10,6 +10,7 @@ import msgspec
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.errors import ConnectionKilled, ControlLost, ProxyError, QueryInterrupted
@@ -177,7 +178,9 @@ async def may_see_others(runner: Runner) -> bool:
         ProxyError: no server can be asked.
     """
     try:
-        return bool(await _ask(runner, b"SELECT 1 FROM information_schema.INNODB_CMP LIMIT 1"))
+        return bool(
+            await _ask(runner, select("1", rest="FROM information_schema.INNODB_CMP", reads_tables=True))
+        )
     except ServerError:
         return False
 

@@ -59,8 +59,6 @@ class Session:
         self._activity = parts.activity
         self._release = ConnectionRelease(parts.runner, parts.prepared)
         self._held_connections = worker.held_connections
-        self._is_plain = True
-        """The engine has carried all that it has done."""
         self._leaving = False
         self._lane = parts.lane
         self._lifetime = Lifetime(
@@ -89,7 +87,7 @@ class Session:
             self._lifetime.close()
             self._held_connections.forget(self)
             self.interruption.ended.set()
-            await self.connections.aclose(spare=has_left, plain=self._is_plain)
+            await self.connections.aclose(spare=has_left)
 
     async def _serve(self) -> bool:
         """Serve until the session ends; whether its client has said good-bye."""
@@ -122,7 +120,6 @@ class Session:
                     return False
             except ServerError as error:
                 await self._answer_error(error.errno, error.sqlstate, error.message)
-            self._is_plain = False
             self._activity.end()
             self._lifetime.after_command()
             self._held_connections.watch(self)
@@ -228,7 +225,6 @@ class Session:
             arrival = await while_away(lane.relay_until_needed())
             if arrival is Arrival.COMMAND:
                 break
-            self._is_plain = False
             if arrival is Arrival.RESPONSE:
                 await go_on(self._fast_path, self._runner)
             elif arrival is Arrival.UNKNOWN:

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 
+from wolfscale.mysql.constants import Command
 from wolfscale.proxy.sql.lexer import Token, TokenKind
 
 
@@ -160,3 +161,9 @@ def _is_constant(tokens: Sequence[Token]) -> bool:
         or (token.kind is TokenKind.SYMBOL and token.word in "+-")
         for token in tokens
     )
+
+
+def role_command(role: bytes | None) -> bytes:
+    """Build the COM_QUERY that sets a role by its name, or none."""
+    name = b"NONE" if role is None else b"`%b`" % role.replace(b"`", b"``")
+    return b"%cSET ROLE %b" % (Command.QUERY, name)

@@ -16,7 +16,7 @@ from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.rules.statement import Effect
-from wolfscale.proxy.sql.set_statement import NAMES_VARIABLES, Assignment, Scope
+from wolfscale.proxy.sql.set_statement import NAMES_VARIABLES, Assignment, Scope, role_command
 from wolfscale.proxy.state.named_objects import NamedObjects
 from wolfscale.proxy.state.temporary_tables import TemporaryTables
 from wolfscale.proxy.state.user_variable_values import KEPT_BYTES
@@ -84,11 +84,10 @@ class SettingsJournal:
 
     def add_role(self, role: bytes | None) -> None:
         """The session's role is this now, in UTF-8; None: it has none."""
-        name = b"NONE" if role is None else b"`%b`" % role.replace(b"`", b"``")
-        payload, known = b"%cSET ROLE %b" % (Command.QUERY, name), self._entries.get(frozenset({_ROLE}))
+        payload, known = role_command(role), self._entries.get(frozenset({_ROLE}))
         if role is None if known is None else payload == known.payload:
             return
-        self._add(frozenset({_ROLE}), payload, in_utf8=not name.isascii())
+        self._add(frozenset({_ROLE}), payload, in_utf8=not payload.isascii())
 
     @property
     def schema(self) -> bytes:

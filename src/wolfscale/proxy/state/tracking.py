@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from wolfscale.mariadb_versions import TRANSACTION_VARIABLES, Version, parse_version
 from wolfscale.mysql.constants import Command, Status
 from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.tracked_variables import KEEP_TRACKING, MISREPORTED_VARIABLES
 from wolfscale.proxy.rules.known_settings import KnownSetting
@@ -40,13 +41,15 @@ _OWN_VARIABLES = frozenset(
         b"transaction_isolation",
     }
 )
-ASK_INSERT_IDS = b"SELECT FOUND_ROWS(), ROW_COUNT(), LAST_INSERT_ID(), @@insert_id LIMIT 1"
-ASK_USER_LOCKS = (
-    b"SET STATEMENT sql_big_selects=1,max_statement_time=0 FOR SELECT FOUND_ROWS(), ROW_COUNT(), "
-    b"EXISTS (SELECT 1 FROM information_schema.METADATA_LOCK_INFO "
-    b"WHERE THREAD_ID = CONNECTION_ID() AND LOCK_TYPE = 'User lock') LIMIT 1"
+ASK_INSERT_IDS = select("FOUND_ROWS()", "ROW_COUNT()", "LAST_INSERT_ID()", "@@insert_id")
+ASK_USER_LOCKS = select(
+    "FOUND_ROWS()",
+    "ROW_COUNT()",
+    "EXISTS (SELECT 1 FROM information_schema.METADATA_LOCK_INFO "
+    "WHERE THREAD_ID = CONNECTION_ID() AND LOCK_TYPE = 'User lock')",
+    reads_tables=True,
 )
-ASK_ROLE = b"SELECT CAST(CURRENT_ROLE() AS BINARY), FOUND_ROWS(), ROW_COUNT() LIMIT 1"
+ASK_ROLE = select("CURRENT_ROLE()", "FOUND_ROWS()", "ROW_COUNT()")
 _OFF = (["0"], ["OFF"], ["FALSE"], ["DEFAULT"])
 _NAMED = Effect.NAMED_STATEMENTS | Effect.HANDLERS
 _NO_STATE = (
@@ -256,9 +259,9 @@ class SettingsTracker:
 
     async def _ask_values(self, connection: BackendConnection, names: list[str]) -> bool:
         """Learn the values of session variables; false where one has none."""
-        columns = ",".join(("FOUND_ROWS()", "ROW_COUNT()", *(f"@@SESSION.{name}" for name in names)))
+        query = select("FOUND_ROWS()", "ROW_COUNT()", *(f"@@SESSION.{name}" for name in names))
         try:
-            found_rows, row_count, *values = await connection.ask(f"SELECT {columns} LIMIT 1".encode())
+            found_rows, row_count, *values = await connection.ask(query)
         except ServerError:
             return False
         self.on_counts(found_rows, row_count)

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from wolfscale.mysql.constants import ColumnType
 from wolfscale.mysql.errors import RemoteProtocolError
+from wolfscale.mysql.own_queries import select
 from wolfscale.mysql.results import Column
 from wolfscale.proxy.sql.variable_names import UserVariable, quoted
 
@@ -24,7 +25,7 @@ SHORT_BYTES = 4096
 VARIABLES_A_QUERY = 256
 """A row of theirs has little more than 1 MiB."""
 
-_COUNTS = "FOUND_ROWS(),ROW_COUNT()"
+_COUNTS = "CAST(FOUND_ROWS() AS BINARY),CAST(ROW_COUNT() AS BINARY)"
 _COUNTED_COLUMNS = 2
 _COLUMNS_A_VARIABLE = 3
 _UNSIGNED = 32
@@ -46,12 +47,12 @@ def values_query(names: Sequence[str], max_bytes: int = SHORT_BYTES) -> bytes:
         columns.append(f"LEFT(CAST({variable} AS BINARY),{max_bytes + 1})")
         columns.append(f"CAST(COLLATION({variable}) AS BINARY)")
     # A LIMIT of its own, since sql_select_limit may be 0.
-    return f"SELECT {','.join(columns)} LIMIT 1".encode()
+    return f"SET STATEMENT max_statement_time=0 FOR SELECT {','.join(columns)} LIMIT 1".encode()
 
 
 def length_query(name: str) -> bytes:
     """Ask for the number of bytes of a string."""
-    return f"SELECT LENGTH(CAST({quoted(name)} AS BINARY)) LIMIT 1".encode()
+    return select(f"LENGTH(CAST({quoted(name)} AS BINARY))")
 
 
 def list_query() -> bytes:
