@@ -38,7 +38,7 @@ TIMES, REPETITIONS = 500, 400
 class Server:
     """What a fast path asks of a connection that is open and up to date."""
 
-    closed = may_have_logged = False
+    closed = may_have_logged = may_have_run_programs = False
     capabilities = CAPABILITIES
     term = 1
     last_gtid = ""

@@ -2,7 +2,10 @@
 
 import os
 import random
+import time
+from collections.abc import Awaitable
 from dataclasses import dataclass, field
+from typing import Any
 
 import pytest
 import trio
@@ -11,6 +14,7 @@ from proxy_pair import PASSWORD, Pair, cluster, rows, shared_servers
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
 from wolfscale.proxy.cluster.processes import SPARE
+from wolfscale.proxy.execution.release import ConnectionRelease
 from wolfscale.proxy.session import held_connections
 from wolfscale.proxy.session.held_connections import LEAST_IDLE_SECONDS, HeldConnections
 
@@ -19,6 +23,7 @@ CHAOS = os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos"
 SESSIONS = 2000 if CHAOS else 60
 STEPS = 60
 BOUND = 50 if CHAOS else 10
+NOT_EVEN_ONE = 0.5
 NOW = 1000.0
 
 PLAIN = (
@@ -128,6 +133,105 @@ async def test_idle_session_has_no_connection_and_gets_one_again(servers: Pair) 
         assert (session["Command"], session["Leader_id"]) == ("Sleep", "")
         assert await proxy.run(rows, connection, "SELECT LAST_INSERT_ID(), CONNECTION_ID()") == before
         await proxy.run(connection.close)
+
+
+HIDDEN = {
+    # What a function does, what shows it, and whether the connection can be given back.
+    "user variable": ("SET @tenant = 42", "SELECT @tenant", True),
+    "tracked variable": ("SET time_zone = '+05:00'", "SELECT @@time_zone", True),
+    "role": ("SET ROLE hidden", "SELECT CURRENT_ROLE()", True),
+    "nothing": ("DO 0", "SELECT LASTVAL(`n\u00fammbers`), @@warning_count", True),
+    "sequence": ("DO NEXTVAL(`n\u00fammbers`)", "SELECT LASTVAL(`n\u00fammbers`) > 0", False),
+    "other variable": ("SET max_sort_length = 99", "SELECT @@max_sort_length FOR UPDATE", False),
+    "named lock": ("DO GET_LOCK('hidden', 0)", "SELECT RELEASE_LOCK('hidden')", False),
+    "temporary table": ("CREATE TEMPORARY TABLE kept (i INT)", "SELECT COUNT(*) FROM kept FOR UPDATE", False),
+}
+
+
+@pytest.mark.mariadb
+@pytest.mark.parametrize(
+    "way", ["SELECT hides()", "INSERT INTO fires VALUES ()"], ids=["function", "trigger"]
+)
+@pytest.mark.parametrize("what", HIDDEN)
+async def test_state_that_a_stored_program_has_left_is_restored_or_keeps_the_connection(
+    servers: Pair, monkeypatch: pytest.MonkeyPatch, what: str, way: str
+) -> None:
+    statement, question, is_released = HIDDEN[what]
+    monkeypatch.setattr(held_connections, "LEAST_IDLE_SECONDS", 0.0)
+    monkeypatch.setattr(held_connections, "STEP_SECONDS", 0.01)
+    decided = _note_decisions(monkeypatch)
+    servers.change(
+        "USE demo",
+        "CREATE OR REPLACE ROLE hidden WITH ADMIN app",
+        "CREATE OR REPLACE SEQUENCE `n\u00fammbers`",
+        "CREATE OR REPLACE FUNCTION hides() RETURNS INT SQL SECURITY INVOKER "
+        f"BEGIN {statement}; RETURN 1; END",
+        "CREATE OR REPLACE TABLE fires (id INT AUTO_INCREMENT PRIMARY KEY)",
+        "CREATE DEFINER = app TRIGGER fired AFTER INSERT ON fires FOR EACH ROW DO hides()",
+    )
+    async with cluster(servers, server_connections=NOT_EVEN_ONE) as proxy:
+        with await proxy.run(lambda: proxy.connect(port=servers.primary.port)) as plain:
+            expected = [await proxy.run(rows, plain, sql) for sql in (way, question)][-1]
+        for _ in range(2):  # the second time the relay carries the statement
+            with await proxy.run(proxy.connect) as connection:
+                await proxy.run(rows, connection, "SELECT 1 FOR UPDATE")
+                await _until_decided(decided, proxy.run(rows, connection, way))
+                [session] = [row for row in await proxy.sessions() if SPARE not in row]
+                assert (not session["Leader_id"]) is is_released
+                assert await proxy.run(rows, connection, "SHOW WARNINGS") == []
+                assert await proxy.run(rows, connection, question) == expected
+            with trio.fail_after(60):
+                while proxy.listener.statistics.sessions:
+                    await trio.sleep(0.01)
+
+
+def _note_decisions(monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    """Collect since when each session was idle that gave its connections back, or chose to keep them."""
+    decided: list[float] = []
+    release = ConnectionRelease.release
+
+    async def noted(self: ConnectionRelease, idle_since: float) -> bool:
+        if is_decided := await release(self, idle_since):
+            decided.append(idle_since)
+        return is_decided
+
+    monkeypatch.setattr(ConnectionRelease, "release", noted)
+    return decided
+
+
+async def _until_decided(decided: list[float], command: Awaitable[object]) -> None:
+    """Run a session's last command, and wait for the decision that follows it."""
+    began = time.monotonic()
+    await command
+    with trio.fail_after(60):
+        while not any(idle_since >= began for idle_since in decided):
+            await trio.sleep(0.01)
+
+
+@pytest.mark.mariadb
+async def test_sequence_that_is_newer_than_the_list_keeps_its_lastval(
+    servers: Pair, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A column's default uses it, among many, and the question for it leaves no metadata lock."""
+    monkeypatch.setattr(held_connections, "LEAST_IDLE_SECONDS", 0.0)
+    decided = _note_decisions(monkeypatch)
+
+    async def insert_and_idle(connection: Any, table: str) -> None:
+        await proxy.run(rows, connection, f"INSERT INTO {table} VALUES ()")
+        await _until_decided(decided, proxy.run(connection.commit))
+
+    servers.change(*(f"CREATE OR REPLACE SEQUENCE demo.many_{number}" for number in range(70)))
+    async with cluster(servers, server_connections=NOT_EVEN_ONE) as proxy:
+        with await proxy.run(lambda: proxy.connect(autocommit=False)) as connection:
+            await insert_and_idle(connection, "t")
+            assert not (await proxy.sessions())[0]["Leader_id"]
+            servers.change(
+                "CREATE SEQUENCE demo.newer START WITH 17",
+                "CREATE TABLE demo.numbered (id INT PRIMARY KEY DEFAULT NEXTVAL(demo.newer))",
+            )
+            await insert_and_idle(connection, "numbered")
+            servers.primary.execute("SET lock_wait_timeout = 0", "DROP SEQUENCE demo.many_0")
+            assert await proxy.run(rows, connection, "SELECT LASTVAL(newer)") == [(17,)]
 
 
 @dataclass(eq=False)

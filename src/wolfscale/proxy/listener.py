@@ -22,6 +22,7 @@ from wolfscale.proxy.cluster.bounds import Bounds
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.entrance import accept_clients
 from wolfscale.proxy.errors import ProxyError
+from wolfscale.proxy.execution.sequences import Sequences
 from wolfscale.proxy.login.admission import Admission
 from wolfscale.proxy.login.authentication import LogInRefused
 from wolfscale.proxy.login.client_tls import ClientTls
@@ -98,6 +99,7 @@ class Listener:
             idle_sessions=IdleSessions(),
             held_connections=HeldConnections(self._share_of_connections),
             spare_connections=SpareConnections(keeps_local=of_session is None),
+            sequences=Sequences(),
         )
         self._sessions: dict[int, Session] = {}
         self._recent_accounts = RecentAccounts()

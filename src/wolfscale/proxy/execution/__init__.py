@@ -7,7 +7,7 @@
 | `answers` | `Answers`: what a whole response means, before the client gets its end |
 | `connections`, `keeping` | a session's two connections; how they are kept from timing out |
 | `leader_opening`, `telling` | opens the leader's; tells a connection what the session has set |
-| `release` | an idle session gives them back |
+| `release`, `sequences` | an idle session gives them back, unless it has a LASTVAL() or the like |
 | `earlier_answers` | which connection knows FOUND_ROWS(), ROW_COUNT() and the warnings |
 | `freshness` | a local read waits for what it must have seen |
 | `waiting_read` | a read that waits for a leader, or for a server that can answer it before |

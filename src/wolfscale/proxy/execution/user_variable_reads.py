@@ -95,6 +95,16 @@ class UserVariableReads:
         if self._journal.user_variables.is_unread:
             await self._read(may_clear_warnings=False)
 
+    async def read_all(self) -> bool:
+        """Read all variables, the role and the named locks, which clears the warnings.
+
+        Returns:
+            Whether the server lists them all.
+        """
+        self._journal.user_variables.assign(None)
+        await self._read(may_clear_warnings=True)
+        return self._sees_locks
+
     async def before(self, sql: bytes, short: bytes) -> bytes:
         """The text to run in a statement's place; read before it what has waited for it.
 

@@ -19,7 +19,7 @@ from wolfscale.proxy.relay.postponed import LONGEST_SET_BYTES, PostponedAnswers,
 from wolfscale.proxy.relay.response_path import ResponsePath
 from wolfscale.proxy.relay.verdict import DONE, HAND_OVER, SEND, Verdict
 from wolfscale.proxy.rules.classifier import Classifier
-from wolfscale.proxy.rules.statement import Kind
+from wolfscale.proxy.rules.statement import RUNS_PROGRAMS, Kind
 from wolfscale.proxy.state.routing import beginning
 from wolfscale.proxy.statistics import Statistics
 
@@ -155,6 +155,7 @@ class FastPath(ResponsePath):
                 self._begins = beginning(statement, data[4:])
         if kind is not _READ:
             connection.committed_before = self._views.progress.committed[0]
+            connection.may_have_run_programs |= kind in RUNS_PROGRAMS
         if prepared is None:
             self._asked = self.data = data
         else:

@@ -11,6 +11,7 @@ from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.execution.sequences import Sequences
 from wolfscale.proxy.login.login import LoggedIn
 from wolfscale.proxy.relay.engine import Engine
 from wolfscale.proxy.relay.fast_path import FastPath
@@ -43,6 +44,7 @@ class Worker(msgspec.Struct, frozen=True, kw_only=True):
         idle_sessions: ends one whose client has asked for nothing for too long.
         held_connections: has them give their connections back when there are too many.
         spare_connections: those that ended sessions have left.
+        sequences: tells whether an idle session has used one.
     """
 
     bounds: Bounds
@@ -53,6 +55,7 @@ class Worker(msgspec.Struct, frozen=True, kw_only=True):
     idle_sessions: IdleSessions
     held_connections: HeldConnections
     spare_connections: SpareConnections
+    sequences: Sequences
 
 
 class SessionParts(msgspec.Struct, frozen=True, kw_only=True):

@@ -52,6 +52,10 @@ class HeldConnections:
         """A command of the session has run, for which it may have opened connections."""
         self._sessions.setdefault(session, 0.0)
 
+    def ask_again(self, session: HoldingSession) -> None:
+        """Have a session asked once more that could not decide yet."""
+        self._sessions[session] = 0.0
+
     def forget(self, session: HoldingSession) -> None:
         """It has ended."""
         self._sessions.pop(session, None)

@@ -57,7 +57,7 @@ class Session:
         self._commands = parts.commands
         self.interruption = parts.interruption
         self._activity = parts.activity
-        self._release = ConnectionRelease(parts.runner, parts.prepared)
+        self._release = ConnectionRelease(parts.runner, parts.prepared, worker.sequences)
         self._held_connections = worker.held_connections
         self._leaving = False
         self._lane = parts.lane
@@ -232,7 +232,8 @@ class Session:
                 if not await answer_lost(self._fast_path, self._runner):
                     return command
             elif arrival is Arrival.IDLE:
-                await self._release.release()
+                if not await self._release.release(self._activity.since):
+                    self._held_connections.ask_again(self)
             elif arrival is Arrival.GONE:
                 raise ConnectionLost("the client is gone")
             else:
