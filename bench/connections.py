@@ -45,13 +45,12 @@ def settings(numbers: range) -> dict[int, Settings]:
     return {number: {"proxy": {"max_connections": 2 * SESSIONS}} for number in numbers}
 
 
-def measure(endpoint: Endpoint, statement: str, *, alike: bool = True) -> float:
-    """Milliseconds from connecting to the answer, the median of many clients in a row, alike or not."""
+def measure(endpoint: Endpoint, statement: str) -> float:
+    """Milliseconds from connecting to the answer, the median of many clients in a row."""
     taken = []
-    for number in range(REPEATS):
-        name = None if alike else f"client {number}"
+    for _ in range(REPEATS):
         began = time.perf_counter()
-        with endpoint.connect(name) as connection, connection.cursor() as cursor:
+        with endpoint.connect() as connection, connection.cursor() as cursor:
             cursor.execute(statement)
             taken.append(time.perf_counter() - began)
     return 1000 * statistics.median(taken)
@@ -73,7 +72,6 @@ def first_write(endpoint: Endpoint) -> float:
 FIRST_WRITE = "the first write, more than the second"
 WORK: dict[str, Callable[[Endpoint], float]] = {
     "connect and read": lambda at: measure(at, "SELECT 1"),
-    "the same, each client with other attributes": lambda at: measure(at, "SELECT 1", alike=False),
     "connect and write": lambda at: measure(at, WRITE),
     FIRST_WRITE: first_write,
 }

@@ -27,8 +27,8 @@ class Endpoint:
     port: int
     database: str = "sbtest"
 
-    def connect(self, program_name: str | None = None) -> pymysql.Connection:
-        """A connection of one's own, without TLS; the name is one of its attributes."""
+    def connect(self) -> pymysql.Connection:
+        """A connection of one's own, without TLS."""
         return pymysql.connect(
             host=self.host,
             port=self.port,
@@ -37,7 +37,6 @@ class Endpoint:
             database=self.database,
             autocommit=True,
             ssl_disabled=True,
-            program_name=program_name,
             read_timeout=600,
         )
 
