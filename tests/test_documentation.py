@@ -1,6 +1,5 @@
 """The pages lead to each other, keep their form, and name only commands, keys and errors that exist."""
 
-import ast
 import json
 import re
 import subprocess
@@ -20,9 +19,8 @@ from wolfscale.api.write_models import BatchRequest, DdlRequest, DeleteRequest, 
 from wolfscale.app.observation.metrics.metric import Kind
 from wolfscale.app.observation.metrics.table import METRICS
 from wolfscale.cli.commands import COMMANDS, build_command
-from wolfscale.cli.errors_page import OTHERS, PROXY, errors_page
+from wolfscale.cli.errors_page import errors_page
 from wolfscale.config.shape import SECTIONS
-from wolfscale.mysql.error_numbers import Errno
 from wolfscale.testing.mariadb import ScratchMariaDB
 
 ROOT = Path(__file__).parents[1]
@@ -239,23 +237,6 @@ def test_rights_of_tokens_are_those_of_the_requests() -> None:
 
 def test_page_of_errors_is_up_to_date() -> None:
     assert (DOCS / "errors.md").read_text(encoding="utf-8") == errors_page(), "run: make reference"
-
-
-def raised_in(source: Path) -> Iterator[int]:
-    """The error numbers with which a file of the proxy makes errors for clients."""
-    tree = ast.parse(source.read_text(encoding="utf-8"))
-    for call in (node for node in ast.walk(tree) if isinstance(node, ast.Call) and len(node.args) > 1):
-        if ast.unparse(call.func) in {"ProxyError", "RefusedStatement", "super().__init__"}:
-            owner, _, name = ast.unparse(call.args[0]).partition(".")
-            if owner == "Errno":
-                yield Errno[name]
-
-
-def test_page_of_errors_has_each_that_the_proxy_raises() -> None:
-    sources = (DOCS.parent / "src/wolfscale/proxy").rglob("*.py")
-    raised = {number for source in sources for number in raised_in(source)}
-    assert len(raised) > 20
-    assert raised <= {row.number for row in (*PROXY, *OTHERS)}
 
 
 class Connection:

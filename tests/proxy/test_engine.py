@@ -328,7 +328,7 @@ async def test_write_in_flight_when_the_leader_dies_has_an_unknown_outcome(serve
         for stream in proxy.leader_streams:
             await trio.aclose_forcefully(stream)
         (answer,) = await client.answer(Command.QUERY)
-        assert parse_error(answer).sqlstate == "08007"
+        assert (parse_error(answer).errno, parse_error(answer).sqlstate) == (1180, "HY000")
         servers.primary.execute(f"KILL {servers.primary.execute(running)[0][0]}")
         assert (await client.query("UPDATE t SET v = 'one' WHERE id = 1"))[0][0] == 0
 

@@ -724,7 +724,7 @@ async def test_statement_in_flight_when_the_leader_dies_has_an_unknown_outcome(s
             await trio.aclose_forcefully(stream)
         (answer,) = await client.answer(3)
         error = parse_error(answer)
-        assert (error.errno, error.sqlstate) == (1180, "08007")
+        assert (error.errno, error.sqlstate) == (1180, "HY000")
         servers.primary.execute(f"KILL {_sleeping(servers)[0]}")
 
 
@@ -740,7 +740,7 @@ async def test_unknown_outcome_is_told_by_the_command_line_client_in_words(serve
 
             async def client() -> None:
                 ended = await trio.run_process(command, check=False, capture_stderr=True)
-                assert b"(08007)" in ended.stderr
+                assert b"1180 (HY000)" in ended.stderr
                 assert b"look before trying again" in ended.stderr
 
             nursery.start_soon(client)
@@ -755,7 +755,7 @@ async def test_old_leader_that_does_not_answer_is_cut_off(servers: Pair) -> None
         await _until(proxy, lambda: len(_sleeping(servers)) == 1)
         proxy.change(term=2)
         (answer,) = await client.answer(3)
-        assert parse_error(answer).sqlstate == "08007"
+        assert (parse_error(answer).errno, parse_error(answer).sqlstate) == (1180, "HY000")
         servers.primary.execute(f"KILL {_sleeping(servers)[0]}")
         # The session goes on in the new term.
         assert (await client.query("UPDATE t SET v = 'one' WHERE id = 1"))[0][0] == 0
@@ -862,7 +862,7 @@ async def test_ok_whose_term_ends_uncommitted_becomes_an_unknown_outcome(servers
         # The next term's numbers prove nothing about this term's group.
         proxy.change(term=2, committed_sequence=1 << 40)
         (answer,) = await client.answer(3)
-        assert parse_error(answer).sqlstate == "08007"
+        assert (parse_error(answer).errno, parse_error(answer).sqlstate) == (1180, "HY000")
         assert proxy.listener.statistics.outcomes_unknown == 1
         proxy.hold_commits = False
         await client.query("DELETE FROM t WHERE id > 3")

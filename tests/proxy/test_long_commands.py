@@ -213,7 +213,7 @@ async def test_what_needs_judging_whole_is_refused_beyond_a_bound(allowing: Pair
         errno, sqlstate, message = await error_of(
             client, QUERY + b"SET @a = '" + b"x" * MAX_COMMAND_BYTES + b"'"
         )
-        assert (errno, sqlstate) == (1153, "08S01")
+        assert (errno, sqlstate) == (1153, "42000")
         assert "64 MiB" in message
         assert b"20971520" in b"".join(await client.query("SELECT LENGTH(@a)"))
 
@@ -603,7 +603,7 @@ async def test_call_whose_last_byte_was_sent_keeps_its_intent_mark(allowing: Pai
             await trio.sleep(0.01)
         proxy.leader_streams[-1].close()
         [packet] = await client.answer(Command.QUERY)
-        assert parse_error(packet).sqlstate == "08007"
+        assert (parse_error(packet).errno, parse_error(packet).sqlstate) == (1180, "HY000")
         assert [what for what, _ in proxy.intents] == ["begin", "unknown"]
     allowing.primary.execute(f"KILL {found[0][0]}")
 

@@ -65,7 +65,7 @@ async def test_answer_that_nobody_knows_is_not_made_up(
         await fill(proxy)
         await client.query("DELETE FROM n WHERE id = 0")
         error = parse_error((await leader.die(client, bytes((Command.QUERY,)) + sql.encode()))[0])
-        assert (error.errno, error.sqlstate) == (1180, "08007")
+        assert (error.errno, error.sqlstate) == (1180, "HY000")
         assert "carried out and committed" in error.message
 
 

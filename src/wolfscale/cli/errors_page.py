@@ -8,6 +8,7 @@ from wolfscale.proxy.backend.upload import CommandTooLong, EndlessCommand
 from wolfscale.proxy.errors import (
     BackendUnavailable,
     CutInTwo,
+    LeaderFull,
     NoLeader,
     OutcomeUnknown,
     ProxyError,
@@ -16,6 +17,7 @@ from wolfscale.proxy.errors import (
     SessionLost,
     TransactionLost,
 )
+from wolfscale.proxy.execution.prepared_requests import LongDataLost
 from wolfscale.proxy.login.client_tls import InsecureTransport
 
 
@@ -105,8 +107,13 @@ PROXY: Final = (
     ),
     Row(
         Errno.CON_COUNT_ERROR,
-        "too many clients; of a statement: the leader's MariaDB has had no room for `write_wait_ms`",
+        "too many clients",
         "raise `max_connections`, or use a pool: [sizing.md](sizing.md#limits)",
+    ),
+    Row(
+        LeaderFull(0),
+        "the leader's MariaDB has had no free connection for `write_wait_ms`; the statement was not executed",
+        "try again. If it stays, raise that server's `max_connections`",
     ),
     Row(
         Errno.HANDSHAKE_ERROR,
@@ -146,7 +153,7 @@ PROXY: Final = (
         "send it in parts: [sizing.md](sizing.md#long-commands)",
     ),
     Row(
-        Errno.NET_READ_ERROR,
+        LongDataLost(),
         "the leader was lost after it got a part of a parameter; the statement was not executed",
         "send the parameters again",
     ),
@@ -257,6 +264,9 @@ For developers and administrators: error numbers that a client of the proxy may 
 The messages say what happened, and mostly what to do next. MariaDB's own errors pass through
 unchanged; this page has those with a particular cause in a cluster. The errors of the HTTP API are
 in [http.md](http.md#errors).
+
+Tell errors apart by their numbers. Drivers take a SQLSTATE of class 08 for a lost connection, so
+where the session continues, the proxy's 1040, 1153 and 1158 have another state than MariaDB's.
 
 | error | when | what to do |
 |---|---|---|

@@ -24,6 +24,10 @@ def is_interruption(error: ServerError) -> bool:
 class ProxyError(WolfScaleError):
     """An error that the client is answered with.
 
+    Drivers act on the SQLSTATE. Both Connector/Js and HikariCP take class 08 for a lost connection, and may
+    send statements again on another, so only an error that ends the session has it. HY000 is no way out for a
+    number that has class 08 in MariaDB: MySQL Connector/J replaces HY000 with the number's usual state.
+
     Attributes:
         errno: the error number in the ERR packet.
         sqlstate: five characters.
@@ -42,24 +46,25 @@ class RefusedStatement(ProxyError):
 
 
 class OutcomeUnknown(ProxyError):
-    """The connection to the leader broke while a statement was on its way (1180, 08007).
+    """The connection to the leader broke while a statement was on its way (1180, HY000).
 
-    08007 is the standard's "transaction resolution unknown".
+    The standard's states for an unknown outcome, 08007 and 40003, are in the classes of a lost connection and
+    of a rollback, after which drivers and applications run the statement again.
     """
 
     def __init__(self, message: str) -> None:
         # 1180 is the server's "error during COMMIT". 2013, "lost connection during query", is a client's own
         # number: MariaDB's library takes an error with such a one for a malformed packet.
-        super().__init__(Errno.ERROR_DURING_COMMIT, "08007", message)
+        super().__init__(Errno.ERROR_DURING_COMMIT, "HY000", message)
 
 
 class AnswerLost(ProxyError):
-    """The leader was lost after it had committed, and its answer is not known (1180, 08007)."""
+    """The leader was lost after it had committed, and its answer is not known (1180, HY000)."""
 
     def __init__(self) -> None:
         super().__init__(
             Errno.ERROR_DURING_COMMIT,
-            "08007",
+            "HY000",
             "The statement was carried out and committed, but its answer was lost with the cluster's leader: "
             "do not run it again",
         )
@@ -90,12 +95,15 @@ class EarlierAnswersLost(ProxyError):
 
 
 class CutInTwo(ProxyError):
-    """A statement of several steps was ended by a change of the leader, between two of them (1317, 70100)."""
+    """A statement of several steps was ended by a change of the leader, between two of them (1317, HY000).
+
+    A part is committed, and MariaDB Connector/J reports the usual 70100 as a timeout that is worth a retry.
+    """
 
     def __init__(self) -> None:
         super().__init__(
             Errno.QUERY_INTERRUPTED,
-            "70100",
+            "HY000",
             "The cluster's leader changed in the middle of this procedure or text: what it had committed by "
             "then stays, and the rest was not run",
         )
@@ -127,12 +135,12 @@ class NoLeader(ProxyError):
 
 
 class LeaderFull(ProxyError):
-    """The leader's MariaDB has had no room for another connection; nothing was executed (1040, 08004)."""
+    """The leader's MariaDB has had no room for another connection; nothing was executed (1040, HY014)."""
 
     def __init__(self, waited_seconds: float) -> None:
         super().__init__(
             Errno.CON_COUNT_ERROR,
-            "08004",
+            "HY014",
             f"Too many connections: the MariaDB of the cluster's leader has had no room for another one for "
             f"{waited_seconds:.0f} s, so the statement was not executed; raise its max_connections",
         )

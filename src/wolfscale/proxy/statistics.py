@@ -26,7 +26,7 @@ class Statistics:
         released_connections: closed while their sessions were idle, since the worker's held too many.
         reused_connections: left by sessions that had ended, and taken over by others.
         transactions_lost: told 1213 because the leader changed.
-        outcomes_unknown: told 08007.
+        outcomes_unknown: told 1180.
         outcomes_found: commits that a lost leader did not confirm, and the log did.
         classified_from_cache: statements whose digest was known.
         classified_anew: statements that were judged.

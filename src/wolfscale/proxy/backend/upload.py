@@ -45,7 +45,7 @@ class CommandTooLong(ProxyError):
     def __init__(self) -> None:
         super().__init__(
             Errno.NET_PACKET_TOO_LARGE,
-            "08S01",
+            "42000",
             f"The proxy takes commands of more than {MAX_COMMAND_BYTES >> 20} MiB only if they execute a "
             "prepared statement, or are one INSERT, REPLACE, UPDATE, DELETE, LOAD, SELECT or CALL: send this "
             "one in parts",

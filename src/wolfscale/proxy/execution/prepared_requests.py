@@ -70,12 +70,12 @@ class Prepared:
 
 
 class LongDataLost(ProxyError):
-    """Parts of a parameter were sent to a leader's connection that is gone (1158, 08S01)."""
+    """Parts of a parameter were sent to a leader's connection that is gone (1158, HY008)."""
 
     def __init__(self) -> None:
         super().__init__(
             Errno.NET_READ_ERROR,
-            "08S01",
+            "HY008",
             "The connection to the leader broke after a part of a parameter was sent: the statement was not "
             "executed; send its parameters again",
         )

@@ -27,7 +27,7 @@ class ExpressionTooLong(ProxyError):
     def __init__(self) -> None:
         super().__init__(
             Errno.NET_PACKET_TOO_LARGE,
-            "08S01",
+            "42000",
             "The proxy prepares statements from expressions in texts of up to "
             f"{LONGEST_EXPRESSION_BYTES >> 20} MiB only: give the text as one literal",
         )
