@@ -16,6 +16,8 @@ import trio
 import trio.testing
 from xdist.scheduler import LoadFileScheduling
 
+from wolfscale.testing.requirements import why_unmet
+
 LIMIT_SECONDS = 3000.0 if os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos" else 600.0
 """No test takes longer; one that waits for what never comes must not take the whole run with it."""
 
@@ -103,6 +105,16 @@ def pytest_collection_finish() -> None:
     """Take what thousands of collected tests are made of out of every later garbage collection."""
     gc.collect()
     gc.freeze()
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Skip a test that requires what the machine lacks, before any of its fixtures is made."""
+    for mark in item.iter_markers("requires"):
+        for requirement in mark.args:
+            if reason := why_unmet(requirement):
+                item.add_marker(pytest.mark.skip(reason=reason))
+                return
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -14,13 +14,14 @@ from pathlib import Path
 import pytest
 
 from wolfscale.cli.exits import Exit
+from wolfscale.testing.requirements import Requirement
 
 NOBODY = 65534
 STARTED = "started"
 
 # Each of them starts a process, and a node wants to find mariadbd.
 pytestmark = pytest.mark.mariadb
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to become another user or to mount")
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to become another user")
 
 
 def ports(count: int) -> list[int]:
@@ -154,12 +155,11 @@ def test_secret_that_this_user_may_not_read_is_no_mistake_of_the_configuration(o
     assert "next: run this as root or as the node's user" in error
 
 
-@needs_root
+@pytest.mark.requires(Requirement.MOUNTS)
 def test_full_disk_is_named_with_its_directory(tmp_path: Path) -> None:
     disk = tmp_path / "disk"
     disk.mkdir()
-    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=16k", "tmpfs", str(disk)], check=False).returncode:
-        pytest.skip("nothing can be mounted here")
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=16k", "tmpfs", str(disk)], check=True)
     try:
         config, _ = write_config(tmp_path, data_dir=disk / "data")
         error = start(config, "--bootstrap")

@@ -1,6 +1,5 @@
 """The image, built and run by a real engine, and docker/compose.yaml; only with `make image-test`."""
 
-import os
 import re
 import time
 from collections.abc import Callable, Iterator
@@ -11,10 +10,11 @@ import pytest
 from container_engine import IMAGE, ROOT, Engine, missing_programs
 
 from wolfscale.demo.plan import free_ports
+from wolfscale.testing.requirements import Requirement
 
 pytestmark = [
     pytest.mark.image,
-    pytest.mark.skipif(os.geteuid() != 0, reason="needs root"),
+    pytest.mark.requires(Requirement.MOUNTS, Requirement.NAMESPACES),
     pytest.mark.skipif(bool(missing_programs()), reason=f"needs {', '.join(missing_programs())}"),
 ]
 

@@ -9,10 +9,11 @@ import pytest
 from unprivileged_nodes import IMAGE_USER, Machine, UnprivilegedNode, wait_for
 
 from wolfscale.demo.plan import free_ports
+from wolfscale.testing.requirements import Requirement
 
 pytestmark = [
     pytest.mark.faults,
-    pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to come down to the image's user from"),
+    pytest.mark.requires(Requirement.MOUNTS),
     pytest.mark.skipif(
         os.path.exists("/etc/wolfscale"), reason="this machine has a configuration of its own"
     ),

@@ -1,6 +1,5 @@
 """Finding the servers on a data directory: by the directory itself, wherever a process sees it."""
 
-import os
 import shutil
 import subprocess
 from collections.abc import Callable, Iterator
@@ -11,6 +10,7 @@ import pytest
 from wolfscale.demo.processes import server_processes
 from wolfscale.replication.mariadb import children as processes
 from wolfscale.replication.mariadb.children import kill_servers_on, servers_on
+from wolfscale.testing.requirements import Requirement
 
 Start = Callable[..., subprocess.Popen[bytes]]
 
@@ -59,7 +59,7 @@ def test_server_is_found_by_its_directory_however_it_is_named(tmp_path: Path, st
 
 
 @pytest.mark.faults
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root, for a mount namespace")
+@pytest.mark.requires(Requirement.MOUNTS)
 def test_server_of_a_container_at_the_same_path_is_left_alone(tmp_path: Path, start: Start) -> None:
     data, of_the_container = tmp_path / "data", tmp_path / "volume"
     data.mkdir()
@@ -74,7 +74,7 @@ def test_server_of_a_container_at_the_same_path_is_left_alone(tmp_path: Path, st
 
 
 @pytest.mark.faults
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root, for a mount namespace")
+@pytest.mark.requires(Requirement.MOUNTS)
 def test_server_of_a_container_is_left_alone_where_the_directory_cannot_be_compared(
     tmp_path: Path, start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -1,0 +1,31 @@
+"""What tests require of the machine, which is found out by trying: root in a container may lack any of it."""
+
+import enum
+import functools
+import os
+import subprocess
+
+
+class Requirement(enum.Enum):
+    """Something that only root can have, and a shell command that succeeds where it can be had."""
+
+    MOUNTS = "unshare --mount mount -t tmpfs tmpfs /tmp"
+    NAMESPACES = "unshare --pid --fork --mount-proc --net --uts --ipc --cgroup ip link set lo up"
+    OVERLAYS = """unshare --mount sh -ec '
+        mount -t tmpfs tmpfs /tmp; cd /tmp; mkdir upper work root
+        mount -t overlay overlay -o lowerdir=/,upperdir=upper,workdir=work root'"""
+    CGROUPS = """unshare --mount sh -ec '
+        mount -t cgroup2 cgroup /tmp; rmdir "$(mktemp -d /tmp/wolfscale.XXXXXX)"'"""
+    SYSTEMD = "/lib/systemd/systemd --version"
+
+
+@functools.cache
+def why_unmet(requirement: Requirement) -> str | None:
+    """Return what the machine lacks for a requirement, or None if it lacks nothing."""
+    name = requirement.name.lower()
+    if os.geteuid() != 0:
+        return f"needs root, for {name}"
+    done = subprocess.run(
+        requirement.value, shell=True, check=False, capture_output=True, text=True, stdin=subprocess.DEVNULL
+    )
+    return f"needs {name}: {done.stderr.strip()}" if done.returncode else None
