@@ -253,11 +253,39 @@ check_configuration() {
 
 # --- The unit ---------------------------------------------------------------------------------------------
 
-is_home() { [[ $1 == /home/* || $1 == /root/* || $1 == /run/user/* ]]; }
+# Whether the service needs something below one of these directories.
+needs_something_in() {
+  local path directory
+  for path in "$program" "$(realpath -m "$(dirname "$program")/python")" "$config" "$data_dir" "$(setting database.data_dir)"; do
+    for directory; do
+      [[ $path != "$directory"/* ]] || return 0
+    done
+  done
+  return 1
+}
+
+# Prints a path as one word of a unit (systemd.syntax(7)), in which % begins a specifier.
+unit_word() {
+  local word=${1//%/%%}
+  if [[ $word == *[[:space:]\"\'\\]* ]]; then
+    word=${word//\\/\\\\}
+    word=\"${word//\"/\\\"}\"
+  fi
+  printf %s "$word"
+}
+
+# Prints a path as a URL, in a unit.
+unit_url() {
+  local LC_ALL=C byte
+  printf file:
+  while IFS= read -r -N 1 byte; do
+    if [[ $byte == [A-Za-z0-9/._-] ]]; then printf %s "$byte"; else printf '%%%%%02X' "'$byte"; fi
+  done < <(printf %s "$1")
+}
 
 write_unit() {
-  local command="$program start --config $config" description="WolfScale node" port low_ports=
-  [ "$kind" = node ] || command="$program proxy --config $config" description="WolfScale proxy"
+  local command=start port low_ports=
+  [ "$kind" = node ] || command=proxy
   for port in "$(setting proxy.bind_address)" "$(setting api.bind_address)" "$(setting node.bind_address)"; do
     port=${port##*:}
     [ -z "$port" ] || [ "$port" -ge 1024 ] || low_ports=yes
@@ -265,8 +293,8 @@ write_unit() {
   cat <<UNIT
 # Written by install_service.sh, which writes it anew: put changes into a drop-in (systemctl edit $name).
 [Unit]
-Description=$description
-Documentation=file:$root/README.md
+Description=WolfScale $kind
+Documentation=$(unit_url "$root/README.md")
 Wants=network-online.target
 After=network-online.target
 # A database is started again and again, however long its disk or its network is away.
@@ -275,7 +303,7 @@ StartLimitIntervalSec=0
 [Service]
 Type=exec
 User=$user
-ExecStart=$command
+ExecStart=$(unit_word "$program") $command --config $(unit_word "$config")
 # Without --bootstrap, on purpose: install_service.sh says why.
 Restart=on-failure
 RestartSec=5
@@ -316,7 +344,7 @@ SystemCallArchitectures=native
 SystemCallFilter=@system-service
 SystemCallErrorNumber=EPERM
 UNIT
-  if is_home "$program" || is_home "$(realpath -m "$(dirname "$program")/python")" || is_home "$config" || is_home "$data_dir" || is_home "$(setting database.data_dir)"; then
+  if needs_something_in /home /root /run/user; then
     echo "# Something that it needs is in a home directory."
     echo "ProtectHome=no"
   else
@@ -325,14 +353,21 @@ UNIT
   if [ "$user" = root ]; then
     # The files and the processes of MariaDB are another user's; an external server's directory and socket may be anywhere.
     echo "ProtectSystem=full"
-    echo "ReadWritePaths=-$(dirname "$config")"
+    echo "ReadWritePaths=$(unit_word "-$(dirname "$config")")"
     echo "CapabilityBoundingSet=CAP_CHOWN CAP_DAC_OVERRIDE CAP_FOWNER CAP_KILL CAP_SETGID CAP_SETUID CAP_SYS_PTRACE${low_ports:+ CAP_NET_BIND_SERVICE}"
     echo "# From systemd 254 on, a unit with User= and a filter of system calls loses it unless it is ambient."
     echo "AmbientCapabilities=CAP_SETUID"
   else
     echo "ProtectSystem=strict"
-    [ "$kind" != node ] || echo "ReadWritePaths=-/var/lib/wolfscale -$data_dir -$(dirname "$config")"
-    echo "PrivateTmp=yes"
+    local writable=-/var/lib/wolfscale
+    if needs_something_in /tmp /var/tmp; then
+      echo "# Something that it needs is in a temporary directory."
+      echo "PrivateTmp=no"
+      writable+=" /tmp"
+    else
+      echo "PrivateTmp=yes"
+    fi
+    [ "$kind" != node ] || echo "ReadWritePaths=$writable $(unit_word "-$data_dir") $(unit_word "-$(dirname "$config")")"
     echo "ProtectProc=invisible"
     echo "RemoveIPC=yes"
     echo "CapabilityBoundingSet=${low_ports:+CAP_NET_BIND_SERVICE}"

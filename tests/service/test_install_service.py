@@ -2,6 +2,7 @@
 
 import os
 import re
+import shlex
 import shutil
 import stat
 import subprocess
@@ -88,7 +89,7 @@ def test_verification_notices_a_wrong_setting(config: Path, tmp_path: Path) -> N
 
 def test_unit_of_a_node_stops_it_gently_and_starts_it_again(config: Path) -> None:
     unit = settings(written_unit(dry("node", config)))
-    assert unit["ExecStart"] == f"{ROOT}/.venv/bin/wolfscale start --config {config}"
+    assert shlex.split(unit["ExecStart"]) == [f"{ROOT}/.venv/bin/wolfscale", "start", "--config", str(config)]
     assert unit["KillMode"] == "mixed"
     assert int(unit["TimeoutStopSec"]) > 60
     assert unit["Restart"] == "on-failure"
@@ -102,7 +103,7 @@ def test_unit_of_a_node_stops_it_gently_and_starts_it_again(config: Path) -> Non
 
 def test_unit_of_a_proxy_runs_the_proxy(config: Path) -> None:
     unit = settings(written_unit(dry("proxy", config)))
-    assert unit["ExecStart"].endswith(f"wolfscale proxy --config {config}")
+    assert shlex.split(unit["ExecStart"]) == [f"{ROOT}/.venv/bin/wolfscale", "proxy", "--config", str(config)]
     assert unit["User"] == "wolfscale"
     assert "ReadWritePaths" not in unit
 
@@ -137,6 +138,15 @@ def test_low_port_is_given_the_capability(config: Path) -> None:
 def test_home_is_hidden_unless_something_is_there(config: Path) -> None:
     config.write_text(config.read_text().replace(f"{config.parent}/data", "/home/db/data"))
     assert settings(written_unit(dry("node", config)))["ProtectHome"] == "no"
+
+
+def test_temporary_directory_is_private_unless_something_is_there(config: Path) -> None:
+    elsewhere = run(
+        "node", "--dry-run", "--config", "/etc/none/wolfscale.toml", "--prefix", "/opt/none"
+    ).stdout
+    assert settings(written_unit(elsewhere))["PrivateTmp"] == "yes"
+    config.write_text(MANAGED.format(dir="/var/tmp"))
+    assert settings(written_unit(dry("node", config)))["PrivateTmp"] == "no"
 
 
 def test_no_unit_founds_a_cluster(config: Path) -> None:
