@@ -25,11 +25,12 @@ _POLL_SECONDS: Final = 0.5
 
 _ENTER = """
 set -e
-mount --bind "$VOLUMES" /var/lib
-mount --bind "$SHARED" /var/lib/wolfscale-cluster
 mount --bind "$PYTHON" "$SCRATCH/python"
 mount --bind "$PACKAGES" "$SCRATCH/packages"
 mount --bind "$SOURCE" "$SCRATCH/source"
+# These come last, since the project may be in /var/lib.
+mount --bind "$VOLUMES" /var/lib
+mount --bind "$SHARED" /var/lib/wolfscale-cluster
 """
 _BECOME = """
 cd /var/lib/wolfscale

@@ -13,24 +13,33 @@ from typing import TypeVar
 
 import pytest
 
+from wolfscale.testing.requirements import Requirement
+
 Found = TypeVar("Found")
 PROJECT = Path(__file__).resolve().parents[2]
 ENVIRONMENT = ("env", "-i", "HOME=/root", "LANG=C.UTF-8", "TERM=dumb", "PATH=/usr/sbin:/usr/bin:/sbin:/bin")
 
+needs_a_machine = pytest.mark.requires(
+    Requirement.SYSTEMD, Requirement.MOUNTS, Requirement.NAMESPACES, Requirement.OVERLAYS, Requirement.CGROUPS
+)
+
 
 class Machine:
-    def __init__(self, init: int) -> None:
+    def __init__(self, init: int, project: Path) -> None:
         self._init = init
+        self._project = project
 
     def run(self, *command: str, check: bool = True) -> subprocess.CompletedProcess[str]:
         """Run a command there, as root in the project's directory."""
+        enter = ("nsenter", f"--target={self._init}", "--all", f"--wdns={self._project}")
         done = subprocess.run(
-            ["nsenter", f"--target={self._init}", "--all", f"--wdns={PROJECT}", *ENVIRONMENT, *command],
+            [*enter, *ENVIRONMENT, *command],
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
             check=False,
         )
+        assert not done.stderr.startswith("nsenter: "), f"the machine cannot be entered: {done.stderr}"
         assert not check or done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
         return done
 
@@ -57,17 +66,13 @@ def wait_for(what: str, find: Callable[[], Found | None], seconds: float = 120) 
 
 
 @contextmanager
-def booted() -> Iterator[Machine]:
-    """A machine that runs until the end of the block."""
-    if os.geteuid() != 0:
-        pytest.skip("only root can boot a machine of its own")
-    if shutil.which("systemctl") is None:
-        pytest.skip("systemd is not installed: docker/install-packages systemd")
+def booted(project: Path = PROJECT) -> Iterator[Machine]:
+    """Run a machine until the end of the block, for a test that is marked with `needs_a_machine`."""
     scratch = Path(tempfile.mkdtemp(prefix="wolfscale-machine-", dir="/dev/shm"))
     log = scratch.with_suffix(".log")
     with log.open("w") as output:
         boot = subprocess.Popen(
-            ["setpriv", "--pdeathsig=KILL", Path(__file__).with_name("boot_machine"), scratch, PROJECT],
+            ["setpriv", "--pdeathsig=KILL", Path(__file__).with_name("boot_machine"), scratch, project],
             stdout=output,
             stderr=output,
         )
@@ -82,10 +87,13 @@ def booted() -> Iterator[Machine]:
 
     try:
         wait_for("systemd runs", lambda: boot.poll() is not None or bool(init()))
-        if boot.poll() is not None:
-            pytest.skip(f"no machine can be booted here: {log.read_text()}")
-        machine = Machine(init()[0])
-        machine.until("the machine has booted", "systemctl is-active basic.target")
+        assert boot.poll() is None, f"the boot has failed: {log.read_text()}"
+        machine = Machine(init()[0], project)
+        # A boot that succeeds and one that fails both leave systemd without jobs.
+        machine.until("the boot has ended", 'jobs=$(systemctl list-jobs --no-legend); [ -z "$jobs" ]')
+        failed = machine.run("systemctl", "--failed").stdout
+        state = machine.run("systemctl", "is-active", "basic.target", check=False).stdout
+        assert state == "active\n", f"the boot has failed: {failed}{log.read_text()}"
         yield machine
     finally:
         for pid in init()[:1]:
