@@ -18,6 +18,13 @@ from wolfscale.testing.requirements import Requirement
 
 NOBODY = 65534
 STARTED = "started"
+# Another user may not be able to read this checkout, so a run for the help imports everything before.
+BECOME_NOBODY = f"""
+import contextlib, os
+with contextlib.suppress(SystemExit):
+    cli.main(["start", "--help"])
+os.setgroups([]); os.setgid({NOBODY}); os.setuid({NOBODY})
+"""
 
 # Each of them starts a process, and a node wants to find mariadbd.
 pytestmark = pytest.mark.mariadb
@@ -47,9 +54,7 @@ def write_config(directory: Path, *, data_dir: Path, more: str = "") -> tuple[Pa
 def start(config: Path, *arguments: str, as_nobody: bool = False, secret: str | None = None) -> str:
     """Start a node that cannot run; its words."""
     command = ["start", "--config", str(config), *arguments]
-    # Another user may not be able to read this checkout, so it is read before.
-    become = f"os.setgroups([]); os.setgid({NOBODY}); os.setuid({NOBODY}); " if as_nobody else ""
-    code = f"import os, sys, wolfscale.cli.start, wolfscale.cli as cli; {become}cli.main(sys.argv[1:])"
+    code = f"import sys, wolfscale.cli as cli{BECOME_NOBODY if as_nobody else '; '}cli.main(sys.argv[1:])"
     environment = {name: value for name, value in os.environ.items() if name != "WOLFSCALE_SECRET"}
     if secret is not None:
         environment["WOLFSCALE_SECRET"] = secret
