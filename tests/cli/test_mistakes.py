@@ -28,7 +28,7 @@ os.setgroups([]); os.setgid({NOBODY}); os.setuid({NOBODY})
 
 # Each of them starts a process, and a node wants to find mariadbd.
 pytestmark = pytest.mark.mariadb
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to become another user")
+needs_root = pytest.mark.requires(Requirement.ROOT)
 
 
 def ports(count: int) -> list[int]:

@@ -12,8 +12,9 @@ from test_log_in_accounts import command_line, refusal
 from wolfscale.certificates import ServerCertificate
 from wolfscale.proxy.login.client_tls import ClientTls
 from wolfscale.testing.mariadb import scratch_directory
+from wolfscale.testing.requirements import Requirement
 
-pytestmark = [pytest.mark.mariadb, pytest.mark.faults]
+pytestmark = [pytest.mark.mariadb, pytest.mark.faults, pytest.mark.requires(Requirement.ROOT)]
 
 _SERVICE = f"wolfscale-test-{os.getpid()}"
 _CERTIFICATE = ServerCertificate.from_secret(b"a secret of sixteen", "n", ("127.0.0.1",))

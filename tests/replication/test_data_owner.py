@@ -11,6 +11,7 @@ import pytest
 from wolfscale.replication.mariadb.children import Owner
 from wolfscale.replication.mariadb.data_owner import claim_data
 from wolfscale.replication.server_errors import DataDirectoryUnusable
+from wolfscale.testing.requirements import Requirement
 
 SERVER = Owner(name="mysql", uid=4321, gid=4322)
 
@@ -30,12 +31,14 @@ def data() -> Iterator[Path]:
 
 
 @pytest.mark.faults
+@pytest.mark.requires(Requirement.ROOT)
 def test_node_of_root_gives_the_data_back_to_the_servers_user(data: Path) -> None:
     claim_data(data, SERVER)
     assert {(path.stat().st_uid, path.stat().st_gid) for path in data.rglob("*")} == {(4321, 4322)}
 
 
 @pytest.mark.faults
+@pytest.mark.requires(Requirement.ROOT)
 def test_node_of_another_user_names_the_command_for_root(data: Path) -> None:
     uid = 65534
     os.chown(data, uid, uid)
@@ -49,6 +52,7 @@ def test_node_of_another_user_names_the_command_for_root(data: Path) -> None:
 
 
 @pytest.mark.faults
+@pytest.mark.requires(Requirement.ROOT)
 def test_files_that_are_always_roots_are_nothing_foreign(
     data: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from wolfscale.app.proxies.priority import NICE
+from wolfscale.testing.requirements import Requirement
 
 pytestmark = pytest.mark.slow
 
@@ -19,7 +20,7 @@ SCRIPT = ROOT / "install_service.sh"
 MANAGED = '[node]\nid = "db1"\ndata_dir = "{dir}/data"\n[api]\nbind_address = "127.0.0.1:8080"\n'
 EXTERNAL = '[node]\nid = "db1"\n[database]\nhost = "127.0.0.1"\npassword = "${{PASSWORD}}"\n'
 
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root installs a service")
+needs_root = pytest.mark.requires(Requirement.ROOT)
 
 
 def run(*arguments: str, check: bool = True) -> subprocess.CompletedProcess[str]:

@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from wolfscale.testing.requirements import Requirement
+
 ROOT = Path(__file__).resolve().parents[2]
 
 
@@ -58,7 +60,7 @@ def write_script(path: Path, text: str) -> None:
     path.chmod(0o755)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to become another user")
+@pytest.mark.requires(Requirement.ROOT)
 def test_run_by_a_user_who_may_not_write_here_says_so() -> None:
     become = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"]
     # Not in pytest's own directory, which other users do not reach.

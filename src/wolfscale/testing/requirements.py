@@ -7,8 +7,9 @@ import subprocess
 
 
 class Requirement(enum.Enum):
-    """Something that only root can have, and a shell command that succeeds where it can be had."""
+    """A requirement's value is a shell command that succeeds, as root, where it is met."""
 
+    ROOT = "true"
     MOUNTS = "unshare --mount mount -t tmpfs tmpfs /tmp"
     NAMESPACES = "unshare --pid --fork --mount-proc --net --uts --ipc --cgroup ip link set lo up"
     OVERLAYS = """unshare --mount sh -ec '
@@ -22,10 +23,9 @@ class Requirement(enum.Enum):
 @functools.cache
 def why_unmet(requirement: Requirement) -> str | None:
     """Return what the machine lacks for a requirement, or None if it lacks nothing."""
-    name = requirement.name.lower()
     if os.geteuid() != 0:
-        return f"needs root, for {name}"
+        return "needs root"
     done = subprocess.run(
         requirement.value, shell=True, check=False, capture_output=True, text=True, stdin=subprocess.DEVNULL
     )
-    return f"needs {name}: {done.stderr.strip()}" if done.returncode else None
+    return f"needs {requirement.name.lower()}: {done.stderr.strip()}" if done.returncode else None
