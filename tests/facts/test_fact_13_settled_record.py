@@ -66,16 +66,18 @@ async def test_fact_16_kill_beside_a_binlog_rotation_is_exact() -> None:
         assert await column(node.database, "SELECT id FROM app.t ORDER BY id") == ["0", "1", "2", "3"]
 
 
-async def test_fact_16_no_two_boots_share_a_binlog_name_and_replicas_keep_none() -> None:
-    async with capturing_primary() as (node, _primary):
-        bases = [(await node.database.binlog_end()).file.partition(".")[0]]
-        for _ in range(2):
+async def test_fact_16_no_two_primaries_share_a_binlog_name_and_replicas_keep_none() -> None:
+    async with fresh_node() as node:
+        await node.boot()
+        files = []
+        # A leader without a successor is promoted again in its term.
+        for term in (5, 5, 6, 9):
+            async with node.primary(term):
+                files.append((await node.database.binlog_end()).file)
             await node.boot_after_crash()
-            bases.append((await node.database.binlog_end()).file.partition(".")[0])
-        assert bases == sorted(set(bases))
+        assert files == [f"binlog-cluster.100000{number}" for number in (5000, 5500, 6000, 9000)]
         assert await node.database.value("SELECT @@GLOBAL.log_slave_updates") == "0"
-        names = os.listdir(node.database.data_directory)
-        assert {name.partition(".")[0] for name in names if name.startswith("binlog-")} == {bases[-1]}
+        assert not set(files) & set(os.listdir(node.database.data_directory))
 
 
 async def test_fact_16_torn_replication_files_do_not_stop_a_recovery() -> None:

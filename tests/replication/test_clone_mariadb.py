@@ -424,8 +424,9 @@ async def test_copied_server_that_was_primary_stands_where_its_own_commits_ended
 ) -> None:
     """What InnoDB names last came with the copy, from a binlog with a later name."""
     async with fresh_node() as donor, scratch_node(donor.log) as recipient:
-        await donor.store.update(boots=40)
-        await donor.boot()
+        with monkeypatch.context() as patch:
+            patch.setattr("wolfscale.replication.mariadb.settings.BINLOG_BASE", "binlog-later")
+            await donor.boot()
         async with donor.primary(5) as primary:
             await _set_up(primary)
             await primary.execute(*(f"INSERT INTO app.t VALUES ({n}, '')" for n in range(200)))
@@ -436,7 +437,7 @@ async def test_copied_server_that_was_primary_stands_where_its_own_commits_ended
         copied = await _stand(recipient)
         await recipient.store.update(own_names=settled_before)
         # Killed between the record of the tenure and the marker row.
-        await begin_tenure(recipient.database, recipient.store, 6)
+        await begin_tenure(recipient.database, recipient.store, 6, donor.log)
         assert await recipient.boot_after_crash() == copied
         await recipient.store.update(own_names=settled_before)
         async with recipient.primary(7) as primary:

@@ -76,13 +76,13 @@ async def test_external_server_whose_configuration_lacks_lines_is_refused_with_t
     async with external_service() as service:
         service.configure()
         with pytest.raises(SettingsRefused) as refused:
-            await service.server.start(Boot(number=4))
+            await service.server.start(Boot())
         lines = [line for line, _ in refused.value.missing]
         assert lines == [f"!include {service.data / BOOT_FILE}", "relay_log = relay-wolfscale"]
         assert servers_on(service.data) == []
         service.configure(*lines[1:], "log_slave_updates = ON", lines[0])
         with pytest.raises(SettingsRefused) as again:
-            await service.server.start(Boot(number=5))
+            await service.server.start(Boot())
         assert [line for line, _ in again.value.missing] == ["log_slave_updates = OFF"]
 
 
@@ -90,10 +90,10 @@ async def test_external_server_whose_configuration_lacks_lines_is_refused_with_t
 async def test_external_server_is_stopped_in_order_and_its_end_is_noticed() -> None:
     async with external_service() as service:
         server = service.server
-        await server.start(Boot(number=1))
+        await server.start(Boot())
         assert await server.stop()
         assert not await server.stop()
-        await server.start(Boot(number=2))
+        await server.start(Boot())
         async with trio.open_nursery() as nursery:
             nursery.start_soon(server.wait_exit)
             os.kill(server.process_id, signal.SIGKILL)
@@ -106,7 +106,7 @@ async def test_external_server_gets_the_changed_password_of_the_nodes_account() 
     async with external_service() as service:
         service.server.account = Account(password="another")
         database = service.database
-        await database.start(Boot(number=1))
+        await database.start(Boot())
         assert await database.value("SELECT COUNT(*) FROM mysql.global_priv WHERE User = 'wolfscale'") == "1"
         assert await database.value("SELECT id FROM shop.item") == "1"
         assert await database.binlog_position() is None
@@ -115,7 +115,7 @@ async def test_external_server_gets_the_changed_password_of_the_nodes_account() 
 @pytest.mark.mariadb
 async def test_external_server_may_end_after_its_stop_command() -> None:
     async with external_service() as service:
-        await service.server.start(Boot(number=1))
+        await service.server.start(Boot())
         stop = f"kill -TERM $(cat {service.directory / 'pid'})"
         service.server.commands = shell_commands("true", stop, "false")
         assert await service.server.stop()
@@ -124,7 +124,7 @@ async def test_external_server_may_end_after_its_stop_command() -> None:
 @pytest.mark.mariadb
 async def test_external_server_that_does_not_hear_its_kill_command_is_killed_all_the_same() -> None:
     async with external_service() as service:
-        await service.server.start(Boot(number=1))
+        await service.server.start(Boot())
         service.server.commands = shell_commands("true", "true", "false")
         await service.server.kill()
         assert servers_on(service.data) == []
@@ -135,13 +135,13 @@ async def test_external_server_whose_start_command_fails_says_what_it_printed() 
     commands = shell_commands("echo no such unit >&2; exit 5", "true", "true")
     async with external_service(commands) as service:
         with pytest.raises(ServerStartFailed, match="no such unit"):
-            await service.server.start(Boot(number=1))
+            await service.server.start(Boot())
 
 
 @pytest.mark.mariadb
 async def test_external_data_directory_of_another_server_is_noticed(tmp_path: Path) -> None:
     async with external_service() as service:
-        await service.server.start(Boot(number=1))
+        await service.server.start(Boot())
         other = ExternalServer(
             data_directory=tmp_path,
             socket_path=service.server.socket_path,
@@ -149,7 +149,7 @@ async def test_external_data_directory_of_another_server_is_noticed(tmp_path: Pa
             commands=shell_commands("true", "true", "true"),
         )
         with pytest.raises(ServerElsewhere, match="same server"):
-            await other.start(Boot(number=2))
+            await other.start(Boot())
 
 
 @pytest.mark.mariadb
@@ -158,4 +158,4 @@ async def test_external_server_that_ends_at_once_is_noticed(monkeypatch: pytest.
     async with external_service() as service:
         service.configure("no_such_option = 1")
         with pytest.raises(ServerFilesRefused, match="unknown variable 'no_such_option=1'"):
-            await service.server.start(Boot(number=1))
+            await service.server.start(Boot())

@@ -94,14 +94,14 @@ async def test_older_server_is_refused_before_anything_is_touched(tmp_path: Path
     program.chmod(0o755)
     server = ManagedServer(tmp_path / "node", account=ACCOUNT, program=program)
     with pytest.raises(ServerUnsupported, match=r"10\.6 or later"):
-        await server.start(Boot(number=1))
+        await server.start(Boot())
     assert not os.path.exists(tmp_path / "node")  # noqa: ASYNC240
 
 
 @pytest.mark.mariadb
 async def test_created_data_has_only_the_nodes_account_and_no_history() -> None:
     async with fresh_node() as node:
-        await node.server.start(Boot(number=1))
+        await node.server.start(Boot())
         database = node.database
         accounts = (await database.query("SELECT User, Host FROM mysql.global_priv ORDER BY User")).rows
         assert accounts == [("mariadb.sys", "localhost"), ("wolfscale", "localhost")]
@@ -117,14 +117,14 @@ async def test_created_data_has_only_the_nodes_account_and_no_history() -> None:
 @pytest.mark.mariadb
 async def test_started_server_has_every_setting_and_is_a_silent_replica() -> None:
     async with fresh_node() as node:
-        await node.database.start(Boot(number=3))
+        await node.database.start(Boot())
         rows = (await node.database.query("SHOW GLOBAL VARIABLES")).rows
         variables = {(name or "").lower(): value or "" for name, value in rows}
         assert statements_for(variables, Durability.WAL) == []
         assert variables["read_only"] == "ON"
         assert variables["event_scheduler"] == "OFF"
         assert variables["skip_networking"] == "ON"
-        assert variables["log_bin_basename"].endswith("/binlog-000003")
+        assert variables["log_bin_basename"].endswith("/binlog-cluster")
         assert not (await node.database.replica.status()).configured
         # Two servers that share it delete each other's temporary tables when they start.
         assert variables["tmpdir"] == str(node.server.temporary_directory)
@@ -141,7 +141,7 @@ async def test_option_that_would_let_servers_differ_has_no_effect() -> None:
         )
         server = ManagedServer(node.directory, account=ACCOUNT, options=replace(OPTIONS, extra=extra))
         database = Database(server)
-        await database.start(Boot(number=1))
+        await database.start(Boot())
         try:
             rows = (await database.query("SHOW GLOBAL VARIABLES")).rows
             variables = {(name or "").lower(): value or "" for name, value in rows}
@@ -158,7 +158,7 @@ async def test_started_server_takes_the_log_ins_that_every_node_must_take() -> N
             node.directory, account=ACCOUNT, options=OPTIONS, tls_pem=certificate.chain_pem
         )
         database = Database(server)
-        await database.start(Boot(number=1))
+        await database.start(Boot())
         try:
             assert await database.value("SELECT @@have_ssl") == "YES"
             plugin = "SELECT PLUGIN_STATUS FROM information_schema.PLUGINS WHERE PLUGIN_NAME = 'ed25519'"
@@ -177,7 +177,7 @@ async def test_server_whose_data_is_damaged_says_so_from_its_log() -> None:
     async with fresh_node() as node:
         await trio.Path(node.server.data_directory / "ibdata1").write_bytes(b"no tablespace")
         with pytest.raises(ServerStartFailed, match="InnoDB") as failed:
-            await node.server.start(Boot(number=1))
+            await node.server.start(Boot())
         assert "[ERROR]" in failed.value.log
         assert node.server.process_id == 0
 
@@ -189,7 +189,7 @@ async def test_changed_password_of_the_nodes_account_is_made_its_own() -> None:
             node.directory, account=Account(password="another"), options=OPTIONS, program=node.server.program
         )
         database = Database(changed)
-        await database.start(Boot(number=1))
+        await database.start(Boot())
         assert await database.value("SELECT @@global.gtid_binlog_pos") == ""
         assert await database.value("SELECT COUNT(*) FROM mysql.global_priv WHERE User = 'wolfscale'") == "1"
         with pytest.raises(ServerError, match="Access denied"):
@@ -202,7 +202,7 @@ async def test_changed_password_of_the_nodes_account_is_made_its_own() -> None:
 async def test_start_that_is_cancelled_leaves_no_server() -> None:
     async with fresh_node() as node:
         with trio.move_on_after(0.05):
-            await node.server.start(Boot(number=1))
+            await node.server.start(Boot())
         assert node.server.process_id == 0 or await _ended(node.server)
 
 
@@ -214,7 +214,7 @@ async def _ended(server: ManagedServer) -> bool:
 @pytest.mark.mariadb
 async def test_exit_of_the_server_is_noticed() -> None:
     async with fresh_node() as node:
-        await node.server.start(Boot(number=1))
+        await node.server.start(Boot())
         os.kill(node.server.process_id, signal.SIGKILL)
         with trio.fail_after(PATIENCE_SECONDS):
             await node.server.wait_exit()
@@ -227,10 +227,10 @@ async def test_exit_of_the_server_is_noticed() -> None:
 @pytest.mark.mariadb
 async def test_server_stops_in_order_and_starts_again_under_a_new_binlog() -> None:
     async with fresh_node() as node:
-        await node.database.start(Boot(number=1))
+        await node.database.start(Boot())
         assert await node.database.stop()
-        await node.database.start(Boot(number=2))
-        assert (await node.database.binlog_end()).file == "binlog-000002.000001"
+        await node.database.start(Boot())
+        assert (await node.database.binlog_end()).file == "binlog-cluster.000002"
 
 
 NODE = """
@@ -242,7 +242,7 @@ NODE = """
 
     async def main():
         server = ManagedServer(Path(sys.argv[1]), account=ACCOUNT, options=OPTIONS)
-        await server.start(Boot(number=1))
+        await server.start(Boot())
         print(server.process_id, flush=True)
         await trio.sleep_forever()
 
@@ -280,13 +280,13 @@ def _start_node(directory: Path) -> "subprocess.Popen[bytes]":
 async def test_server_of_an_earlier_run_is_killed_before_the_next_one_starts() -> None:
     async with fresh_node() as node, trio.open_nursery() as nursery:
         server = node.server
-        await server.start(Boot(number=1))
+        await server.start(Boot())
         leftover = server.process_id
         later = ManagedServer(node.directory, account=ACCOUNT, options=OPTIONS)
         await later.kill()
         with trio.fail_after(PATIENCE_SECONDS):
             await server.wait_exit()
-        await later.start(Boot(number=2))
+        await later.start(Boot())
         assert servers_on(server.data_directory) == [later.process_id] != [leftover]
         await later.kill()
         nursery.cancel_scope.cancel()
@@ -295,7 +295,7 @@ async def test_server_of_an_earlier_run_is_killed_before_the_next_one_starts() -
 @pytest.mark.mariadb
 async def test_stopped_process_is_killed_too() -> None:
     async with fresh_node() as node:
-        await node.server.start(Boot(number=1))
+        await node.server.start(Boot())
         os.kill(node.server.process_id, signal.SIGSTOP)
         with trio.fail_after(PATIENCE_SECONDS):
             await node.database.kill()
@@ -324,8 +324,8 @@ async def test_server_newer_than_any_that_was_tried_runs_with_one_warning(
 ) -> None:
     monkeypatch.setattr("wolfscale.mariadb_versions.NEWEST_TRIED", (10, 5))
     async with fresh_node() as node:
-        for boot in (1, 2):
-            await node.database.start(Boot(number=boot))
+        for _ in range(2):
+            await node.database.start(Boot())
             assert await node.database.value("SELECT 1") == "1"
             await node.database.kill()
     assert caplog.text.count("newer than any that WolfScale was tried with") == 1
@@ -337,7 +337,7 @@ async def test_data_is_created_in_a_directory_with_blanks_and_accents() -> None:
     try:
         server = ManagedServer(directory, account=ACCOUNT, options=OPTIONS)
         await server.create_data()
-        await server.start(Boot(number=1))
+        await server.start(Boot())
         await server.kill()
     finally:
         await trio.to_thread.run_sync(shutil.rmtree, directory)
@@ -348,7 +348,7 @@ async def test_data_is_created_over_leftovers_of_an_earlier_attempt() -> None:
     async with fresh_node() as node:
         await trio.Path(node.server.data_directory / "ibdata1").write_bytes(b"half")
         await node.server.create_data()
-        await node.database.start(Boot(number=1))
+        await node.database.start(Boot())
         assert await node.database.value("SELECT term FROM wolfscale.term") == "0"
 
 

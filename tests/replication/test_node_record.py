@@ -31,7 +31,7 @@ POSITIONS = st.builds(BinlogPosition, file=st.text(max_size=20), offset=st.integ
 RECORDS = st.builds(
     NodeRecord,
     data=st.sampled_from(DataState),
-    boots=st.integers(0, 1 << 40),
+    lineage=st.integers(0, 1 << 40),
     tenure=st.none() | st.builds(Tenure, term=st.integers(0, 1 << 32), binlog=POSITIONS),
     last_binlog=st.none() | POSITIONS,
     recovering=st.booleans(),
@@ -77,7 +77,7 @@ async def test_store_update_is_there_for_the_next_process(tmp_path: Path) -> Non
 
 async def test_store_refuses_a_damaged_file_with_its_name(tmp_path: Path) -> None:
     path = tmp_path / "record"
-    path.write_bytes(encode_record(NodeRecord(boots=3)).replace(b"3", b"4", 1))
+    path.write_bytes(encode_record(NodeRecord(lineage=3)).replace(b"3", b"4", 1))
     with pytest.raises(RecordDamaged, match="record is damaged"):
         RecordStore.open(path)
 
@@ -102,14 +102,8 @@ async def test_store_updates_that_wait_together_share_a_write(
 
 
 async def _update(store: RecordStore, number: int) -> None:
-    await store.update(boots=number)
-    assert store.current.boots >= 0
-
-
-async def test_store_boot_numbers_are_never_given_twice(tmp_path: Path) -> None:
-    store = RecordStore.open(tmp_path / "record")
-    assert [await store.next_boot() for _ in range(3)] == [1, 2, 3]
-    assert await RecordStore.open(tmp_path / "record").next_boot() == 4
+    await store.update(lineage=number)
+    assert store.current.lineage >= 0
 
 
 async def test_store_whose_disk_fails_keeps_the_old_record(
@@ -132,4 +126,4 @@ async def test_store_whose_disk_fails_keeps_the_old_record(
 def test_record_reads_one_written_before_a_field_was_added() -> None:
     body = msgspec.json.encode({"data": "present", "boots": 4})
     stored = b"%08x %s\n" % (zlib.crc32(body), body)
-    assert decode_record(stored) == NodeRecord(data=DataState.PRESENT, boots=4)
+    assert decode_record(stored) == NodeRecord(data=DataState.PRESENT)

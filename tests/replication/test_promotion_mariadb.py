@@ -55,7 +55,7 @@ async def test_session_past_proxies_cannot_go_on_under_the_old_server_id() -> No
             return capture
 
         capture = await become_primary(
-            node.database, node.store, term=TERM, node="node-1", start_capture=start_capture
+            node.database, node.store, node.log, term=TERM, node="node-1", start_capture=start_capture
         )
         for connection in (idle, busy):
             with pytest.raises(ConnectionLost):
@@ -95,7 +95,7 @@ async def test_server_full_of_clients_becomes_primary() -> None:
         with trio.fail_after(PATIENCE_SECONDS):
             await full.wait()
             capture = await become_primary(
-                node.database, node.store, term=TERM, node="node-1", start_capture=start_capture
+                node.database, node.store, node.log, term=TERM, node="node-1", start_capture=start_capture
             )
         assert capture.acknowledged is not None
         nursery.cancel_scope.cancel()
@@ -128,7 +128,12 @@ async def test_backup_of_a_replica_does_not_keep_it_from_becoming_primary() -> N
             with trio.fail_after(PATIENCE_SECONDS):
                 async with ending_obstacles(node.database):
                     capture = await become_primary(
-                        node.database, node.store, term=TERM, node="node-1", start_capture=start_capture
+                        node.database,
+                        node.store,
+                        node.log,
+                        term=TERM,
+                        node="node-1",
+                        start_capture=start_capture,
                     )
             assert capture.acknowledged is not None
         nursery.cancel_scope.cancel()

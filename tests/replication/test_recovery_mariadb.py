@@ -154,7 +154,7 @@ async def test_fact_12_last_binlog_of_an_earlier_tenure_is_not_taken_for_this_on
             before = node.log.newest()
         await node.boot_after_crash()
         # Killed between the record of the tenure and the marker row.
-        await recovery_module.begin_tenure(node.database, node.store, 6)
+        await recovery_module.begin_tenure(node.database, node.store, 6, node.log)
         outcome = node.decide(await node.crash())
         assert isinstance(outcome, Position)
         assert outcome.gtid == before
@@ -526,16 +526,17 @@ async def test_position_of_a_log_that_starts_later_is_too_far_behind() -> None:
 async def test_fact_12_innodb_names_the_greatest_binlog_name_and_not_the_latest() -> None:
     async with fresh_node() as node:
         named = []
-        for boot, commits in ((10, 20), (5, 10), (6, 0)):
-            await node.database.start(Boot(number=boot))
+        for file, commits in ((10, 20), (5, 10), (6, 0)):
+            await node.database.start(Boot())
+            await node.database.reset_binlog(file)
             for _ in range(commits):
                 await node.database.query("UPDATE wolfscale.term SET at = NOW(6)")
             if not commits:
                 await overwrite_names(node.database)
             await node.database.kill()
             delete_files(node.database.data_directory, ("binlog-*",))
-            log = await node.server.start_once(Boot(number=99), recovery_module.ROLLBACK, keep_log=False)
+            log = await node.server.start_once(Boot(), recovery_module.ROLLBACK, keep_log=False)
             last = recovery_module.last_binlog(log)
             assert last is not None
             named.append(last.file)
-        assert named == ["binlog-000010.000001", "binlog-000010.000001", "binlog-000006.000001"]
+        assert named == ["binlog-cluster.000010", "binlog-cluster.000010", "binlog-cluster.000006"]

@@ -105,10 +105,10 @@ def test_managed_arguments_follow_the_durability(durability: Durability, expecte
     assert expected <= set(managed_arguments(ServerOptions(durability=durability)))
 
 
-def test_boot_arguments_start_a_silent_replica_with_a_new_binlog() -> None:
-    arguments = boot_arguments(Boot(number=12, server_id=0x80000003))
+def test_boot_arguments_start_a_silent_replica() -> None:
+    arguments = boot_arguments(Boot(server_id=0x80000003))
     assert arguments == [
-        "--log-bin=binlog-000012",
+        "--log-bin=binlog-cluster",
         "--server-id=2147483651",
         "--read-only=1",
         "--skip-slave-start",
@@ -118,10 +118,10 @@ def test_boot_arguments_start_a_silent_replica_with_a_new_binlog() -> None:
 
 
 def test_boot_file_says_the_same() -> None:
-    lines = boot_file(Boot(number=12)).splitlines()
+    lines = boot_file(Boot()).splitlines()
     assert lines[1:] == [
         "[mariadbd]",
-        "log-bin = binlog-000012",
+        "log-bin = binlog-cluster",
         "server-id = 2147483648",
         "read-only = 1",
         "skip-slave-start",

@@ -16,7 +16,7 @@ pytestmark = pytest.mark.mariadb
 async def _failure(node: Node, options: ServerOptions) -> ServerStartFailed:
     server = ManagedServer(node.directory, account=ACCOUNT, options=options)
     with pytest.raises(ServerStartFailed) as failed:
-        await server.start(Boot(number=1))
+        await server.start(Boot())
     return failed.value
 
 

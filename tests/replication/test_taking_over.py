@@ -168,7 +168,7 @@ async def test_server_at_another_socket_is_found_or_told_at_once() -> None:
         right = service.server.socket_path
         service.server.socket_path = str(service.directory / "elsewhere")
         with pytest.raises(ServerElsewhere, match=right):
-            await service.server.start(Boot(number=1))
+            await service.server.start(Boot())
         service.server = type(service.server)(
             data_directory=service.data,
             socket_path=service.server.socket_path,
@@ -177,7 +177,7 @@ async def test_server_at_another_socket_is_found_or_told_at_once() -> None:
             options=service.server.options,
             follow_socket=True,
         )
-        await service.server.start(Boot(number=2))
+        await service.server.start(Boot())
         assert service.server.socket_path == right
 
 

@@ -181,8 +181,7 @@ class Primary:
         """Take the steps of a promotion in their order."""
         node, database = self.node, self.node.database
         position = await database.position()
-        await begin_tenure(database, node.store, self.term)
-        await database.set_position(position)
+        await begin_tenure(database, node.store, self.term, node.log)
         await database.set_server_id(self.term)
         await database.enable_semi_sync()
         self.capture = Capture(connect=database.connect, log=node.log, term=self.term, start=position)

@@ -69,6 +69,7 @@ class PrimaryRole:
         capture = await become_primary(
             context.database,
             context.records,
+            context.cluster.log,
             term=self.term,
             node=context.cluster.name,
             start_capture=start_capture,

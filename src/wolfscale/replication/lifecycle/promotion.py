@@ -14,6 +14,7 @@ from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.capture.capture import Capture
+from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.mariadb.client_sessions import ClientSession, OpenTransaction
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.lock_waits import are_named_locks_held
@@ -43,6 +44,7 @@ FILE_SECONDS = 5.0
 async def become_primary(
     database: Database,
     records: RecordStore,
+    committed_log: ReplicatedLog,
     *,
     term: int,
     node: str,
@@ -53,6 +55,7 @@ async def become_primary(
     Args:
         database: the server; its replica threads have applied all that the log holds.
         records: the node's record, which knows of the tenure before the server does.
+        committed_log: the node's log.
         term: the Raft term; it becomes the server id.
         node: name of this node, for the marker row.
         start_capture: starts the capture task from a position and returns it.
@@ -67,9 +70,7 @@ async def become_primary(
     await database.replica.reset()
     position = await database.position()
     # From here on the data can only be trusted after a recovery.
-    await begin_tenure(database, records, term)
-    # Without this a server whose binlog is empty starts its sequence numbers at 1 again.
-    await database.set_position(position)
+    await begin_tenure(database, records, term, committed_log)
     await database.set_server_id(term)
     await database.enable_semi_sync()
     capture = start_capture(position)

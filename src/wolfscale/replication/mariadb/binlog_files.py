@@ -4,7 +4,8 @@ from pathlib import Path
 
 import msgspec
 
-from wolfscale.replication.mariadb.settings import BINLOG_PREFIX, RELAY_LOG
+from wolfscale.replication.log.file_names import BINLOG_PREFIX
+from wolfscale.replication.mariadb.settings import RELAY_LOG
 
 REPLICATION_FILES = (
     "master.info",
@@ -29,7 +30,7 @@ class BinlogPosition(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def order(file: str) -> tuple[str, int]:
-    """Return what binlog files sort by: the boot, then the file's number."""
+    """Return what binlog files sort by: the base name, then the file's number."""
     base, _, number = file.rpartition(".")
     return base, int(number) if number.isdigit() else 0
 

@@ -41,6 +41,6 @@ async def start_with_present_password(
     except AccountRefused:
         log.info("giving the node's account on MariaDB its present password", user=account.user)
         await edit(own_account_statements(account.user, password_hash(account)))
-        # What the start has left: every boot begins a binlog of its own.
+        # What the start has left: every boot begins without a binlog.
         await trio.to_thread.run_sync(delete_files, data_directory, BINLOG_FILES)
         await start()

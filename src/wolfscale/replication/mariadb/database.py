@@ -17,6 +17,7 @@ from wolfscale.mysql.client import Connection, Result
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import identifier, literal
+from wolfscale.replication.log.file_names import BINLOG_PREFIX
 from wolfscale.replication.log.gtid_position import parse_position
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.client_sessions import ClientSessions, make_room
@@ -24,7 +25,7 @@ from wolfscale.replication.mariadb.process import Account, Server, open_connecti
 from wolfscale.replication.mariadb.replica_threads import ReplicaThreads
 from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
 from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA, schema_statements
-from wolfscale.replication.mariadb.settings import BINLOG_PREFIX, Boot
+from wolfscale.replication.mariadb.settings import Boot
 from wolfscale.replication.mariadb.time_zones import QUESTION as TIME_ZONE
 from wolfscale.replication.mariadb.time_zones import time_zone
 from wolfscale.replication.mariadb.waits import Waits
@@ -247,17 +248,13 @@ class Database:
             offset=int(values.get("binlog_snapshot_position") or 0),
         )
 
-    async def reset_binlog(self) -> None:
-        """Delete the own binlog and begin a file never used before; no capture may be attached.
+    async def reset_binlog(self, number: int = 1) -> None:
+        """Delete the own binlog and begin the file of this number; no capture may be attached.
 
-        A replica calls it after an administrator's harmless statement, a primary that was demoted before
-        it is promoted again, and not earlier: InnoDB tells recovery the end of its newest group in these
-        files. `gtid_slave_pos` is set to itself afterwards.
+        `gtid_slave_pos` is set to itself afterwards.
         """
-        end = await self.binlog_end()
-        following = int(end.file.rpartition(".")[2]) + 1
         position = await self.position()
-        await self.query(f"RESET MASTER TO {following}")
+        await self.query(f"RESET MASTER TO {number}")
         await self.set_position(position)
 
     async def purge_binlogs(self, before: BinlogPosition) -> None:

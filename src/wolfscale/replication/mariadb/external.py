@@ -17,6 +17,7 @@ from wolfscale import logs
 from wolfscale.errors import InvariantError
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.replication.log.file_names import BINLOG_BASE
 from wolfscale.replication.mariadb.adoption import KEEP_SETTINGS, Candidate, Obstacle, obstacles
 from wolfscale.replication.mariadb.binlog_files import REPLICATION_FILES, delete_files
 from wolfscale.replication.mariadb.changed_password import start_with_present_password
@@ -155,19 +156,19 @@ class ExternalServer:
             option_files=self.options,
         )
         await start_with_present_password(
-            partial(self._start, boot), edit, account=self.account, data_directory=self.data_directory
+            self._start, edit, account=self.account, data_directory=self.data_directory
         )
 
-    async def _start(self, boot: Boot) -> None:
+    async def _start(self) -> None:
         try:
             async with await self.start_service() as connection:
                 self.process_id = await self._find_process()
-                await self._adjust(connection, boot)
+                await self._adjust(connection)
         except BaseException:
             with trio.CancelScope(shield=True):
                 await self.stop()
             raise
-        log.info("external MariaDB started", pid=self.process_id, boot=boot.number)
+        log.info("external MariaDB started", pid=self.process_id)
 
     async def start_service(self) -> Connection:
         """Start the service with its present files, and return a connection once it lets the node in.
@@ -312,7 +313,7 @@ class ExternalServer:
         await self.take_over(adopts=True)
         # One that was a replica may not start when its relay logs get another name.
         await trio.to_thread.run_sync(delete_files, self.data_directory, REPLICATION_FILES)
-        await self.start(Boot(number=0))
+        await self.start(Boot())
         async with await open_connection(self.socket_path, self.account) as connection:
             for statement in ("RESET MASTER", "SET GLOBAL gtid_slave_pos=''"):
                 await connection.query(statement)
@@ -391,13 +392,13 @@ class ExternalServer:
             )
         return found[0]
 
-    async def _adjust(self, connection: Connection, boot: Boot) -> None:
+    async def _adjust(self, connection: Connection) -> None:
         check_version(connection.server_version, f"the server at {self.socket_path}")
         rows = (await connection.query("SHOW GLOBAL VARIABLES")).rows
         variables = {(name or "").lower(): value or "" for name, value in rows}
         base = Path(variables.get("log_bin_basename", ""))
         missing: list[tuple[str, str]] = []
-        if base.name != boot.binlog_base or not await trio.to_thread.run_sync(self._is_data, base.parent):
+        if base.name != BINLOG_BASE or not await trio.to_thread.run_sync(self._is_data, base.parent):
             missing += missing_include(str(self.data_directory / BOOT_FILE))
         statements: list[str] = []
         try:

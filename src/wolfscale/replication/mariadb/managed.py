@@ -183,7 +183,7 @@ class ManagedServer:
             await child.end()
             raise
         self._child = child
-        log.info("MariaDB started", pid=child.pid, version=self.version, boot=boot.number)
+        log.info("MariaDB started", pid=child.pid, version=self.version)
 
     async def start_once(self, boot: Boot, argument: str, *, keep_log: bool) -> str:
         """Start with an argument that makes the server end by itself; see `Server.start_once`.

@@ -11,13 +11,11 @@ from dataclasses import dataclass
 from enum import Enum
 
 from wolfscale.mariadb_versions import NOT_EVERYWHERE, OLDEST, Version, parse_version, shown
+from wolfscale.replication.log.file_names import BINLOG_BASE
 from wolfscale.replication.server_errors import ServerUnsupported, SettingsRefused
 
 RESERVED_SERVER_ID = 0x80000000
 """Server ids from here on never write: a server that is no primary runs under this plus its number."""
-
-BINLOG_PREFIX = "binlog-"
-"""Every binlog of a server of ours is named `binlog-<boot number>.<file number>`."""
 
 SNAPSHOT_ISOLATION = "innodb_snapshot_isolation"
 
@@ -302,25 +300,16 @@ class Boot:
     """What is different at each start of a server.
 
     Attributes:
-        number: counts the starts of this data directory; a binlog base name is never used twice, so that
-            InnoDB's "last binlog file" cannot name a file of an earlier boot. What came with the data is
-            overwritten; see `binlog_names`.
         server_id: the reserved id under which the server starts.
     """
 
-    number: int
     server_id: int = RESERVED_SERVER_ID
-
-    @property
-    def binlog_base(self) -> str:
-        """Base name of this boot's binlog files."""
-        return f"{BINLOG_PREFIX}{self.number:06d}"
 
 
 def boot_settings(boot: Boot) -> tuple[tuple[str, str | None], ...]:
     """Return option names and values for one start: every server starts as a silent replica."""
     return (
-        ("log-bin", boot.binlog_base),
+        ("log-bin", BINLOG_BASE),
         ("server-id", str(boot.server_id)),
         ("read-only", "1"),
         ("skip-slave-start", None),
@@ -452,6 +441,6 @@ def missing_include(path: str) -> Sequence[tuple[str, str]]:
     return [
         (
             f"!include {path}",
-            "the node names a new binlog at each start and starts the server as a read-only replica",
+            "the node names the binlog and starts the server as a read-only replica",
         )
     ]

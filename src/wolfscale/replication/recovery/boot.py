@@ -17,6 +17,9 @@ import trio
 
 from wolfscale import logs
 from wolfscale.mysql.binlog.gtid import Gtid
+from wolfscale.replication.log.file_names import first_file
+from wolfscale.replication.log.file_positions import newest_position
+from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.mariadb.binlog_files import (
     BINLOG_FILES,
     REPLICATION_FILES,
@@ -94,7 +97,7 @@ async def _boot_after_clean_stop(
     await trio.to_thread.run_sync(delete_files, database.data_directory, REPLICATION_FILES + BINLOG_FILES)
     # Killed from here on, the server is recovered; the settled record then knows what the mark knew.
     await store.update(clean_stop=None)
-    await _boot(database, store, number)
+    await _boot(database, number)
     return Recovery(clean_stop=clean_stop, replicated=await database.position())
 
 
@@ -105,21 +108,21 @@ async def _recover_unclean(database: Database, store: RecordStore, number: int) 
         tail = await trio.to_thread.run_sync(scan_tail, directory, store.current)
         # What the binlog shows must outlive the binlog: a kill after its deletion starts over without it.
         await store.update(recovering=True, last_binlog=None, tail=tail)
-    text = await _roll_back(database, store, number, keep_log=not first_try)
+    text = await _roll_back(database, number, keep_log=not first_try)
     last = last_binlog(text)
     if last is None and store.current.last_binlog is None and store.current.tenure is not None:
         # InnoDB names the position only where it has something to recover, so not after a server that ended
         # in good order, and not where one from 11.0 on takes over an older one's data.
-        await _boot(database, store, number)
+        await _boot(database, number)
         async with await database.connect() as connection:
             for statement in _SOMETHING_TO_RECOVER:
                 await connection.query(statement)
         await database.kill()
-        last = last_binlog(await _roll_back(database, store, number, keep_log=True))
+        last = last_binlog(await _roll_back(database, number, keep_log=True))
     if last is not None and store.current.last_binlog is None:
         await store.update(last_binlog=last)
     await trio.to_thread.run_sync(delete_files, directory, BINLOG_FILES)
-    await _boot(database, store, number)
+    await _boot(database, number)
     await remove_orphans(database)
     recovery = Recovery(
         last_binlog=store.current.last_binlog,
@@ -132,15 +135,15 @@ async def _recover_unclean(database: Database, store: RecordStore, number: int) 
     return recovery
 
 
-async def _roll_back(database: Database, store: RecordStore, number: int, *, keep_log: bool) -> str:
+async def _roll_back(database: Database, number: int, *, keep_log: bool) -> str:
     """Undo what waits for its acknowledgement, whatever the own binlog says; return the server's log."""
     await trio.to_thread.run_sync(delete_files, database.data_directory, REPLICATION_FILES + BINLOG_FILES)
-    boot = Boot(number=await store.next_boot(), server_id=RESERVED_SERVER_ID + number)
+    boot = Boot(server_id=RESERVED_SERVER_ID + number)
     return await database.server.start_once(boot, ROLLBACK, keep_log=keep_log)
 
 
-async def _boot(database: Database, store: RecordStore, number: int) -> None:
-    await database.start(Boot(number=await store.next_boot(), server_id=RESERVED_SERVER_ID + number))
+async def _boot(database: Database, number: int) -> None:
+    await database.start(Boot(server_id=RESERVED_SERVER_ID + number))
 
 
 async def settle_recovery(database: Database, store: RecordStore, position: Position) -> None:
@@ -198,17 +201,20 @@ async def move(database: Database, store: RecordStore, position: Gtid) -> None:
     await store.update(placed=None, recovering=False)
 
 
-async def begin_tenure(database: Database, store: RecordStore, term: int) -> None:
+async def begin_tenure(
+    database: Database, store: RecordStore, term: int, committed_log: ReplicatedLog
+) -> None:
     """Record durably that the server is about to become the primary of a term: before anything else.
 
-    The own binlog is begun anew when an earlier tenure of this boot has written to it.
+    The own binlog begins anew, with a file that follows all that any primary has written; see `file_names`.
+    The log must have committed all that earlier primaries wrote.
 
     Raises:
         ServerError, ConnectionLost: the server refused or is gone.
         OSError: the record cannot be written.
     """
-    if await database.binlog_position() is not None:
-        await database.reset_binlog()
+    newest = newest_position(committed_log, committed_log.commit_index)
+    await database.reset_binlog(first_file(term, newest.file))
     end = await database.binlog_end()
     start = await database.position()
     await store.update(
@@ -298,7 +304,7 @@ async def put_in_place(database: Database, store: RecordStore) -> None:
 def fresh_data(settled: Settled | None = None) -> dict[str, object]:
     """Return the record's changes for data that was just created or cloned and knows no past."""
     empty = NodeRecord(data=DataState.PRESENT, settled=settled or Settled())
-    return {name: getattr(empty, name) for name in NodeRecord.__struct_fields__ if name != "boots"}
+    return {name: getattr(empty, name) for name in NodeRecord.__struct_fields__}
 
 
 def last_binlog(text: str) -> BinlogPosition | None:

@@ -114,7 +114,6 @@ class NodeRecord(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         data: what the data directory is worth.
-        boots: number of starts of the server; names the next binlog.
         tenure: set durably before promotion, cleared when recovery or a demotion has a proven position.
         last_binlog: InnoDB's own last binlog position, read from the error log of the first boot after a
             crash; kept until recovery is complete since later boots do not print it.
@@ -135,7 +134,6 @@ class NodeRecord(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     data: DataState = DataState.ABSENT
-    boots: int = 0
     tenure: Tenure | None = None
     last_binlog: BinlogPosition | None = None
     recovering: bool = False
@@ -234,7 +232,3 @@ class RecordStore:
                 await trio.to_thread.run_sync(_write, self._path, encode_record(record))
                 self._durable, self._durable_version = record, newest
         return self._durable
-
-    async def next_boot(self) -> int:
-        """Count a start of the server and return its number, never given before."""
-        return (await self.update(boots=self._wanted.boots + 1)).boots

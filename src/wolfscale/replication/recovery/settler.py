@@ -207,7 +207,7 @@ def primary_position(database: Database, acknowledged: Callable[[], Settled | No
 
 
 def _reaches(engine: BinlogPosition, wanted: BinlogPosition) -> bool:
-    """Whether a position is at or after another in the binlog of one boot."""
+    """Whether a position is at or after another in the binlog of one primary."""
     return (*order(engine.file), engine.offset) >= (*order(wanted.file), wanted.offset)
 
 
