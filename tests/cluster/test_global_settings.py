@@ -20,6 +20,7 @@ CHANGED = {
     "sql_mode": "ANSI_QUOTES,NO_AUTO_VALUE_ON_ZERO",
     "log_output": "TABLE",
     "binlog_row_metadata": "FULL",
+    "binlog_annotate_row_events": "ON",
 }
 
 
@@ -74,6 +75,7 @@ async def test_setting_holds_on_every_node_and_after_the_leaders_death(cluster: 
         client,
         "SET SESSION lock_wait_timeout = 7, GLOBAL long_query_time = 2.5, @@global.log_output = 'TABLE'",
         "SET GLOBAL sql_mode = 'ANSI_QUOTES,NO_AUTO_VALUE_ON_ZERO', binlog_row_metadata = FULL",
+        "SET GLOBAL binlog_annotate_row_events = ON",
     )
     # The client has its OK when every node that answers has the value.
     for node in cluster.numbers:

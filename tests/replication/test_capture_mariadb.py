@@ -72,9 +72,12 @@ async def test_fragment_has_the_place_where_its_group_ends(server: ScratchMariaD
         await run(server, "INSERT INTO t.a (b) VALUES ('x')")
         status = (await admin.query("SHOW MASTER STATUS")).mappings()[0]
         await run(server, "FLUSH BINARY LOGS")
+        flushed = (await admin.query("SHOW MASTER STATUS")).mappings()[0]
         await run(server, "INSERT INTO t.a (b) VALUES ('x')")
         rotated = (await admin.query("SHOW MASTER STATUS")).mappings()[0]
-    first, second = (decode_fragment(entry.data) for entry in log.entries)
+    fragments = [decode_fragment(entry.data) for entry in log.entries]
+    first, second = (fragment for fragment in fragments if fragment.is_last)
+    assert (flushed["File"], flushed["Position"]) in [(f.file, str(f.end_position)) for f in fragments[1:]]
     assert (first.file, str(first.end_position)) == (status["File"], status["Position"])
     assert (second.file, str(second.end_position)) == (rotated["File"], rotated["Position"])
     assert first.file != second.file

@@ -19,9 +19,9 @@ from wolfscale.mysql.binlog.format import BinlogFormat, parse_format_description
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import HEADER, EventType, check_checksum, parse_header
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.replication.feed import dump as feed_dump
-from wolfscale.replication.feed.dump import HEARTBEAT_POSITION
+from wolfscale.replication.feed import files as feed_files
 from wolfscale.replication.feed.feed import Feed
+from wolfscale.replication.feed.files import HEARTBEAT_POSITION
 from wolfscale.replication.log.fragments import Fragment, encode_fragment
 from wolfscale.replication.mariadb import demand
 
@@ -92,7 +92,7 @@ async def test_format_that_changes_is_announced_before_the_first_group_of_it() -
 
 
 async def test_long_dump_begins_another_file_between_groups(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(feed_dump, "FILE_BYTES", 1000)
+    monkeypatch.setattr(feed_files, "FILE_BYTES", 1000)
     async with feeding(log_of(*range(1, 31))) as feed, feed_client(feed) as client:
         await client.start("")
         received = [await client.event() for _ in range(3 + 3 * 30)]

@@ -23,6 +23,7 @@ from wolfscale.mysql.binlog.format import BinlogFormat
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.replication.feed import dump as feed_dump
 from wolfscale.replication.feed.feed import Feed
+from wolfscale.replication.feed.files import FeedFiles
 from wolfscale.replication.log.fragments import decode_fragment, encode_fragment
 from wolfscale.testing.mariadb import ScratchMariaDB, free_port
 
@@ -337,7 +338,7 @@ async def test_fact_03_replica_counts_beyond_what_a_heartbeat_says_and_goes_on(
     primary: ScratchMariaDB, replica: ScratchMariaDB, log: MemoryLog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The feed pretends to have sent nearly 4 GiB. A replica that is not told of another file may stop."""
-    monkeypatch.setattr(feed_dump, "FIRST_POSITION", (1 << 32) - 50)
+    monkeypatch.setattr(feed_dump, "FeedFiles", lambda: FeedFiles(start=(1 << 32) - 50))
     start = newest(log)
     async with capturing(primary, log, start=start), feeding(log) as feed:
         await follow(replica, feed, position=str(start))

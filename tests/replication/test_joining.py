@@ -49,6 +49,12 @@ def group(sequence, between=None, **differences):
     return logged(sequence, begin + (between or rows(sequence)) + end, **differences)
 
 
+def test_transactions_with_their_statements_are_joined_too():
+    annotated = build_event(EventType.ANNOTATE_ROWS, b"DELETE FROM t", server_id=TERM) + rows(1)
+    [one] = joined([group(1, annotated), group(2)])
+    assert annotated + rows(2) in one.bodies[0]
+
+
 def test_neighbours_become_one_transaction_under_the_last_gtid():
     [one] = joined([group(1), group(2), group(3)])
     begin, end = events(3)

@@ -7,8 +7,6 @@ from functools import partial
 import pytest
 import trio
 import trio.testing
-from hypothesis import given
-from hypothesis import strategies as st
 from logged_groups import append_group, events
 from memory_log import MemoryLog
 from replication_servers import LIMIT_SECONDS
@@ -19,7 +17,8 @@ from wolfscale.mysql.binlog.events import parse_rotate
 from wolfscale.mysql.binlog.header import EventType, check_checksum, parse_header
 from wolfscale.mysql.binlog.log_request import LogRequest
 from wolfscale.replication.feed import dump as feed_dump
-from wolfscale.replication.feed.outside import OutsideReplicas, files_from
+from wolfscale.replication.feed.outside import OutsideReplicas
+from wolfscale.replication.log.file_names import file_number
 
 
 class Dump:
@@ -65,13 +64,10 @@ def printing(file: bytes, *, non_blocking: bool = True, heartbeat_seconds: float
     )
 
 
-async def test_mariadb_binlog_gets_the_file_that_it_names_and_others_after_it(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(feed_dump, "FILE_BYTES", 200)
+async def test_mariadb_binlog_gets_the_file_that_it_names_and_the_cluster_s_after_it() -> None:
     log = MemoryLog()
     for sequence in range(1, 6):
-        append_group(log, sequence, 10)
+        append_group(log, sequence, 10, term=7 + sequence // 4)
     log.commit()
     async with dumped(log, printing(b"binlog.000009")) as dump:
         received = await dump.rest()
@@ -81,9 +77,10 @@ async def test_mariadb_binlog_gets_the_file_that_it_names_and_others_after_it(
         check_checksum(event)
     rotates = [event for event in received if parse_header(event).type == EventType.ROTATE]
     names = [parse_rotate(event, checksum=number > 0) for number, event in enumerate(rotates)]
-    assert names[:2] == ["binlog.000009", "binlog.000010"]
-    assert len(set(names)) == len(names)
-    groups = [event for sequence in range(2, 6) for event in events(sequence, 10)]
+    assert names == ["binlog.000009", *["binlog-cluster.1000008001"] * 2]
+    groups = [
+        event for sequence in range(2, 6) for event in events(sequence, 10, server_id=7 + sequence // 4)
+    ]
     assert [event for event in received if event in groups] == groups
 
 
@@ -118,16 +115,8 @@ async def test_tool_that_names_no_file_and_asks_for_heartbeats_gets_them() -> No
     log.commit()
     async with dumped(log, printing(b"", non_blocking=False, heartbeat_seconds=0.01)) as dump:
         received = [await dump.event() for _ in range(4)]
-    assert parse_rotate(received[0], checksum=False) == feed_dump.FEED_FILE
+    assert file_number(parse_rotate(received[0], checksum=False)) is not None
     assert parse_header(received[3]).type == EventType.HEARTBEAT
-
-
-@given(st.text(max_size=255))
-def test_files_that_follow_have_names_of_their_own(name: str) -> None:
-    files = files_from(name)
-    names = [next(files) for _ in range(4)]
-    assert names[0] == name
-    assert len(set(names)) == 4
 
 
 async def test_replica_that_leaves_while_it_is_sent_something_is_no_error() -> None:

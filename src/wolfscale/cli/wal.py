@@ -154,9 +154,11 @@ def _content(entry: InspectedEntry) -> tuple[str, str]:
             return "", ", ".join(f"{member.name} ({member.suffrage.name.lower()})" for member in members)
         if entry.kind == EntryKind.EVENTS:
             fragment = decode_fragment(entry.data)
+            place = f"{fragment.file}:{fragment.end_position}"
+            if fragment.file and not fragment.is_last:
+                return "", f"{place}, checkpoint"
             if not fragment.is_last:
                 return str(fragment.gtid), f"fragment {fragment.number}, goes on"
-            place = f"{fragment.file}:{fragment.end_position}"
             return str(fragment.gtid), place if fragment.plain else f"{place}, not plain"
     except WolfScaleError as error:
         return "?", f"cannot be read: {error}"

@@ -284,7 +284,7 @@ def test_assembler_given_any_bytes_takes_or_refuses_them(
 
 def test_position_beyond_what_a_header_can_say_is_whole(monkeypatch: pytest.MonkeyPatch) -> None:
     """As in a file of more than 4 GiB, with headers that go to 999."""
-    monkeypatch.setattr(groups, "_HEADER_POSITIONS", 1000)
+    monkeypatch.setattr(groups, "HEADER_POSITIONS", 1000)
     assembler = GroupAssembler(slice_bytes=100)
     position = 4
     for sequence, sizes in enumerate(([30], [700, 400, 900], [10], [980], [20]), start=1):

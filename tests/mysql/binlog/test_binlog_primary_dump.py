@@ -21,7 +21,7 @@ from wolfscale.mysql.binlog.events import build_heartbeat, build_rotate
 from wolfscale.mysql.binlog.format import BinlogFormat, build_format_description
 from wolfscale.mysql.binlog.groups import GroupAssembler
 from wolfscale.mysql.binlog.header import build_event
-from wolfscale.mysql.binlog.primary_dump import SMALL_BYTES, PrimaryDump
+from wolfscale.mysql.binlog.primary_dump import SMALL_BYTES, Checkpoint, PrimaryDump
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import Eof, build_eof, build_error
@@ -47,6 +47,12 @@ groups = st.one_of(
             [build_event(162, b"short", server_id=7), xid_event(9)],
             [build_rotate("bin.000002", server_id=7)],
             [build_heartbeat("bin.000002", server_id=7, end_position=4)],
+            [
+                gtid_event(7, 0x0C),
+                build_event(160, b"DELETE FROM t", server_id=7),
+                rows_event(5),
+                xid_event(9),
+            ],
             transaction(7, 5)[:-1],
             transaction(8, 5)[1:],
         ]
@@ -75,7 +81,7 @@ def outcome(reader, chunks):
             slices += reader.feed(chunk)
     except WolfScaleError:
         return "refused"
-    return slices, reader.decoder.ended
+    return [piece for piece in slices if not isinstance(piece, Checkpoint)], reader.decoder.ended
 
 
 def cut(data, sizes):
@@ -115,6 +121,14 @@ def test_small_transactions_never_reach_the_assembler_wherever_they_are_cut(monk
         monkeypatch.setattr(reader, "assembler", type("Named", (), {"file": "bin.000001"}))
         slices = reader.feed(data[:at]) + reader.feed(data[at:])
         assert [(piece.gtid.sequence, piece.end.acknowledge) for piece in slices] == [(1, False), (2, True)]
+
+
+def test_checkpoint_comes_in_its_place_between_groups():
+    checkpoint = build_event(161, b"", server_id=7, end_position=1052)
+    events = [build_rotate("bin.000002", server_id=7), *transaction(1, 5), checkpoint, *transaction(2, 5)]
+    first, between, second = PrimaryDump().feed(START + packets(events))
+    assert (first.gtid.sequence, second.gtid.sequence) == (1, 2)
+    assert between == Checkpoint(file="bin.000002", end_position=1052)
 
 
 def test_short_error_in_the_middle_of_a_transaction_is_raised_at_once():

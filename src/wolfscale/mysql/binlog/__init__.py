@@ -12,6 +12,7 @@ cluster is decided elsewhere. Rows are opaque: nothing here reads anybody's data
 | `format` | `BinlogFormat`: the Format Description event |
 | `groups` | `GroupAssembler`: events in, slices of event groups out |
 | `dump` | `DumpDecoder`, `DumpEncoder`: events in the packets of COM_BINLOG_DUMP |
+| `selection` | the events of a group that a reader has asked for |
 | `primary_dump` | `PrimaryDump`: both in one, and small transactions in one walk |
 | `files` | `scan_file`: the groups of a binlog file, torn at its end or not |
 """

@@ -149,11 +149,18 @@ def parse_rotate(event: bytes | bytearray | memoryview, *, checksum: bool = True
     return bytes(event[start:end]).decode(errors="surrogateescape")
 
 
-def build_rotate(file: str, *, server_id: int, position: int = 4, checksum: bool = True) -> bytes:
-    """The artificial Rotate event with which a dump begins: it names the file that follows."""
+def build_rotate(
+    file: str, *, server_id: int, position: int = 4, checksum: bool = True, timestamp: int = 0
+) -> bytes:
+    """An artificial Rotate event, such as a dump begins with: it names the file that follows."""
     body = _ROTATE.pack(position) + file.encode(errors="surrogateescape")
     return build_event(
-        EventType.ROTATE, body, server_id=server_id, flags=EventFlag.ARTIFICIAL, checksum=checksum
+        EventType.ROTATE,
+        body,
+        server_id=server_id,
+        flags=EventFlag.ARTIFICIAL,
+        timestamp=timestamp,
+        checksum=checksum,
     )
 
 
@@ -165,6 +172,13 @@ def build_heartbeat(file: str, *, server_id: int, end_position: int) -> bytes:
         server_id=server_id,
         end_position=end_position,
     )
+
+
+def build_checkpoint(file: str, *, server_id: int, length: int, end_position: int) -> bytes:
+    """A Binlog_checkpoint event that names a file, padded to a length if it is shorter."""
+    name = file.encode(errors="surrogateescape")
+    body = (_UINT32.pack(len(name)) + name).ljust(length - HEADER_BYTES - CHECKSUM_BYTES, b"\0")
+    return build_event(EventType.BINLOG_CHECKPOINT, body, server_id=server_id, end_position=end_position)
 
 
 def build_gtid_list(position: Sequence[Gtid], *, server_id: int) -> bytes:

@@ -29,12 +29,12 @@ from wolfscale.mysql.binlog.header import (
     CHECKSUM_BYTES,
     HEADER,
     HEADER_BYTES,
+    HEADER_POSITIONS,
     EventType,
     check_checksum,
 )
 
 SLICE_BYTES = 1 << 20
-_HEADER_POSITIONS = 1 << 32
 
 # Plain integers: an enum member is looked up twice as slowly, and this happens for every event.
 _QUERY = int(EventType.QUERY)
@@ -322,12 +322,12 @@ class GroupAssembler:
         """
         begin = group.begin
         if self._long_file_end:
-            begin = self._long_file_end + (begin - self._long_file_end) % _HEADER_POSITIONS
+            begin = self._long_file_end + (begin - self._long_file_end) % HEADER_POSITIONS
         end = begin + group.number * self._slice_bytes + group.size
-        if end < _HEADER_POSITIONS:
+        if end < HEADER_POSITIONS:
             return end_position
         # The bytes tell how often the 32 bits ran over, the header the rest.
-        end = end_position + round((end - end_position) / _HEADER_POSITIONS) * _HEADER_POSITIONS
+        end = end_position + round((end - end_position) / HEADER_POSITIONS) * HEADER_POSITIONS
         self._long_file_end = end
         return end
 

@@ -17,6 +17,8 @@ HEADER_BYTES = 19
 CRC32_RESIDUE = 0x2144DF1C
 """The CRC32 of whatever ends with its own CRC32, little-endian."""
 CHECKSUM_BYTES = 4
+HEADER_POSITIONS = 1 << 32
+"""A header has a position modulo this."""
 FLAGS_OFFSET = 17
 HEADER = struct.Struct("<IBIIIH")
 _UINT32 = struct.Struct("<I")

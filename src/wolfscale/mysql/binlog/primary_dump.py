@@ -1,4 +1,4 @@
-"""From the bytes of a semi-synchronous primary's dump to slices of groups.
+"""From the bytes of a semi-synchronous primary's dump to slices of groups, and checkpoints between them.
 
 Nearly all groups are small transactions of rows, and a client waits for each: those are read in one walk.
 Whatever is anything else, or damaged, is left from its beginning to `DumpDecoder` and `GroupAssembler`.
@@ -6,6 +6,8 @@ Whatever is anything else, or damaged, is left from its beginning to `DumpDecode
 
 import struct
 from zlib import crc32
+
+import msgspec
 
 from wolfscale.mysql.binlog.dump import DumpDecoder
 from wolfscale.mysql.binlog.groups import GroupAssembler, GroupEnd, GroupSlice, is_transactional
@@ -28,8 +30,33 @@ _LAST_BEGIN = (1 << 32) - SMALL_BYTES
 _XID = int(EventType.XID)
 _FIRST = frozenset({int(EventType.GTID)})
 _OF_ROWS = frozenset(
-    map(int, (EventType.TABLE_MAP, EventType.WRITE_ROWS, EventType.UPDATE_ROWS, EventType.DELETE_ROWS))
+    map(
+        int,
+        (
+            EventType.ANNOTATE_ROWS,
+            EventType.TABLE_MAP,
+            EventType.WRITE_ROWS,
+            EventType.UPDATE_ROWS,
+            EventType.DELETE_ROWS,
+        ),
+    )
 )
+_CHECKPOINT = int(EventType.BINLOG_CHECKPOINT)
+
+
+class Checkpoint(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """The end of a Binlog_checkpoint event; a primary's binlog ends with one of these, or with a group.
+
+    The events with which a file begins end with one, and another follows when the file before is not needed
+    for a recovery any more.
+
+    Attributes:
+        file: the binlog file that it is in.
+        end_position: where it ends there.
+    """
+
+    file: str
+    end_position: int
 
 
 class PrimaryDump:
@@ -48,14 +75,14 @@ class PrimaryDump:
         self._is_between = False
         """Whether the next byte begins a packet between two groups of the usual kind."""
 
-    def feed(self, data: bytes) -> list[GroupSlice]:
-        """The slices that these bytes complete.
+    def feed(self, data: bytes) -> list[GroupSlice | Checkpoint]:
+        """The slices and checkpoints that these bytes complete.
 
         Raises:
             ServerError: the primary ended the dump with an error.
             BinlogError: the bytes are no dump, or damaged.
         """
-        slices: list[GroupSlice] = []
+        slices: list[GroupSlice | Checkpoint] = []
         if self._is_between:
             data = self._beginning + data
             at, may_go_on = self._take_small(data, slices)
@@ -68,10 +95,13 @@ class PrimaryDump:
             slices += assembler.receive(
                 part.data, first=part.first, last=part.last, acknowledge=part.acknowledge
             )
+            if part.first and part.data[4] == _CHECKPOINT:
+                [end_position] = _END_POSITION.unpack_from(part.data)
+                slices.append(Checkpoint(file=assembler.file, end_position=end_position))
         self._is_between = self.decoder.is_between_events and assembler.awaits_usual_group
         return slices
 
-    def _take_small(self, data: bytes, slices: list[GroupSlice]) -> tuple[int, bool]:
+    def _take_small(self, data: bytes, slices: list[GroupSlice | Checkpoint]) -> tuple[int, bool]:
         """Take those that come first; where they end, and whether the rest may become another."""
         began = at = 0
         events: list[bytes] = []

@@ -79,8 +79,8 @@ REFUSED_FAMILIES: tuple[tuple[str, str], ...] = (
 )
 """The same for names that begin so."""
 
-ALLOWED = frozenset({"BINLOG_ROW_METADATA"})
-"""What may be set although its family may not: programs that read the log get the columns' names by it."""
+ALLOWED = frozenset({"BINLOG_ANNOTATE_ROW_EVENTS", "BINLOG_ROW_METADATA"})
+"""What may be set although its family may not: readers of the log get statements and column names by it."""
 
 NESTED = (
     "SET GLOBAL here would change one server only and be lost with the next leader; send it by the MySQL "

@@ -19,7 +19,7 @@ from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.execution.runner import Runner
 
-_NON_BLOCKING = 1
+_NON_BLOCKING, _SEND_ANNOTATE_ROWS = 1, 2
 _WITH_GTIDS = 4
 """From this `@mariadb_slave_capability` on a replica knows them."""
 _LONGEST_NAME = 255
@@ -27,14 +27,14 @@ _FILE_BEGIN = 4
 """The position that a client gives where it was told none."""
 _OLDEST = b"oldest"
 """What mariadb-binlog calls the file where it wants all that the log has."""
-_BY_GTID = (
-    "the log is read by GTID, not by file and position, since each leader has files of its own: use "
+_NO_START = (
+    "no start position was given: name a file and position from SHOW MASTER STATUS, or use "
     "MASTER_USE_GTID=slave_pos, or set @mariadb_slave_capability=4 and @slave_connect_state. For "
     "mariadb-binlog say --to-last-log --start-position=GTID, or name the file 'oldest' to get the whole log"
 )
 _SETTINGS = (
     b"SELECT @slave_connect_state, @master_heartbeat_period, @master_binlog_checksum, "
-    b"@mariadb_slave_capability, @rpl_semi_sync_slave"
+    b"@mariadb_slave_capability, @rpl_semi_sync_slave, @@GLOBAL.gtid_binlog_pos"
 )
 
 
@@ -66,12 +66,11 @@ class BinlogDump:
         """
         buffer = PacketBuffer(payload, 1)
         position, flags, server_id = buffer.uint32(), buffer.uint16(), buffer.uint32()
-        file = buffer.rest()
+        file = buffer.rest().partition(b"\0")[
+            0
+        ]  # some libraries end the name as C does, and MariaDB takes it
         await self.register(RegisterSlave(server_id=server_id).build())
-        oldest = file == _OLDEST and position <= _FILE_BEGIN
-        request = await self._request(
-            server_id, file, oldest=oldest, non_blocking=bool(flags & _NON_BLOCKING)
-        )
+        request = await self._request(server_id, file, position, flags)
         try:
             stream = await self._backends.open_log(request)
         except OSError as error:
@@ -84,14 +83,21 @@ class BinlogDump:
             await self._pass_on(stream)
         raise ClientGone
 
-    async def _request(self, server_id: int, file: bytes, *, oldest: bool, non_blocking: bool) -> LogRequest:
+    async def _request(self, server_id: int, file: bytes, offset: int, flags: int) -> LogRequest:
         [row] = await self._runner.ask_leader(_SETTINGS)
-        position, heartbeat, checksum, capability, semi_sync = ((value or b"").decode() for value in row)
+        position, heartbeat, checksum, capability, semi_sync, leader_position = (
+            (value or b"").decode() for value in row
+        )
         # A replica names the leader's checksum, CRC32. With this, tools say that they can read any.
         is_tool = checksum.upper() == "NONE"
-        oldest = is_tool and row[0] is None and oldest
-        if (row[0] is None and not oldest) or int(capability or 0) < _WITH_GTIDS:
-            raise _refusal(_BY_GTID)
+        knows_gtids = int(capability or 0) >= _WITH_GTIDS
+        oldest = is_tool and row[0] is None and file == _OLDEST and offset <= _FILE_BEGIN
+        file_position = None
+        if row[0] is None and file and not oldest:
+            file_position = (file.decode(errors="replace"), offset)
+            position = f"{file_position[0]}:{offset}"
+        elif (row[0] is None and not oldest) or not knows_gtids:
+            raise _refusal(_NO_START)
         if not checksum:
             raise _refusal("the events have checksums: set @master_binlog_checksum=@@global.binlog_checksum")
         if len(file) > _LONGEST_NAME:
@@ -102,10 +108,14 @@ class BinlogDump:
             server_id=server_id,
             position=position,
             heartbeat_seconds=int(heartbeat or 0) / 1e9 or None,
-            non_blocking=non_blocking,
+            non_blocking=bool(flags & _NON_BLOCKING),
             sequence=self._client.next_sequence,
             oldest=oldest,
             tool_file=file if is_tool else None,
+            file_position=file_position,
+            leader_position=leader_position,
+            annotations=bool(flags & _SEND_ANNOTATE_ROWS),
+            gtids=knows_gtids,
         )
 
     async def _pass_on(self, stream: trio.abc.Stream) -> None:

@@ -23,7 +23,7 @@ from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.events import Statement
 from wolfscale.mysql.binlog.groups import GroupAssembler, GroupEnd, GroupSlice
 from wolfscale.mysql.binlog.gtid import Gtid
-from wolfscale.mysql.binlog.primary_dump import PrimaryDump
+from wolfscale.mysql.binlog.primary_dump import Checkpoint, PrimaryDump
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
@@ -31,7 +31,7 @@ from wolfscale.replication.capture.dump import Dump
 from wolfscale.replication.capture.dump_commands import start_dump
 from wolfscale.replication.capture.groups import CapturedGroup, CaptureStatistics, captured_group
 from wolfscale.replication.errors import BinlogGap, Diverged, LeadershipLost
-from wolfscale.replication.log.fragments import encode_fragment, fragment_of
+from wolfscale.replication.log.fragments import checkpoint_fragment, encode_fragment, fragment_of
 from wolfscale.replication.log.interface import ReplicatedLog
 
 log = logs.logger("wolfscale.replication.capture")
@@ -115,6 +115,7 @@ class Capture:
         self._after_not_plain = after_not_plain
         self._unpersisted_limit_bytes = unpersisted_limit_bytes
         self._captured = start
+        self._proposed_end: GroupEnd | Checkpoint | None = None
         self._acknowledged = start
         self._acknowledged_group: CapturedGroup | None = None
         self._connection_id: int | None = None
@@ -249,7 +250,7 @@ class Capture:
             self.statistics.pauses += 1
             await self._log.changes.wait_until(lambda: not is_full())
 
-    def _take(self, slices: list[GroupSlice], assembler: GroupAssembler, dump: Dump) -> None:
+    def _take(self, slices: list[GroupSlice | Checkpoint], assembler: GroupAssembler, dump: Dump) -> None:
         """Propose the slices that the log does not hold, and queue the groups that end with them."""
         if assembler.format is None:
             raise BinlogError("the primary's dump has groups before its Format Description event")
@@ -257,6 +258,13 @@ class Capture:
         ended: list[tuple[GroupSlice, GroupEnd, int]] = []  # the number is an offset into datas
         read_at = time.perf_counter()
         for piece in slices:
+            if isinstance(piece, Checkpoint):
+                if self._captured is not None and self._is_new(piece):
+                    datas.append(
+                        encode_fragment(checkpoint_fragment(piece, self._captured, assembler.format))
+                    )
+                    self._proposed_end = piece
+                continue
             if piece.number == 0:
                 dump.skips = self._log_holds(piece.gtid)
             if dump.skips:
@@ -269,7 +277,7 @@ class Capture:
             self.statistics.bytes += len(piece.data)
             if piece.end is not None:
                 ended.append((piece, piece.end, len(datas) - 1))
-                self._captured = piece.gtid
+                self._captured, self._proposed_end = piece.gtid, piece.end
         if not datas:
             return
         try:
@@ -286,6 +294,11 @@ class Capture:
             dump.queue(captured_group(piece, end, index), end, read_at)
         if ended:
             self.changes.notify()
+
+    def _is_new(self, checkpoint: Checkpoint) -> bool:
+        """Whether a checkpoint follows all that was proposed; no client sees one before the first group."""
+        end = self._proposed_end
+        return end is not None and (checkpoint.file, checkpoint.end_position) > (end.file, end.end_position)
 
     def _log_holds(self, gtid: Gtid) -> bool:
         """Whether a group that begins is one that the log was given already."""

@@ -16,6 +16,7 @@ HEARTBEAT_NANOSECONDS = 1_000_000_000
 MARIADB_CAPABILITY_GTID = 4
 FIRST_POSITION = 4
 NON_BLOCKING = 1
+_SEND_ANNOTATE_ROWS = 2
 _ACK_MAGIC = 0xEF
 _DUMP = struct.Struct("<IHI")
 
@@ -47,7 +48,8 @@ async def start_dump(connection: Connection, start: Gtid | None, *, server_id: i
     answer = await packets.read()
     if answer[:1] == bytes((ERROR_HEADER,)):
         raise parse_error(answer)
-    await packets.command(bytes((Command.BINLOG_DUMP,)) + _DUMP.pack(FIRST_POSITION, 0, server_id))
+    request = _DUMP.pack(FIRST_POSITION, _SEND_ANNOTATE_ROWS, server_id)
+    await packets.command(bytes((Command.BINLOG_DUMP,)) + request)
 
 
 def acknowledgement(file: str, position: int) -> bytes:

@@ -1,1 +1,1 @@
-"""From the log to the replica: a primary played for the MariaDB beside the node."""
+"""From the log to the replica: a primary played for the MariaDB beside the node, and for outside readers."""

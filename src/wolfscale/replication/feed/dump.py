@@ -3,35 +3,23 @@
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
-from itertools import repeat
 from math import isinf
 
 import trio
 
 from wolfscale.errors import InvariantError
 from wolfscale.mysql.binlog.dump import DumpEncoder
-from wolfscale.mysql.binlog.events import build_gtid_list, build_heartbeat, build_rotate
+from wolfscale.mysql.binlog.events import build_gtid_list
 from wolfscale.mysql.binlog.format import BinlogFormat, build_format_description
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import parse_header
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.results import Eof, build_eof, build_error
 from wolfscale.mysql.transport import PacketStream
+from wolfscale.replication.feed.files import FeedFiles, Files
 from wolfscale.replication.feed.joining import joined
 from wolfscale.replication.feed.session import FEED_SERVER_ID, FEED_VERSION, ReplicaGone
 from wolfscale.replication.log.group_reader import GroupSource, LoggedGroup
-
-FEED_FILE = "wolfscale.000001"
-"""The binlog file that the feed says everything is in; replicas that use GTIDs only show it."""
-
-HEARTBEAT_POSITION = 0xFFFFFFFF
-"""The highest that fits into a heartbeat: one below what a replica was sent stops it (1623, 1595)."""
-
-FILE_BYTES = 1 << 30
-"""After so many the feed says that another file begins: a replica counts beyond what a heartbeat can say."""
-_MAGIC_BYTES = 4
-FIRST_POSITION = _MAGIC_BYTES
-"""Where the events of a connection's first file begin."""
 
 HEARTBEAT_SECONDS = 10.0
 """How often an idle replica hears of the feed where it does not say how often it wants to."""
@@ -103,7 +91,7 @@ class FeedDump:
         packets: PacketStream,
         reader: GroupSource,
         *,
-        position: tuple[Gtid, ...],
+        position: tuple[Gtid, ...] | None,
         gate: Gate,
         statistics: FeedStatistics,
         wait_more: Callable[[], Awaitable[None]],
@@ -111,8 +99,8 @@ class FeedDump:
         may_serve: Callable[[str], bool],
         heartbeat_seconds: float | None = None,
         non_blocking: bool = False,
-        files: Iterator[str] | None = None,
-        first_checksum: bool = True,
+        files: Files | None = None,
+        select: Callable[[LoggedGroup], Iterator[bytes | memoryview]] | None = None,
         joins: Callable[[], bool] = lambda: False,
     ) -> None:
         """Begin behind the replica's request.
@@ -120,7 +108,7 @@ class FeedDump:
         Args:
             packets: the connection.
             reader: where the groups come from.
-            position: where the replica stands.
+            position: where the replica stands; None: it has named a file and position.
             gate: the feed's.
             statistics: the feed's.
             wait_more: returns when the reader has more, and it is time to send that.
@@ -128,8 +116,8 @@ class FeedDump:
             may_serve: asked with the version that wrote what comes next, whenever that is another one.
             heartbeat_seconds: how long the replica may hear nothing; infinite: it is sent transactions only.
             non_blocking: end the dump at the log's end instead of waiting.
-            files: what the binlog files are called; None: all `FEED_FILE`.
-            first_checksum: the first event has a CRC32 too. All others have.
+            files: the binlog files that the groups are said to be in; None: `FeedFiles`.
+            select: gives those events of a group that the replica wants; None: it gets all.
             joins: whether small transactions that are sent together may become one; see `joining`.
         """
         self._packets = packets
@@ -142,13 +130,11 @@ class FeedDump:
         self._may_serve = may_serve
         self._heartbeat_seconds = heartbeat_seconds or HEARTBEAT_SECONDS
         self._non_blocking = non_blocking
-        self._files = files or repeat(FEED_FILE)
-        self._file = ""
-        self._first_checksum = first_checksum
+        self._files = files or FeedFiles()
+        self._select = select or reader.bodies
         self._joins = joins
         self._encoder = DumpEncoder(sequence=packets.next_sequence)
         self._format: BinlogFormat | None = None
-        self._file_position = 0
         self._out: list[bytes] = []
         self._out_bytes = 0
 
@@ -160,7 +146,7 @@ class FeedDump:
             InvariantError, FragmentDamaged: the log holds nonsense.
         """
         pending = self._gate.pending
-        if pending is not None and any(gtid.sequence >= pending[0].sequence for gtid in self._position):
+        if pending is not None and any(gtid.sequence >= pending[0].sequence for gtid in self._position or ()):
             # An earlier connection sent it this group; what follows must wait for it here too.
             await self._while_beating(self._gate.leave)
         while True:
@@ -209,41 +195,45 @@ class FeedDump:
         self._on_served(groups[-1].gtid)
 
     async def _send_group(self, group: LoggedGroup) -> None:
+        if self._format is None and self._position is None:
+            # The file that the replica has named comes first, even if this group is in the next one.
+            self._begin_file(None, group)
         self._begin(group)
-        for body in self._reader.bodies(group):
-            self._file_position += len(body)
+        size = 0
+        for body in self._select(group):
+            size += len(body)
             self._queue(self._encoder.encode(body))
-            if self._out_bytes >= SEND_BYTES:
+            if self._out_bytes >= SEND_BYTES or not body:
                 await self._flush()
                 # A send for which there is room is no checkpoint, and the leader waits for this process.
                 await trio.lowlevel.checkpoint()
+        self._files.advance(group, size)
         if self._encoder.in_event:
             raise InvariantError(f"the events of group {group.gtid} end in the middle of one")
 
     def _begin(self, group: LoggedGroup | None = None) -> None:
         """Queue what must precede the first event, the first one of another format, and of another file."""
         known = self._format
-        binlog_format = known if group is None else group.format
-        if known is not None and binlog_format == known and self._file_position < FILE_BYTES:
-            return
-        first = known is None
-        self._format = binlog_format or BinlogFormat(server_version=FEED_VERSION)
-        self._file_position = FIRST_POSITION if first else _MAGIC_BYTES
-        self._file = next(self._files)
-        rotate = build_rotate(
-            self._file,
-            server_id=FEED_SERVER_ID,
-            position=self._file_position,
-            checksum=not first or self._first_checksum,
-        )
-        self._queue_event(rotate)
+        if known is None or (group is not None and group.format != known) or self._files.ends_before(group):
+            self._begin_file(group, group)
+
+    def _begin_file(self, group: LoggedGroup | None, following: LoggedGroup | None) -> None:
+        """Queue the events that begin a group's file, or the present one, in the format of what follows."""
+        first = self._format is None
         # Debezium has no other clock until the first transaction is over, and mariadb-binlog ends at an event
         # that is younger than its --stop-datetime: so the file is as old as what it begins with.
-        timestamp = time.time() if group is None else parse_header(next(self._reader.bodies(group))).timestamp
+        if following is None:
+            self._format = self._format or BinlogFormat(server_version=FEED_VERSION)
+            timestamp = int(time.time())
+        else:
+            self._format = following.format
+            timestamp = parse_header(next(self._reader.bodies(following))).timestamp
+        for rotate in self._files.begin(group, timestamp):
+            self._queue_event(rotate)
         self._queue_event(
-            build_format_description(self._format, server_id=FEED_SERVER_ID, timestamp=int(timestamp))
+            build_format_description(self._format, server_id=FEED_SERVER_ID, timestamp=timestamp)
         )
-        if first:
+        if first and self._position is not None:
             self._queue_event(build_gtid_list(self._position, server_id=FEED_SERVER_ID))
 
     async def _while_beating(self, wait: Callable[[], Awaitable[None]]) -> None:
@@ -265,9 +255,7 @@ class FeedDump:
 
     async def _send_heartbeat(self) -> None:
         self._begin()
-        self._queue_event(
-            build_heartbeat(self._file, server_id=FEED_SERVER_ID, end_position=HEARTBEAT_POSITION)
-        )
+        self._queue_event(self._files.heartbeat())
         self._statistics.heartbeats += 1
         await self._flush()
 

@@ -20,7 +20,8 @@ JOINED_BYTES = 1 << 16
 _BEGINNING = struct.Struct("<4xB4xI12xH")
 """An event's type and length; of one with rows, the flags behind the table's id."""
 _BEGINNING_BYTES = _BEGINNING.size
-_GTID, _XID, _TABLE_MAP = int(EventType.GTID), int(EventType.XID), int(EventType.TABLE_MAP)
+_GTID, _XID = int(EventType.GTID), int(EventType.XID)
+_BEFORE_ROWS = frozenset(map(int, (EventType.ANNOTATE_ROWS, EventType.TABLE_MAP)))
 _ROWS = frozenset(map(int, (EventType.WRITE_ROWS, EventType.UPDATE_ROWS, EventType.DELETE_ROWS)))
 _STATEMENT_END = 1
 """The only flag that rows may have. Others switch checks off, and then InnoDB may load an empty table in
@@ -68,7 +69,7 @@ def _part(group: LoggedGroup) -> _Part | None:
         kind, length, flags = _BEGINNING.unpack_from(events, at)
         if kind == _XID and at + length == size:
             return group, events, begin, at
-        if length < HEADER_BYTES or not (kind == _TABLE_MAP or (kind in _ROWS and flags <= _STATEMENT_END)):
+        if length < HEADER_BYTES or not (kind in _BEFORE_ROWS or (kind in _ROWS and flags <= _STATEMENT_END)):
             break
         at += length
     return None

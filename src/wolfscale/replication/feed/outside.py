@@ -6,13 +6,12 @@ and keeps no part of the log for anybody: who is away for longer than that is ke
 Tools that apply nothing, such as mariadb-binlog and what is made with go-mysql, are answered as MariaDB does:
 their first event has no checksum, and there are heartbeats only if they ask, since mariadb-binlog takes them
 for damaged events. It ends where an event names another file than it asked for, unless it was told to go on
-(--to-last-log), and with --raw it begins a file anew at each Format Description event: so the first file is
-called as it says, and each further one otherwise. Source: MariaDB client/mysqlbinlog.cc.
+(--to-last-log), and it needs a file's name even to start at a GTID: if that is none of the cluster's, the
+first file is called as it says. Source: MariaDB client/mysqlbinlog.cc.
 """
 
 from collections.abc import Iterator
 from contextlib import suppress
-from itertools import count
 from math import inf
 
 import trio
@@ -20,22 +19,24 @@ import trio
 from wolfscale import logs
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.errors import BinlogError
-from wolfscale.mysql.binlog.gtid import parse_gtid_position
+from wolfscale.mysql.binlog.header import parse_header
 from wolfscale.mysql.binlog.log_request import LogRequest
+from wolfscale.mysql.binlog.selection import select_events
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.results import build_error
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.replication.feed.dump import FeedDump, FeedStatistics, Gate
+from wolfscale.replication.feed.files import PrimaryFiles
+from wolfscale.replication.feed.outside_start import ADVICE, Start, find_outside_start, refusal
 from wolfscale.replication.feed.session import ReplicaGone
-from wolfscale.replication.log.group_reader import GroupReader
+from wolfscale.replication.log.file_names import file_number
+from wolfscale.replication.log.group_reader import GroupReader, LoggedGroup
 from wolfscale.replication.log.interface import ReplicatedLog
-from wolfscale.replication.log.start_position import POSITION_ERRNO, find_start, oldest_start
 
 log = logs.logger("wolfscale.replication.outside_replicas")
 
 TERMS_TO_COME = 1000
 """So many elections are not to be expected while a replica stays connected."""
-_ADVICE = "copy the data again, and let the replica begin at the copy's GTID position"
 
 
 class OutsideReplicas:
@@ -54,73 +55,75 @@ class OutsideReplicas:
         """
         packets = PacketStream(stream)
         packets.next_sequence = request.sequence
+        async with trio.open_nursery() as nursery:
+
+            async def notice_leaving() -> None:
+                # Reading it as packets would change the number of the next one that is sent.
+                with suppress(trio.BrokenResourceError):
+                    await stream.receive_some()
+                nursery.cancel_scope.cancel()
+
+            nursery.start_soon(notice_leaving)
+            with suppress(ConnectionLost, ReplicaGone):
+                await self._serve(packets, request, term)
+            nursery.cancel_scope.cancel()
+
+    async def _serve(self, packets: PacketStream, request: LogRequest, term: int) -> None:
+        """Refuse the replica, or send until it has gone or is slower than the log is dropped."""
         try:
             if request.tool_file is None:
                 _check_server_id(request.server_id, term)
-            if request.oldest:
-                position, index = oldest_start(self._log)
-            else:
-                position = parse_gtid_position(request.position)
-                index = await find_start(self._log, position, advice=_ADVICE)
-            reader = GroupReader(self._log, index)
+            start = await find_outside_start(self._log, request)
         except (ServerError, BinlogError) as error:
             log.warning("an outside replica was refused", server_id=request.server_id, reason=str(error))
-            refusal = error if isinstance(error, ServerError) else _position_error(str(error))
-            with suppress(ConnectionLost):
-                await packets.write(build_error(refusal.errno, refusal.sqlstate, refusal.message))
+            refused = error if isinstance(error, ServerError) else refusal(str(error))
+            await packets.write(build_error(refused.errno, refused.sqlstate, refused.message))
             return
         log.info("an outside replica follows the log", server_id=request.server_id, position=request.position)
+        reader = GroupReader(self._log, start.index)
+        dump = self._dump(packets, reader, request, start)
+        try:
+            await dump.run()
+        except WolfScaleError:
+            if reader.next_index >= self._log.first_index:
+                raise
+            await dump.end_with(refusal(f"it is slower than the log is dropped; {ADVICE}"))
+
+    def _dump(
+        self, packets: PacketStream, reader: GroupReader, request: LogRequest, start: Start
+    ) -> FeedDump:
+        is_tool = request.tool_file is not None
+        name = (request.tool_file or b"").decode(errors="surrogateescape")
+        files = PrimaryFiles(start.position, alias="" if file_number(name) else name, checksum=not is_tool)
+        fills_gaps = request.file_position is not None and request.gtids
+        skip = start.skip
+
+        def select(group: LoggedGroup) -> Iterator[bytes]:
+            nonlocal skip
+            if fills_gaps and (filler := files.fill_gap(group, parse_header(next(reader.bodies(group))))):
+                yield filler
+            skipped, skip = skip, 0
+            yield from select_events(
+                reader.bodies(group), annotations=request.annotations, gtids=request.gtids, skip=skipped
+            )
 
         async def wait_more() -> None:
             await self._log.changes.wait_until(lambda: reader.has_more)
 
-        file = request.tool_file
-        dump = FeedDump(
+        return FeedDump(
             packets,
             reader,
-            position=position,
+            position=start.gtids,
             gate=Gate(None, None),
             statistics=FeedStatistics(),
             wait_more=wait_more,
             on_served=lambda _gtid: None,
             may_serve=lambda _version: True,
-            heartbeat_seconds=request.heartbeat_seconds or (None if file is None else inf),
+            heartbeat_seconds=request.heartbeat_seconds or (inf if is_tool else None),
             non_blocking=request.non_blocking,
-            files=files_from(file.decode(errors="surrogateescape")) if file else None,
-            first_checksum=file is None,
+            files=files,
+            select=select,
         )
-        await self._run(dump, packets, reader)
-
-    async def _run(self, dump: FeedDump, packets: PacketStream, reader: GroupReader) -> None:
-        """Send until the replica has gone, or is slower than the log is dropped."""
-        async with trio.open_nursery() as nursery:
-
-            async def notice_leaving() -> None:
-                with suppress(ConnectionLost):
-                    await packets.read()
-                nursery.cancel_scope.cancel()
-
-            nursery.start_soon(notice_leaving)
-            try:
-                await dump.run()
-            except ReplicaGone:
-                pass
-            except WolfScaleError:
-                if reader.next_index >= self._log.first_index:
-                    raise
-                with suppress(ReplicaGone):
-                    await dump.end_with(_position_error(f"it is slower than the log is dropped; {_ADVICE}"))
-            nursery.cancel_scope.cancel()
-
-
-def files_from(name: str) -> Iterator[str]:
-    """A binlog file's name, and those of the files that follow it."""
-    yield name
-    base, _, number = name.rpartition(".")
-    if not (number.isascii() and number.isdigit()):
-        base, number = name, "1"
-    for following in count(int(number) + 1):
-        yield f"{base}.{following:06d}"
 
 
 def _check_server_id(server_id: int, term: int) -> None:
@@ -130,11 +133,7 @@ def _check_server_id(server_id: int, term: int) -> None:
         ServerError: it would miss transactions without a word.
     """
     if server_id <= term + TERMS_TO_COME:
-        raise _position_error(
+        raise refusal(
             f"the cluster writes under the server ids up to {term + TERMS_TO_COME}, and a replica leaves out "
             f"what has its own, {server_id}: set its server_id to a higher one, such as 1000001"
         )
-
-
-def _position_error(why: str) -> ServerError:
-    return ServerError(POSITION_ERRNO, "HY000", f"WolfScale: {why}")

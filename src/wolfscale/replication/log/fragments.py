@@ -4,17 +4,21 @@ A group's events, joined, are cut into slices of at most 1 MiB, and each slice b
 header. A group is there when its last fragment is; one whose end never came is skipped by readers, which
 notice because the next fragment has number 0.
 
+A checkpoint is a position between two groups that the primary may have reported to a client. It is logged as
+a first fragment without events that has a file and an end position, and the GTID of the group before it. To
+whatever reads groups, release 0.1.0 included, it is a group whose end never came.
+
 Layout, little-endian:
 
     version       u8   = 1
     flags         u8   LAST 1, PLAIN 2 (last fragment only), see `_Flag`
     flags2        u8   of the group's Gtid event
-    file length   u8   bytes of the binlog file's name; 0 unless LAST
+    file length   u8   bytes of the binlog file's name; 0 unless LAST, or a checkpoint
     domain        u32
     server id     u32
     sequence      u64
     number        u32  0 for the first fragment of the group
-    end position   u64  where the group ends in the primary's binlog file; 0 unless LAST
+    end position   u64  where the group ends in the primary's binlog file; 0 unless LAST, or a checkpoint
     file          the binlog file's name
     -- in the first fragment only, so that every group can be read by itself:
     version length u8, server version: what the Format Description event of the primary said
@@ -31,6 +35,7 @@ import msgspec
 from wolfscale.mysql.binlog.format import POST_HEADER_LENGTHS, BinlogFormat
 from wolfscale.mysql.binlog.groups import SLICE_BYTES, GroupSlice
 from wolfscale.mysql.binlog.gtid import Gtid
+from wolfscale.mysql.binlog.primary_dump import Checkpoint
 from wolfscale.replication.errors import FragmentDamaged
 
 VERSION = 1
@@ -62,8 +67,8 @@ class Fragment(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         number: 0 for the group's first fragment, and so on.
         is_last: the group is complete with this one.
         plain: the group is a plain transaction; known, and set, in the last fragment only.
-        file: the primary's binlog file; in the last fragment only.
-        end_position: where the group ends there; in the last fragment only.
+        file: the primary's binlog file; in the last fragment only, and in a checkpoint.
+        end_position: where the group ends there; likewise.
         format: the format of the events; in the first fragment only.
         body: the slice; where it was decoded and is long, a view of the entry's data.
     """
@@ -92,6 +97,20 @@ def fragment_of(piece: GroupSlice, binlog_format: BinlogFormat) -> Fragment:
         end_position=end.end_position if end is not None else 0,
         format=binlog_format if piece.number == 0 else None,
         body=piece.data,
+    )
+
+
+def checkpoint_fragment(checkpoint: Checkpoint, after: Gtid, binlog_format: BinlogFormat) -> Fragment:
+    """Return the fragment for a checkpoint that follows a group."""
+    return Fragment(
+        gtid=after,
+        flags2=0,
+        number=0,
+        is_last=False,
+        file=checkpoint.file,
+        end_position=checkpoint.end_position,
+        format=binlog_format,
+        body=b"",
     )
 
 

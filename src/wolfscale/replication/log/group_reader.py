@@ -26,6 +26,8 @@ class LoggedGroup(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         first_index: the log index of its first fragment.
         index: the log index of its last fragment.
         bodies: its slices; None where it is too large to be kept, see `GroupReader.bodies`.
+        file: the primary's binlog file; empty where it is not known.
+        end_position: where it ends there.
     """
 
     gtid: Gtid
@@ -34,6 +36,8 @@ class LoggedGroup(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     first_index: int
     index: int
     bodies: tuple[bytes | memoryview, ...] | None
+    file: str = ""
+    end_position: int = 0
 
 
 class GroupSource(Protocol):
@@ -134,12 +138,14 @@ class GroupReader:
             first_index=first_index,
             index=index,
             bodies=bodies,
+            file=fragment.file,
+            end_position=fragment.end_position,
         )
 
     def _add(self, index: int, fragment: Fragment) -> _Open:
         """Take one of a group's several fragments."""
         if fragment.number == 0:
-            # What was open before never got its end: its capture, or its leader, was lost.
+            # What was open before never got its end: it is a checkpoint, or its capture was lost.
             assert fragment.format is not None
             self._open = _Open(gtid=fragment.gtid, format=fragment.format, first_index=index)
         opened = self._open

@@ -1,0 +1,94 @@
+"""The events of a group that a reader has asked for. Pure.
+
+A group comes in slices that are cut anywhere, and an event may be too long to hold. Events that are left out
+leave gaps between the positions, as they do with MariaDB (sql/sql_repl.cc, send_event_to_slave).
+"""
+
+import struct
+from collections.abc import Iterable, Iterator
+
+from wolfscale.mysql.binlog.errors import BinlogError
+from wolfscale.mysql.binlog.events import GroupFlag, parse_gtid_event
+from wolfscale.mysql.binlog.header import HEADER_BYTES, TYPE_AND_LENGTH, EventType, build_event, parse_header
+
+_HEAD_BYTES = 32
+"""A header, and the body of a Gtid event up to its flags."""
+_GTID, _ANNOTATE_ROWS = int(EventType.GTID), int(EventType.ANNOTATE_ROWS)
+_BEGIN = struct.pack("<IIBHH", 0, 0, 0, 0, 0) + b"\0BEGIN"
+"""The body of a Query event without thread, time, default database, error and status variables."""
+_SUPPRESS_USE = 0x8
+
+Slices = Iterable[bytes | memoryview]
+
+
+def split_events(slices: Slices) -> Iterator[list[tuple[bool, bytes]]]:
+    """For each slice, yield the parts of events in it, each with whether an event begins with it.
+
+    An event's first part has its first 32 bytes at least, or all of it.
+
+    Raises:
+        BinlogError: an event's length is nonsense, or the last one is cut short.
+    """
+    rest, missing = b"", 0
+    for piece in slices:
+        data = rest + piece
+        at = min(missing, len(data))
+        missing -= at
+        parts = [(False, data[:at])] if at else []
+        while len(data) - at >= HEADER_BYTES:
+            _, length = TYPE_AND_LENGTH.unpack_from(data, at)
+            if length < HEADER_BYTES:
+                raise BinlogError(f"an event claims to be {length} bytes long")
+            part = data[at : at + length]
+            if len(part) < min(length, _HEAD_BYTES):
+                break
+            parts.append((True, part))
+            at += len(part)
+            missing = length - len(part)
+        rest = data[at:]
+        yield parts
+    if rest or missing:
+        raise BinlogError("a group ends in the middle of an event")
+
+
+def select_events(slices: Slices, *, annotations: bool, gtids: bool, skip: int = 0) -> Iterator[bytes]:
+    """For each slice of a group, yield what the reader gets of it, which may be nothing.
+
+    Args:
+        slices: the group's events.
+        annotations: the reader wants Annotate_rows events.
+        gtids: the reader knows Gtid events; otherwise a transaction begins with a BEGIN statement.
+        skip: the reader has so many events of the group already.
+
+    Raises:
+        BinlogError: the slices are no events.
+    """
+    is_wanted = False
+    for parts in split_events(slices):
+        selected = []
+        for begins, part in parts:
+            if begins:
+                kind = part[4]
+                is_wanted = skip <= 0 and (annotations or kind != _ANNOTATE_ROWS)
+                skip -= 1
+                if is_wanted and kind == _GTID and not gtids:
+                    is_wanted = False
+                    selected.append(_begin_for(part))
+            if is_wanted:
+                selected.append(part)
+        yield b"".join(selected)
+
+
+def _begin_for(gtid_event: bytes) -> bytes:
+    """Return the event that replaces a Gtid event: BEGIN, or none before a statement that stands alone."""
+    header = parse_header(gtid_event)
+    if parse_gtid_event(gtid_event, header.server_id).flags2 & GroupFlag.STANDALONE:
+        return b""
+    return build_event(
+        EventType.QUERY,
+        _BEGIN,
+        server_id=header.server_id,
+        flags=_SUPPRESS_USE,
+        timestamp=header.timestamp,
+        end_position=header.end_position,
+    )

@@ -1,0 +1,171 @@
+"""Finds where in the log an outside reader starts: after a GTID, at a file and position, or at the oldest.
+
+A position is accepted only if the committed log has exactly that place: the beginning of a file, or the
+beginning or end of an event.
+"""
+
+from dataclasses import dataclass
+from itertools import pairwise
+
+import trio
+
+from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid_position
+from wolfscale.mysql.binlog.header import HEADER_POSITIONS, parse_header
+from wolfscale.mysql.binlog.log_request import LogRequest
+from wolfscale.mysql.binlog.selection import split_events
+from wolfscale.mysql.errors import ServerError
+from wolfscale.replication.feed.files import FIRST_POSITION
+from wolfscale.replication.log.file_names import file_number, first_file
+from wolfscale.replication.log.file_positions import (
+    FilePosition,
+    first_index_at,
+    newest_boundary,
+    newest_position,
+)
+from wolfscale.replication.log.group_reader import GroupReader
+from wolfscale.replication.log.interface import ReplicatedLog
+from wolfscale.replication.log.positions import CommittedSequence
+from wolfscale.replication.log.start_position import POSITION_ERRNO, find_start, oldest_start
+
+ADVICE = "copy the data again, and start at the copy's position"
+CHECKPOINT_SECONDS = 5.0
+"""How long a position beyond the log's end is waited for: the leader reports the end of a checkpoint before
+the log has committed it, and no GTID says that it is on its way."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Start:
+    """Where a dump begins.
+
+    Attributes:
+        index: the first log entry that is read.
+        position: the same place as a file and position.
+        gtids: the same place as a GTID position; None when the reader named a file.
+        skip: the reader has so many events of the first group already.
+    """
+
+    index: int
+    position: FilePosition
+    gtids: tuple[Gtid, ...] | None = None
+    skip: int = 0
+
+
+def refusal(why: str) -> ServerError:
+    """Return error 1236, at which a reader stops."""
+    return ServerError(POSITION_ERRNO, "HY000", f"WolfScale: {why}")
+
+
+async def find_outside_start(log: ReplicatedLog, request: LogRequest) -> Start:
+    """Return where a request starts, once this node has all that the leader had written before it.
+
+    Raises:
+        ServerError: 1236, the log does not have that place.
+        BinlogError: a GTID position cannot be parsed.
+    """
+    for written in parse_gtid_position(request.leader_position):
+        await _wait_decided(log, written)
+    if request.file_position is not None:
+        return await _at_file_position(log, *request.file_position)
+    if request.oldest:
+        gtids, index = oldest_start(log)
+    else:
+        gtids = _newest_gtid(parse_gtid_position(request.position))
+        index = await find_start(log, gtids, advice=ADVICE)
+    position = max(newest_position(log, index - 1), FilePosition(first_file(0), FIRST_POSITION))
+    return Start(index=index, position=position, gtids=gtids)
+
+
+async def _wait_decided(log: ReplicatedLog, gtid: Gtid) -> None:
+    """Wait until a group of a primary is committed here, or never will be."""
+    committed = CommittedSequence(log)
+    await log.changes.wait_until(
+        lambda: (
+            committed.value >= gtid.sequence
+            or (log.commit_index >= log.first_index and log.term_at(log.commit_index) > gtid.server_id)
+        )
+    )
+
+
+def _newest_gtid(position: tuple[Gtid, ...]) -> tuple[Gtid, ...]:
+    """Reduce a position with one GTID for each server id to its newest, which implies the others."""
+    if any(gtid.domain for gtid in position):
+        return position
+    ordered = sorted(position, key=lambda gtid: (gtid.server_id, gtid.sequence))
+    for earlier, later in pairwise(ordered):
+        if earlier.server_id != later.server_id and earlier.sequence >= later.sequence:
+            raise refusal(f"the log cannot have both {earlier} and {later}; {ADVICE}")
+    return tuple(ordered[-1:])
+
+
+async def _at_file_position(log: ReplicatedLog, name: str, offset: int) -> Start:
+    asked = f"{name[:64]}:{offset}"
+    file = file_number(name)
+    if file is None:
+        raise refusal(
+            f"{asked} is not in a file of the cluster's log: start at a GTID, or at what SHOW MASTER STATUS "
+            "reports. While a node of release 0.1.0 leads, its file names are not unique, and only GTIDs do"
+        )
+    position = FilePosition(file, offset)
+    with trio.move_on_after(CHECKPOINT_SECONDS):
+        await log.changes.wait_until(lambda: newest_position(log, log.commit_index) >= position)
+    # One large transaction can make a file longer than the 32 bits of a reader's position.
+    last = newest_position(log, first_index_at(log, FilePosition(file + 1, 0)) - 1)
+    length = max(offset, last.offset if last.file == file else 0)
+    starts = [
+        start
+        for candidate in range(offset, length + 1, HEADER_POSITIONS)
+        if (start := await _start_at(log, FilePosition(file, candidate))) is not None
+    ]
+    if len(starts) > 1:
+        raise refusal(f"{asked} names several places, since the file is longer than 4 GiB: start at a GTID")
+    if starts:
+        return starts[0]
+    if log.first_index > 1 and newest_boundary(log, first_index_at(log, position) - 1) is None:
+        raise refusal(f"the log no longer has {asked}; {ADVICE}")
+    raise refusal(
+        f"no committed event begins or ends at {asked}, or release 0.1.0 wrote it: start at a GTID, "
+        f"or {ADVICE}"
+    )
+
+
+async def _start_at(log: ReplicatedLog, position: FilePosition) -> Start | None:
+    """Return the start at exactly this position; None when the log has no such place."""
+    index = first_index_at(log, position)
+    following = newest_boundary(log, index) if index <= log.commit_index else None
+    if following is None or not following.is_unique or following.position.file != position.file:
+        return None
+    if following.position == position:
+        return Start(index=index + 1, position=position)
+    previous = newest_boundary(log, index - 1)
+    if previous is None and log.first_index > 1:
+        return None
+    first_index = previous.index + 1 if previous is not None else 1
+    if position.offset == FIRST_POSITION:
+        return Start(index=first_index, position=position)
+    if not following.ends_group:
+        return None
+    in_file = previous is not None and previous.position.file == position.file
+    after = previous.position.offset if previous is not None and in_file else 0
+    skip = await _events_before(GroupReader(log, first_index), position.offset, after=after)
+    return Start(index=first_index, position=position, skip=skip) if skip is not None else None
+
+
+async def _events_before(reader: GroupReader, offset: int, *, after: int) -> int | None:
+    """Count the events of the reader's next group before the one that begins at an offset; None: none does.
+
+    Args:
+        reader: it has a committed group to read.
+        offset: in the group's file.
+        after: an offset shortly before the group, which gives the bits that event headers lack.
+    """
+    while not (groups := reader.read()):
+        await trio.lowlevel.checkpoint()
+    count, end = 0, after
+    for parts in split_events(reader.bodies(groups[0])):
+        for header in (parse_header(part) for begins, part in parts if begins):
+            end += (header.end_position - end) % HEADER_POSITIONS
+            if end > offset:
+                return count if end - header.length == offset else None
+            count += 1
+        await trio.lowlevel.checkpoint()
+    return None
