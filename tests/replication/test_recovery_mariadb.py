@@ -160,6 +160,17 @@ async def test_fact_12_last_binlog_of_an_earlier_tenure_is_not_taken_for_this_on
         assert outcome.gtid == before
 
 
+async def test_fact_14_promotion_does_not_wait_for_innodb_s_next_flush() -> None:
+    async with fresh_node() as node:
+        await node.boot()
+        await node.database.query("SET GLOBAL innodb_flush_log_at_timeout = 2700")
+        await node.database.query("INSERT INTO wolfscale.term VALUES (0, 0, '', NOW(6))")
+        with trio.fail_after(60):
+            await recovery_module.begin_tenure(node.database, node.store, 5, node.log)
+        assert (await node.database.binlog_end()).file == "binlog-cluster.1000005000"
+        assert await node.database.value("SELECT @@innodb_flush_log_at_trx_commit") == "2"
+
+
 async def test_fact_14_reset_binlog_keeps_counting() -> None:
     async with fresh_node() as node:
         await node.boot()

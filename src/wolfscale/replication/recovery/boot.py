@@ -58,6 +58,14 @@ _SOMETHING_TO_RECOVER = (
     "FLUSH LOCAL ENGINE LOGS",
 )
 
+_SYNC_INNODB_LOG = (
+    "BEGIN NOT ATOMIC DECLARE configured INT DEFAULT @@GLOBAL.innodb_flush_log_at_trx_commit; "
+    "SET GLOBAL innodb_flush_log_at_trx_commit = 1; FLUSH LOCAL ENGINE LOGS; "
+    "SET GLOBAL innodb_flush_log_at_trx_commit = configured; END"
+)
+"""FLUSH ENGINE LOGS syncs InnoDB's log only while that variable is 1; otherwise it just writes it."""
+_SYNC_SECONDS = 0.01
+
 _LAST_BINLOG = re.compile(r"InnoDB: Last binlog file '([^']+)', position (\d+)")
 
 
@@ -214,7 +222,7 @@ async def begin_tenure(
         OSError: the record cannot be written.
     """
     newest = newest_position(committed_log, committed_log.commit_index)
-    await database.reset_binlog(first_file(term, newest.file))
+    await _reset_binlog_now(database, first_file(term, newest.file))
     end = await database.binlog_end()
     start = await database.position()
     await store.update(
@@ -222,6 +230,25 @@ async def begin_tenure(
         settled_at=time.time(),
         last_binlog=None,
     )
+
+
+async def _reset_binlog_now(database: Database, number: int) -> None:
+    """Begin the binlog anew, and sync InnoDB's log meanwhile: RESET MASTER waits for that, up to a second.
+
+    One sync before it is not enough, since InnoDB's own threads go on writing.
+    """
+    done = trio.Event()
+
+    async def sync_until_done() -> None:
+        while not done.is_set():
+            await database.query(_SYNC_INNODB_LOG)
+            with trio.move_on_after(_SYNC_SECONDS):
+                await done.wait()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(sync_until_done)
+        await database.reset_binlog(number)
+        done.set()
 
 
 async def end_tenure(database: Database, store: RecordStore, position: Position) -> None:
