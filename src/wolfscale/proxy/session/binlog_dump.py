@@ -13,6 +13,7 @@ from wolfscale.mysql.buffer import PacketBuffer
 from wolfscale.mysql.commands import RegisterSlave
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost
+from wolfscale.mysql.own_queries import select
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.response import ClientGone
 from wolfscale.proxy.cluster.backends import Backends
@@ -32,9 +33,9 @@ _NO_START = (
     "MASTER_USE_GTID=slave_pos, or set @mariadb_slave_capability=4 and @slave_connect_state. For "
     "mariadb-binlog say --to-last-log --start-position=GTID, or name the file 'oldest' to get the whole log"
 )
-_SETTINGS = (
-    b"SELECT @slave_connect_state, @master_heartbeat_period, @master_binlog_checksum, "
-    b"@mariadb_slave_capability, @rpl_semi_sync_slave, @@GLOBAL.gtid_binlog_pos"
+_SETTINGS = select(
+    *("@slave_connect_state", "@master_heartbeat_period", "@master_binlog_checksum"),
+    *("@mariadb_slave_capability", "@rpl_semi_sync_slave", "@@GLOBAL.gtid_binlog_pos"),
 )
 
 
@@ -66,9 +67,8 @@ class BinlogDump:
         """
         buffer = PacketBuffer(payload, 1)
         position, flags, server_id = buffer.uint32(), buffer.uint16(), buffer.uint32()
-        file = buffer.rest().partition(b"\0")[
-            0
-        ]  # some libraries end the name as C does, and MariaDB takes it
+        # Some libraries end the name as C does, and MariaDB takes it.
+        file, _, _ = buffer.rest().partition(b"\0")
         await self.register(RegisterSlave(server_id=server_id).build())
         request = await self._request(server_id, file, position, flags)
         try:
