@@ -1,4 +1,4 @@
-"""A cluster of the released version is upgraded node by node while clients write through all of them."""
+"""A cluster of a released version is upgraded node by node while clients write through all of them."""
 
 import shutil
 import subprocess
@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 import trio
 
+from wolfscale.api.client import fetch_diagnosis
 from wolfscale.app.node.database_access import admin_connection_info
 from wolfscale.demo.accounts import DATABASE
 from wolfscale.demo.cluster import DemoCluster
@@ -19,7 +20,7 @@ from wolfscale.testing.mariadb import scratch_directory
 
 pytestmark = pytest.mark.compat
 
-RELEASED = "7ecdba3"
+RELEASED = ("7ecdba3", "44db14c")
 REPOSITORY = Path(__file__).parents[2]
 
 
@@ -39,7 +40,8 @@ def write_and_read(port, number):
 
 
 @pytest.mark.parametrize("leader_first", [True, False], ids=["leader first", "leader last"])
-async def test_rolling_upgrade_loses_nothing_and_copies_nothing(leader_first, tmp_path, monkeypatch):
+@pytest.mark.parametrize("commit", RELEASED)
+async def test_rolling_upgrade_loses_nothing_and_copies_nothing(commit, leader_first, tmp_path, monkeypatch):
     directory = scratch_directory("ws-upgrade-")
     cluster = DemoCluster(ClusterPlan.with_free_ports(directory / "cluster"), access=admin_connection_info)
     steps = iter(range(1, 100))
@@ -51,9 +53,13 @@ async def test_rolling_upgrade_loses_nothing_and_copies_nothing(leader_first, tm
             await trio.to_thread.run_sync(write_and_read, port, next(steps))
         assert await writers.wait_acknowledged(100)
 
+    async def warns_of_versions(number):
+        diagnosis = await fetch_diagnosis(cluster.node(number).endpoint)
+        return any("different versions of WolfScale" in finding.what for finding in diagnosis.findings)
+
     try:
         with monkeypatch.context() as released:
-            released.setenv("PYTHONPATH", str(source_of(RELEASED, tmp_path)))
+            released.setenv("PYTHONPATH", str(source_of(commit, tmp_path)))
             asked = [sys.executable, "-c", "import wolfscale; print(wolfscale.__file__)"]
             assert (await trio.run_process(asked, capture_stdout=True)).stdout.startswith(bytes(tmp_path))
             await cluster.start()
@@ -66,10 +72,14 @@ async def test_rolling_upgrade_loses_nothing_and_copies_nothing(leader_first, tm
         writers = Writers(ports)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(writers.run)
-            for number in sorted(cluster.numbers, key=lambda number: (number == leader) != leader_first):
+            order = sorted(cluster.numbers, key=lambda number: (number == leader) != leader_first)
+            for number in order:
                 assert await cluster.terminate(number) == 0
                 cluster.launch(number)
                 await try_every_node()
+                with trio.fail_after(60):
+                    while await warns_of_versions(number) != (number != order[-1]):
+                        await trio.sleep(0.1)
             writers.stop()
         await cluster.wait_for(level(*cluster.numbers), "all nodes to be level")
         assert (await compare_servers(cluster, cluster.numbers)).differences == ()
