@@ -948,3 +948,17 @@ async def test_statement_on_its_way_to_a_lost_machine_is_answered_without_a_new_
         await proxy.run(_expect, connection, "UPDATE t SET v = 'two' WHERE id = 1", Errno.ERROR_DURING_COMMIT)
         connection.close()
         nursery.cancel_scope.cancel()
+
+
+async def test_error_1213_for_what_was_lost_earlier_rolls_the_open_transaction_back(servers: Pair) -> None:
+    """Drivers take 1213 for a rollback, and the BEGIN of their retry would commit what stayed open."""
+    async with cluster(servers) as proxy:
+        with await proxy.run(proxy.connect) as connection:
+            await proxy.run(rows, connection, "SELECT SQL_CALC_FOUND_ROWS * FROM t LIMIT 1")
+            await proxy.next_term(connection)
+            await proxy.run(rows, connection, "BEGIN")
+            await proxy.run(rows, connection, "INSERT INTO t (v) VALUES ('retried')")
+            with pytest.raises(pymysql.err.OperationalError, match=r"1213.*FOUND_ROWS"):
+                await proxy.run(rows, connection, "SELECT FOUND_ROWS()")
+            await proxy.run(rows, connection, "BEGIN")
+            assert await proxy.run(rows, connection, "SELECT id FROM t WHERE v = 'retried'") == []

@@ -35,6 +35,8 @@ _QUERY = bytes((Command.QUERY,))
 RECEIVE_BYTES = 1 << 15
 """One receive of a response: most fit, and a buffer of this size costs no trip to the kernel's allocator."""
 
+ROLLBACK = _QUERY + b"ROLLBACK AND NO CHAIN NO RELEASE"
+"""This ends a transaction and does no more, whatever `completion_type` says."""
 _NOTHING = bytes((Command.STMT_CLOSE,)) + bytes(4)
 """Closes a statement that does not exist. There is no answer, and ROW_COUNT() stays, which a ping makes 0."""
 _QUIT = bytes((Command.QUIT,))

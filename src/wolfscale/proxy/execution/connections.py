@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
-from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.backend.connection import ROLLBACK, BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
 from wolfscale.proxy.backend.log_in import log_in
 from wolfscale.proxy.backend.spare_connections import SpareConnections
@@ -306,6 +306,18 @@ class Connections:
                 await writer.run((bytes((Command.PING,)),))
                 return
         raise SessionLost(lost)
+
+    async def roll_back(self) -> None:
+        """End a transaction that has run something on the leader, if one is open."""
+        if not self._facts.dies_with_connection:
+            return
+        self._facts.lose_transaction()
+        writer = self.writer
+        if writer is not None and writer.term == self.backends.views.current.term and writer.is_alive():
+            with contextlib.suppress(ConnectionLost, ServerError):
+                await writer.run((ROLLBACK,))
+                return
+        await self.drop_writer()  # an XA transaction takes no ROLLBACK
 
     async def drop_writer(self) -> None:
         """Close the leader's connection."""

@@ -11,7 +11,7 @@ from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier
 from wolfscale.mysql.own_queries import select
-from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.backend.connection import ROLLBACK, BackendConnection
 from wolfscale.proxy.sql.variable_names import utf8_around
 
 MAX_SEQUENCES = 1000
@@ -82,6 +82,5 @@ async def _has_last_value(writer: BackendConnection, names: list[str]) -> bool:
     query = select(f"COALESCE({','.join(f'LASTVAL({name})' for name in names)},NULL)")
     to_utf8, back = utf8_around(writer.variables.get(b"character_set_client", b""))
     # Without autocommit the query would hold its metadata locks.
-    unlock = _QUERY + b"ROLLBACK AND NO CHAIN NO RELEASE"
-    _, [[value]], _, _ = await writer.run_all((to_utf8, _QUERY + query, unlock, back))
+    _, [[value]], _, _ = await writer.run_all((to_utf8, _QUERY + query, ROLLBACK, back))
     return value is not None

@@ -6,6 +6,7 @@ import time
 import trio
 
 from wolfscale.mysql.constants import Command
+from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.proxy_protocol import client_address
 from wolfscale.mysql.results import build_error
@@ -115,6 +116,9 @@ class Session:
             except ProxyError as error:
                 if isinstance(error, ConnectionKilled) and self._runner.connections.killed:
                     return False  # by another session: MariaDB ends it without a word then
+                if error.errno == Errno.LOCK_DEADLOCK:
+                    # Drivers send no ROLLBACK after it, and the BEGIN of their retry would commit.
+                    await self.connections.roll_back()
                 await self._answer_error(error.errno, error.sqlstate, str(error))
                 if error.fatal:
                     return False
