@@ -9,10 +9,12 @@ import pytest
 import trio
 from node_cluster import Cluster, Running, cluster, committed_everywhere, propose
 
+from wolfscale.app.node.founding import creates_first_data
 from wolfscale.node import BootstrapRefused
 from wolfscale.node.admission import JOIN, JoinAnswer, JoinRequest, Standing
 from wolfscale.node.identity import load_or_create_identity, save_identity
 from wolfscale.node.node import Node
+from wolfscale.raft.types import Suffrage
 from wolfscale.testing.mariadb import free_port
 
 Handler = Callable[[bytes], Awaitable[bytes]]
@@ -140,3 +142,16 @@ async def test_last_member_that_starts_beside_a_removed_one_goes_on(tmp_path: Pa
         await newcomer.node.become_voter()
         await committed_everywhere([last, newcomer], await propose(last, b"1"))
         assert last.error is None
+
+
+async def test_first_node_creates_the_data_although_others_have_joined_before(tmp_path: Path) -> None:
+    async with cluster(tmp_path) as nodes:
+        first = await nodes.start("node-1", bootstrap=True)
+        assert creates_first_data(first.node)
+        learner = await nodes.start("node-2")
+        await learner.node.wait_member()
+        witness = await nodes.start("witness", suffrage=Suffrage.WITNESS)
+        await witness.node.become_voter()
+        assert [creates_first_data(one.node) for one in (first, learner, witness)] == [True, False, False]
+        await propose(first, b"1")
+        assert not creates_first_data(first.node)

@@ -7,6 +7,7 @@ from wolfscale.app.http.api_account import USER as API_USER
 from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.node.cluster import NodeCluster
 from wolfscale.app.node.database import build_server
+from wolfscale.app.node.founding import creates_first_data
 from wolfscale.config import Config
 from wolfscale.mariadb_versions import is_newer
 from wolfscale.mysql.binlog.gtid import Gtid
@@ -14,7 +15,6 @@ from wolfscale.node.node import Node
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
-from wolfscale.replication.log.positions import newest_group
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.process import Account
 from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
@@ -80,7 +80,7 @@ def build_database_parts(
         intent_mark=DurableIntentMark(records),
         application=_application(config),
         probe_seconds=config.cluster.election_timeout_ms / 1000,
-        founds=lambda: _is_founder(node),
+        founds=lambda: creates_first_data(node),
     )
     return DatabaseParts(database=database, feed=feed, lifecycle=lifecycle)
 
@@ -94,10 +94,3 @@ def _application(config: Config) -> Application:
         password=password.get_secret_value() if password is not None else "",
         cluster_accounts=(API_USER,),
     )
-
-
-def _is_founder(node: Node) -> bool:
-    """Whether this node is its cluster's first and only member and nothing was ever written."""
-    members = node.membership.members
-    alone = len(members) == 1 and members[0].id == node.id
-    return alone and newest_group(node.log, node.log.commit_index) is None

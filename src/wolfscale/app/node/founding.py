@@ -14,6 +14,8 @@ from wolfscale.durability import replace_file
 from wolfscale.errors import WolfScaleError
 from wolfscale.node.identity import IDENTITY_FILE
 from wolfscale.node.node import Node
+from wolfscale.raft.types import Suffrage
+from wolfscale.replication.log.positions import newest_group
 from wolfscale.replication.recovery.node_record import RECORD_FILE
 
 log = logs.logger("wolfscale.app.founding")
@@ -77,3 +79,15 @@ async def keep_note(node: Node, note: Path) -> None:
         log.info(
             "cannot note beside the configuration that a cluster exists", path=note, reason=error.strerror
         )
+
+
+def creates_first_data(node: Node) -> bool:
+    """Tell whether nothing was ever written, and this node is the only member that could have data.
+
+    Nodes that start together may join before the first has created its data. They are learners until they
+    have cloned it, or witnesses.
+    """
+    voters = [member.id for member in node.membership.members if member.suffrage is Suffrage.VOTER]
+    # After a restart the commit index may be unknown, and the first group is found without it.
+    is_new = node.log.first_index == 1 and node.log.find_sequence(1) is None
+    return voters == [node.id] and is_new and newest_group(node.log, node.log.commit_index) is None
