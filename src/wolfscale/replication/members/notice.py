@@ -109,6 +109,10 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         applied_sequence: GTID sequence that its MariaDB has applied; 0 when nothing.
         applied_index: log index of that group.
         committed_sequence: GTID sequence of the newest group that it knows to be committed.
+        lag_seconds: how long ago the oldest group was committed that its MariaDB has yet to apply; 0: there
+            is none; None: it is no replica, or an old version does not say.
+        catch_up_seconds: how long its MariaDB would take, by estimate, to apply all that is committed if
+            writes ended now; None: likewise.
         settled_index: log index up to which its data survives a power cut.
         reason: why it is not serving; empty when it is.
         doubt: what could be done with data that must be cloned, if nobody's is any better.
@@ -142,6 +146,8 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     applied_sequence: int = 0
     applied_index: int = 0
     committed_sequence: int = 0
+    lag_seconds: float | None = None
+    catch_up_seconds: float | None = None
     settled_index: int = 0
     reason: str = ""
     doubt: Doubt = Doubt.HOPELESS
