@@ -376,3 +376,27 @@ def test_quiet_ticks_send_nothing_and_end_in_time_for_heartbeats_and_elections()
         was_quiet = cluster.raft(follower).quiet_ticks
         cluster.tick(follower)
     assert not was_quiet
+
+
+@pytest.mark.parametrize("is_silent", [False, True])
+def test_member_that_campaigns_late_lets_the_other_one_win(is_silent: bool) -> None:
+    for seed in range(20):
+        cluster = Cluster(seed, sync=True)
+        leader = cluster.elect()
+        cluster.run(ELECTION_TICKS)
+        late, other = cluster.random.sample([id for id in cluster.running if id != leader], 2)
+        cluster.raft(late).campaign_late(True)
+        (cluster.crash if is_silent else cluster.kill)(leader)
+        assert cluster.elect() == other
+
+
+def test_member_that_campaigns_late_and_has_the_longest_log_wins_all_the_same() -> None:
+    cluster = Cluster(1, sync=True)
+    leader = cluster.elect()
+    late, other = (id for id in cluster.running if id != leader)
+    cluster.raft(late).campaign_late(True)
+    cluster.block(leader, other)
+    cluster.propose(leader, b"committed")
+    cluster.deliver_all()
+    cluster.kill(leader)
+    assert cluster.elect() == late

@@ -223,6 +223,11 @@ class Node:
         return self._driver.raft.term_start_committed
 
     @property
+    def is_transferring(self) -> bool:
+        """Whether it leads and is handing that over, so that it takes no proposals."""
+        return self._driver.raft.is_transferring
+
+    @property
     def statistics(self) -> RaftStatistics:
         """What it has counted since its start."""
         return self._driver.statistics
@@ -285,6 +290,10 @@ class Node:
             TransferRefused: there is no such voter.
         """
         self._driver.transfer_leadership(to)
+
+    def campaign_late(self, late: bool) -> None:
+        """Say whether this node lets the others go first in an election; see `Raft.campaign_late`."""
+        self._driver.raft.campaign_late(late)
 
     async def hand_over(self, to: NodeId | None = None, *, timeout: float) -> bool:
         """Hand leadership to a voter and wait until it is gone; says whether it is.

@@ -174,6 +174,13 @@ class Raft:
         """
         self._leading().transfer(to)
 
+    def campaign_late(self, late: bool) -> None:
+        """Say whether this member lets the others ask for votes first, since one of them should lead.
+
+        It still stands a few ticks later, and at once where its log is the longer one.
+        """
+        self._election.is_late = late
+
     def read_index(self, context: bytes) -> None:
         """Ask for an index that covers everything committed until now; it comes in `Ready.reads`.
 
@@ -346,6 +353,11 @@ class Raft:
     def term_start_committed(self) -> bool:
         """Whether this member leads and has committed an entry of its term."""
         return self._leadership is not None and self._leadership.term_start_committed
+
+    @property
+    def is_transferring(self) -> bool:
+        """Whether this member leads and is handing that over."""
+        return self._leadership is not None and self._leadership.transfer_to is not None
 
     def status(self) -> RaftStatus:
         """The member's state at this moment."""

@@ -32,13 +32,28 @@ SHORT_WAIT_TICKS = 3
 WITNESS_DELAY_TICKS = 2
 """What a witness adds to its short waits, so that a voter that can win is faster."""
 
+LATE_TICKS = 2
+"""A member that campaigns late adds this to its short waits, and a turn of each voter to the long one."""
+
 
 class Election:
     """One member's election timer, candidacy and votes."""
 
-    __slots__ = ("_elapsed", "_failures", "_silent", "_state", "_timeout", "_votes", "_waits_long", "_won")
+    __slots__ = (
+        "_elapsed",
+        "_failures",
+        "_silent",
+        "_state",
+        "_timeout",
+        "_votes",
+        "_waits_long",
+        "_won",
+        "is_late",
+    )
 
     def __init__(self, state: State, won: Callable[[], None]) -> None:
+        self.is_late = False
+        """The owner wants another member to win."""
         self._state = state
         self._won = won
         self._votes: dict[NodeId, bool] = {}
@@ -76,11 +91,16 @@ class Election:
     def tick(self) -> None:
         """Count one tick of a member that does not lead."""
         self._elapsed += 1
-        if self._elapsed >= self._timeout:
+        if self._elapsed >= self._timeout + self._lateness():
             if self._state.may_stand:
                 self.ask()
             else:
                 self._state.leader = None
+
+    def _lateness(self) -> int:
+        if not self.is_late:
+            return 0
+        return TURN_TICKS * (len(self._state.membership.voters()) - 1) if self._waits_long else LATE_TICKS
 
     def wait_long(self) -> None:
         """Begin the wait for a leader that may fall silent."""
@@ -134,7 +154,7 @@ class Election:
         delay = state.random.randrange(2) + (WITNESS_DELAY_TICKS if state.is_witness else 0)
         if not state.may_stand:
             return
-        if delay:
+        if delay or self.is_late:
             self._waits_long = False
             self._elapsed = 0
             self._timeout = delay
