@@ -4,13 +4,14 @@
 locks it waits with the server's variables locked, which the backup then waits for; and it is not atomic.
 """
 
+import contextlib
+
 import pytest
 import trio
 from fault_kinds import SETUP
 from fault_rig import Member, running_rig, until
 
-from wolfscale.mysql.errors import ServerError
-from wolfscale.replication.members.steps import DatabaseState
+from wolfscale.mysql.errors import ConnectionLost, ServerError
 
 pytestmark = pytest.mark.faults
 
@@ -49,24 +50,22 @@ async def _is_waiting(member: Member) -> bool:
     return any(WAIT_FOR_EVER in (value or "") for row in rows for value in row)
 
 
-async def test_replica_that_is_promoted_under_a_backup_lets_it_end_and_goes_on() -> None:
+@pytest.mark.parametrize("last_stage", ["FLUSH", "BLOCK_DDL", "BLOCK_COMMIT"])
+async def test_replica_that_is_promoted_under_a_backup_ends_it_and_goes_on(last_stage: str) -> None:
     async with running_rig(members=2) as rig:
         old, new = rig.members[1], rig.members[2]
         async with await new.database.connect() as backup:
-            for stage in ("START", "FLUSH", "BLOCK_DDL", "BLOCK_COMMIT"):
-                await backup.query(f"BACKUP STAGE {stage}")
+            await backup.query("BACKUP STAGE START")
+            await backup.query(f"BACKUP STAGE {last_stage}")
             old.kill()
             rig.log.depose()
             await old.wait_dead()
             rig.log.elect(new.number)
-            await until(lambda: new.lifecycle.state is DatabaseState.PROMOTING, rig.describe)
-            # What mariadb-backup asks before it lets go; its answer must not wait for the promotion.
-            with trio.fail_after(LIMIT_SECONDS):
-                for _ in range(20):
+            # What mariadb-backup asks before it lets go; a deadlock with the promotion would show here.
+            with trio.fail_after(LIMIT_SECONDS), contextlib.suppress(ConnectionLost, ServerError):
+                while not new.lifecycle.writable:
                     await backup.query("SHOW VARIABLES")
-            assert not new.lifecycle.writable
-            await backup.query("BACKUP STAGE END")
-        await until(lambda: new.lifecycle.writable, rig.describe)
+            await until(lambda: new.lifecycle.writable, rig.describe)
 
 
 async def test_replica_killed_while_its_position_is_set_is_cloned() -> None:

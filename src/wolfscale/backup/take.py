@@ -1,5 +1,6 @@
 """Takes a backup from a running server: `mariadb-backup` into a file, with the position and the check sum."""
 
+import contextlib
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -17,6 +18,9 @@ from wolfscale.replication.mariadb.process import Account, open_connection
 from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID
 from wolfscale.replication.recovery.backup_programs import RunningServer, send_files
 from wolfscale.replication.server_errors import CloneFailed
+
+ROLE_SECONDS = 5.0
+"""The server is asked this often for its role, so that a backup of hours does not fail only at its end."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -109,7 +113,16 @@ async def take(
         writer.write(piece)
         on_progress(writer)
 
+    next_look = trio.current_time() + ROLE_SECONDS
+
     async def send(piece: bytes) -> None:
+        nonlocal next_look
+        if trio.current_time() > next_look:
+            # A server that has no room for another connection at this moment may well have kept its role.
+            with contextlib.suppress(ConnectionLost, ServerError):
+                if (await ask(server.socket_path, server.account)).server_id != before.server_id:
+                    raise _role_changed(node)
+            next_look = trio.current_time() + ROLE_SECONDS
         await trio.to_thread.run_sync(write, piece)
 
     try:

@@ -11,13 +11,26 @@ from contextlib import asynccontextmanager
 import trio
 
 from wolfscale import logs
+from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.lock_waits import LockHolder, commit_blockers, lock_holders
+from wolfscale.replication.mariadb.lock_waits import LockHolder, lock_holders
 
 log = logs.logger("wolfscale.replication.obstacles")
 
-LOOK_SECONDS = 1.0
+LOOK_SECONDS = 0.25
 """Whoever is in the way at two looks in a row is ended."""
+_WAITING_BACKUPS = (
+    "SELECT id, user, host FROM information_schema.processlist "
+    "WHERE state = 'Waiting for backup lock' AND info REGEXP '^[[:space:]]*(BACKUP|FLUSH)[[:space:]]'"
+)
+"""A backup that waits for another one holds up all DDL, and the change of `gtid_slave_pos`."""
+_BLOCKING_BACKUPS = (
+    "SELECT p.id, p.user, p.host FROM information_schema.metadata_lock_info l "
+    "JOIN information_schema.processlist p ON p.id = l.thread_id "
+    "WHERE l.lock_mode REGEXP '^MDL_BACKUP_(FTWRL|FLUSH|WAIT)'"
+)
+"""So does one that is past BACKUP STAGE START, the stage in which it copies InnoDB's files."""
 
 
 @asynccontextmanager
@@ -37,7 +50,7 @@ async def _end_obstacles(database: Database) -> None:
     before: set[int] = set()
     while True:
         await trio.sleep(LOOK_SECONDS)
-        found = [holder for holder in await _obstacles(database) if holder.user != database.account.user]
+        found = await _obstacles(database)
         for holder in found:
             if holder.connection_id in before:
                 log.warning(
@@ -53,4 +66,20 @@ async def _end_obstacles(database: Database) -> None:
 async def _obstacles(database: Database) -> list[LockHolder]:
     applier = await database.replica.applier_connection_id()
     in_its_way = await lock_holders(database.query, applier) if applier else None
-    return list(dict.fromkeys([*(in_its_way or ()), *await commit_blockers(database.query)]))
+    clients = [holder for holder in in_its_way or () if holder.user != database.account.user]
+    # Clones and `wolfscale backup` use the node's account; the node's own sessions take no such locks.
+    backups = [*await _sessions(database, _WAITING_BACKUPS), *await _sessions(database, _BLOCKING_BACKUPS)]
+    return list(dict.fromkeys([*clients, *backups]))
+
+
+async def _sessions(database: Database, query: str) -> list[LockHolder]:
+    """Return the sessions that a query finds; none where the server lacks the plugin that it asks."""
+    try:
+        rows = (await database.query(query)).rows
+    except ServerError as error:
+        if error.errno != Errno.UNKNOWN_TABLE:
+            raise
+        return []
+    return [
+        LockHolder(connection_id=int(id or 0), user=user or "", host=host or "") for id, user, host in rows
+    ]

@@ -142,8 +142,13 @@ async def _send_backup(database: Database, stream: trio.abc.Stream, tenure: Call
     header = _Header(role=_role(term), tenure=term or 0, server_version=database.version)
     await _send(stream, _Frame.HEADER, msgspec.json.encode(header))
 
+    def check_role() -> None:
+        if tenure() != term:
+            raise CloneFailed("the donor's role changed while its data was copied: the copy is tried again")
+
     async def send(piece: bytes) -> None:
         nonlocal sent
+        check_role()
         await _send(stream, _Frame.DATA, piece)
         sent += len(piece)
 
@@ -155,8 +160,7 @@ async def _send_backup(database: Database, stream: trio.abc.Stream, tenure: Call
         program=database.server.program,
     )
     await send_files(server, send)
-    if tenure() != term:
-        raise CloneFailed("the donor's role changed while its data was copied: the copy is tried again")
+    check_role()
     await _send(stream, _Frame.END, msgspec.json.encode(_End(role=_role(term), tenure=term or 0)))
     return sent
 
