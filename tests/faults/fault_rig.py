@@ -195,16 +195,23 @@ class Member:
     def votes_elsewhere(self) -> int:
         return len(self.rig.members) - 1
 
+    @property
+    def is_transferring(self) -> bool:
+        return False
+
+    @property
+    def own(self) -> Peer:
+        return Peer(id=str(self.number), name=self.name, address="", votes=True, notice=self.notice)
+
+    def campaign_late(self, late: bool) -> None:
+        """The test elects."""
+
     def peers(self) -> Sequence[Peer]:
-        return [
-            Peer(id=str(other.number), name=other.name, address="", votes=True, notice=other.notice)
-            for other in self.rig.members.values()
-            if other is not self and other.alive
-        ]
+        return [other.own for other in self.rig.alive if other is not self]
 
     def transfer_leadership(self, to: str | None = None) -> None:
         able = [other.number for other in self.rig.alive if other is not self]
-        if self.is_leader and able:
+        if self.is_leader and able and self.rig.started:
             self.rig.log.elect(int(to) if to is not None else able[0])
 
     def publish(self, notice: MemberNotice) -> None:
@@ -256,10 +263,12 @@ class Rig:
         log: shared by all.
         members: by number.
         nursery: where members live.
+        started: before that the first member keeps the leadership, even if another one is up sooner.
     """
 
     def __init__(self, directory: Path, numbers: Sequence[int], nursery: trio.Nursery) -> None:
         self.nursery = nursery
+        self.started = False
         self.log = SharedLog()
         self.members = {number: Member(self, number, directory / str(number)) for number in numbers}
 
@@ -389,6 +398,7 @@ async def running_rig(members: int = 3) -> AsyncIterator[Rig]:
             rig.log.elect(1)
             await rig.on_leader(*account_statements(), database_statement())
             await rig.level()
+            rig.started = True
             yield rig
             nursery.cancel_scope.cancel()
     finally:

@@ -49,4 +49,3 @@ async def test_hand_over_without_a_server_goes_to_whoever_can_lead(
     assert cluster.heir == heir
     # It must be able to become primary again where nobody else can.
     assert cluster.is_leader == (heir is None)
-    assert hand_over.kept_term == 0

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wolfscale.replication.members.steps import DatabaseState, Older, Situation, Step, next_step
+from wolfscale.replication.members.steps import DatabaseState, Situation, Step, next_step
 
 FOLLOWER = Situation(
     state=DatabaseState.REPLICA, is_leader=False, term=5, term_start_committed=False, tenure=None
@@ -22,24 +22,12 @@ LEADER = dataclasses.replace(FOLLOWER, is_leader=True, term_start_committed=True
         (LEADER, Step.PROMOTE),
         (dataclasses.replace(LEADER, term_start_committed=False), Step.WAIT),
         (dataclasses.replace(LEADER, stepping_down=True), Step.WAIT),
-        (dataclasses.replace(LEADER, older=Older.READY), Step.HAND_OVER),
-        (dataclasses.replace(LEADER, older=Older.READY, term_start_committed=False), Step.HAND_OVER),
-        (dataclasses.replace(LEADER, older=Older.EXPECTED), Step.WAIT),
         (dataclasses.replace(FOLLOWER, outdated=True), Step.WAIT),
         (dataclasses.replace(LEADER, outdated=True), Step.WAIT),
-        (dataclasses.replace(LEADER, outdated=True, has_successor=True), Step.HAND_OVER),
         (dataclasses.replace(LEADER, state=DatabaseState.STOPPED), Step.RECOVER),
-        (dataclasses.replace(LEADER, state=DatabaseState.STOPPED, has_successor=True), Step.HAND_OVER),
-        (dataclasses.replace(LEADER, state=DatabaseState.CLONE_NEEDED, has_successor=True), Step.HAND_OVER),
-        (dataclasses.replace(LEADER, state=DatabaseState.FAILED, has_successor=True), Step.HAND_OVER),
         (dataclasses.replace(LEADER, state=DatabaseState.PRIMARY, tenure=5), Step.WAIT),
         (dataclasses.replace(LEADER, state=DatabaseState.PRIMARY, tenure=4), Step.FENCE),
         (dataclasses.replace(FOLLOWER, state=DatabaseState.PRIMARY, tenure=5), Step.FENCE),
-        (dataclasses.replace(LEADER, state=DatabaseState.NONE, witness=True), Step.WAIT),
-        (
-            dataclasses.replace(LEADER, state=DatabaseState.NONE, witness=True, has_successor=True),
-            Step.HAND_OVER,
-        ),
     ],
 )
 def test_next_step_of_each_situation_is_the_designs(situation: Situation, step: Step) -> None:
@@ -52,7 +40,6 @@ def test_next_step_of_each_situation_is_the_designs(situation: Situation, step: 
     term=st.integers(1, 9),
     tenure=st.integers(1, 9),
     committed=st.booleans(),
-    successor=st.booleans(),
     stepping_down=st.booleans(),
 )
 def test_primary_of_another_term_whatever_else_is_fenced(
@@ -61,7 +48,6 @@ def test_primary_of_another_term_whatever_else_is_fenced(
     term: int,
     tenure: int,
     committed: bool,
-    successor: bool,
     stepping_down: bool,
 ) -> None:
     situation = Situation(
@@ -70,7 +56,6 @@ def test_primary_of_another_term_whatever_else_is_fenced(
         term=term,
         term_start_committed=committed,
         tenure=tenure,
-        has_successor=successor,
         stepping_down=stepping_down,
     )
     lost = not is_leader or tenure != term

@@ -1,17 +1,15 @@
-"""How a leader treats members with another version of MariaDB, and for how long."""
+"""How a leader treats members with another version of MariaDB."""
 
 from types import SimpleNamespace
 from typing import Any
 
-import pytest
-import trio
 from logged_groups import append_group
 from memory_log import MemoryLog
 
-from wolfscale.replication.lifecycle.version_rules import PATIENCE_SECONDS, VersionRules
+from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import MemberNotice
-from wolfscale.replication.members.steps import DatabaseState, Older
+from wolfscale.replication.members.steps import DatabaseState
 
 OLD, NEW = "10.11.19-MariaDB-log", "11.8.9-MariaDB-log"
 
@@ -30,24 +28,11 @@ def rules_of(version: str, peer: Peer, *, held: str = "") -> tuple[VersionRules,
     return VersionRules(*parts), cluster
 
 
-@pytest.mark.autojump
-async def test_newer_leader_waits_for_an_older_server_no_longer_than_it_has_patience() -> None:
-    rules, cluster = rules_of(NEW, member(OLD, DatabaseState.RECOVERING))
-    for _ in range(2):
-        assert rules.older(1) is Older.EXPECTED
-        await trio.sleep(PATIENCE_SECONDS - 1)
-        assert rules.older(1) is Older.EXPECTED
-        await trio.sleep(2)
-        assert rules.older(1) is Older.NONE
-        cluster.term += 1
-
-
-async def test_leader_gives_way_to_no_newer_server() -> None:
-    rules, _ = rules_of(OLD, member(NEW, DatabaseState.REPLICA))
-    assert rules.older(1) is Older.NONE
-    # Its own server is back in a moment, and could not follow the newer one then.
-    assert rules.heir(recovers=True) is None
-    assert rules.heir(recovers=False) is not None
+async def test_member_that_cannot_apply_what_a_newer_server_wrote_is_no_candidate() -> None:
+    older = member("10.6.20-MariaDB-log", DatabaseState.REPLICA)
+    assert rules_of(NEW, older)[0].able_to_follow([older]) == []
+    writer = member(OLD, DatabaseState.REPLICA)
+    assert rules_of(NEW, writer)[0].able_to_follow([writer]) == [writer]
 
 
 async def test_server_that_is_too_old_names_the_version_that_it_needs() -> None:

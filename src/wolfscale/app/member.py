@@ -54,7 +54,8 @@ from wolfscale.node.storage import RaftStorage
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers, shared_memory
 from wolfscale.raft.types import Suffrage
-from wolfscale.replication.lifecycle.lifecycle import PUBLISH_SECONDS, Lifecycle
+from wolfscale.replication.lifecycle.leader_choice import PUBLISH_SECONDS
+from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.log.fragments import sequence_of
 from wolfscale.replication.mariadb.waits import Waits
 from wolfscale.replication.members.notice import MemberNotice, encode_notice

@@ -86,6 +86,24 @@ class NodeCluster:
         return self._node.term_start_committed
 
     @property
+    def is_transferring(self) -> bool:
+        """Whether this leader is handing its leadership over, and takes no proposals."""
+        return self._node.is_transferring
+
+    @property
+    def own(self) -> Peer:
+        """This member as its peers see it, by the notice that it has published last."""
+        node, member = self._node, self._node.member
+        published = node.notices.get(node.id)
+        return Peer(
+            id=node.id,
+            name=node.name,
+            address=node.address,
+            votes=member is not None and member.suffrage is Suffrage.VOTER,
+            notice=self._decode(published.data) if published is not None else MemberNotice(),
+        )
+
+    @property
     def votes_elsewhere(self) -> int:
         """How many other members could lead."""
         return sum(
@@ -129,6 +147,10 @@ class NodeCluster:
             self._node.transfer_leadership(NodeId(to) if to is not None else None)
         except (RaftError, NodeError):
             return
+
+    def campaign_late(self, late: bool) -> None:
+        """Say whether this member lets the others go first in an election."""
+        self._node.campaign_late(late)
 
     def publish(self, notice: MemberNotice) -> None:
         """Tell the peers about this member's database, and where its HTTP side is."""

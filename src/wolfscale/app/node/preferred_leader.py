@@ -8,7 +8,8 @@ from wolfscale.app.node.switch_over import SwitchOvers
 from wolfscale.beat import sleep_a_beat
 from wolfscale.node.node import Node
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
-from wolfscale.replication.members.candidates import successor
+from wolfscale.replication.members.notice import MemberNotice
+from wolfscale.replication.members.ranking import CURRENT_SECONDS, seconds_to_writable, successor
 
 log = logs.logger("wolfscale.app.preferred_leader")
 
@@ -32,8 +33,8 @@ async def keep_preferred_leader(
     waiting, since = "", 0.0
     while True:
         await sleep_a_beat(LOOK_SECONDS)
-        peers = cluster.peers() if lifecycle.writable else ()
-        better = successor(peer for peer in peers if peer.notice.priority > priority)
+        best = successor(cluster.peers()) if lifecycle.writable else None
+        better = best if best is not None and _should_lead(best.notice, priority) else None
         found = better.id if better is not None else ""
         if found != waiting:
             waiting, since = found, trio.current_time()
@@ -43,3 +44,8 @@ async def keep_preferred_leader(
         if outcome.word:
             log.info("a member of higher priority does not lead yet", to=better.name, reason=outcome.message)
         since = trio.current_time()
+
+
+def _should_lead(notice: MemberNotice, priority: int) -> bool:
+    """Whether a member is preferred to a leader of this priority, and would take writes at once."""
+    return notice.priority > priority and seconds_to_writable(notice) <= CURRENT_SECONDS

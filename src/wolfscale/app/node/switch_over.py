@@ -14,8 +14,8 @@ from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.raft.types import Member, NodeId, Suffrage
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
-from wolfscale.replication.members.candidates import successor
 from wolfscale.replication.members.cluster import Peer
+from wolfscale.replication.members.ranking import successor
 from wolfscale.replication.members.steps import DatabaseState
 
 log = logs.logger("wolfscale.app.switch_over")
@@ -131,10 +131,13 @@ class SwitchOvers:
         heir = self._named(to) if to is not None else None
         if heir is not None and heir.id == node.id:
             return Outcome(term=node.term, changed=False)
+        term = node.term
         with trio.move_on_after(CATCH_UP_SECONDS) as patience:
             if lifecycle is None:
                 raise SwitchOverFailed("no_primary", 503, f"{node.name} leads and is a witness: try again")
-            await lifecycle.changes.wait_until(lambda: lifecycle.writable)
+            await lifecycle.changes.wait_until(lambda: lifecycle.writable or node.term != term)
+            if node.term != term:
+                return Outcome(term=node.term)  # it could not take writes, and has handed over by itself
             goal = lifecycle.committed_sequence
             await node.changes.wait_until(lambda: self._obstacle(heir, goal) is None)
         if patience.cancelled_caught:
@@ -147,7 +150,6 @@ class SwitchOvers:
             if obstacle is not None:
                 raise obstacle
         assert lifecycle is not None
-        term = node.term
         log.info("switching over", to=heir.name if heir is not None else None, term=term)
         lifecycle.step_down(heir.id if heir is not None else None)
         await lifecycle.changes.wait_until(lambda: not lifecycle.stepping_down)
@@ -209,6 +211,10 @@ def _lag(peer: Peer, goal: int) -> SwitchOverFailed | None:
     missing = goal - peer.notice.applied_sequence
     if missing <= 0:
         return None
+    seconds = peer.notice.catch_up_seconds or 0.0
+    estimate = f", in about {seconds:.0f} s" if seconds >= 1 else ""
     return SwitchOverFailed(
-        "not_caught_up", 409, f"{peer.name} is {missing} transactions behind: wait until it has caught up"
+        "not_caught_up",
+        409,
+        f"{peer.name} is {missing} transactions behind: wait until it has caught up{estimate}",
     )

@@ -28,6 +28,7 @@ KINDS: dict[tuple[str, str], str] = {
     ("replication.cloning", "cloning"): "clone",
     ("replication.cloning", "cloned"): "clone",
     ("replication.cloning", "this MariaDB's data must be cloned"): "clone",
+    ("replication.lifecycle", "handing over to a member that can take writes sooner"): "leader",
     ("replication.lifecycle", "nobody took the leadership over"): "leader",
     ("replication.served_groups", "replication waits for the disk"): "disk",
     ("replication.managed", "MariaDB started"): "database",

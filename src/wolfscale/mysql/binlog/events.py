@@ -127,17 +127,33 @@ def thread_of_group(event: bytes | bytearray | memoryview) -> int | None:
             return body.uint32()
     except RemoteProtocolError as error:
         raise BinlogError(f"a Gtid event cannot be read: {error}") from error
-    return _thread_of_query(event, length) if flags2 & GroupFlag.DDL else None
+    query = _query_header(event, length) if flags2 & GroupFlag.DDL else None
+    return query[0] if query is not None else None
 
 
-def _thread_of_query(events: bytes | bytearray | memoryview, start: int) -> int | None:
-    """The connection that a Query event names; None if no such event begins there."""
+def seconds_of_ddl(events: bytes | bytearray | memoryview) -> int:
+    """Return how long a group's DDL ran on the primary, in whole seconds; 0 for other groups.
+
+    Args:
+        events: the group's Gtid event with its checksum, and what follows it.
+
+    Raises:
+        BinlogError: it is cut short.
+    """
+    header = parse_header(events)
+    if not parse_gtid_event(events, header.server_id).flags2 & GroupFlag.DDL:
+        return 0
+    query = _query_header(events, header.length)
+    return query[1] if query is not None else 0
+
+
+def _query_header(events: bytes | bytearray | memoryview, start: int) -> tuple[int, ...] | None:
+    """Return a Query event's connection, execution time and lengths; None if no such event begins there."""
     if len(events) < start + HEADER_BYTES + _QUERY.size:
         return None
     if parse_header(events, start).type not in (EventType.QUERY, EventType.QUERY_COMPRESSED):
         return None
-    thread: int = _QUERY.unpack_from(events, start + HEADER_BYTES)[0]
-    return thread
+    return _QUERY.unpack_from(events, start + HEADER_BYTES)
 
 
 def parse_rotate(event: bytes | bytearray | memoryview, *, checksum: bool = True) -> str:

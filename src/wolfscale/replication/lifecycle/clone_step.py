@@ -3,7 +3,10 @@
 import functools
 from collections.abc import Awaitable, Callable
 
+import trio
+
 from wolfscale import logs
+from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.clone_need import Cloning
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
@@ -89,7 +92,26 @@ class CloneStep:
                 cluster.transfer_leadership(best.id if best else None)
                 await self._pause(RETRY_SECONDS)
             case LastResort.REPLAY if needed is not None:
+                await self._replay_unless_needless(needed)
+
+    async def _replay_unless_needless(self, needed: CloneNeeded) -> None:
+        """Replay doubtful data, and give that up if a member that was away is elected with good data."""
+        cluster, condition = self._context.cluster, self._condition
+
+        async def end_at_another_primary() -> None:
+            await cluster.changes.wait_until(
+                lambda: not cluster.is_leader and any(peer.notice.writable for peer in cluster.peers())
+            )
+            raise DatabaseUnavailable("another member leads with good data; the node copies that instead")
+
+        condition.replaying = True
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(end_at_another_primary)
                 await self._replay_doubtful(needed)
+                nursery.cancel_scope.cancel()
+        finally:
+            condition.replaying = False
 
     async def _replay_doubtful(self, needed: CloneNeeded) -> None:
         """Go on with this member's data, whatever is wrong with it, and give it all that was acknowledged."""

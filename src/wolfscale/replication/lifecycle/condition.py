@@ -3,6 +3,7 @@
 from wolfscale.changes import Changes
 from wolfscale.replication.lifecycle.clone_need import Cloning
 from wolfscale.replication.lifecycle.context import DatabaseContext
+from wolfscale.replication.lifecycle.replica_lag import ReplicaLag
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.log.positions import CommittedSequence
 from wolfscale.replication.mariadb.applied import AppliedTracker
@@ -29,6 +30,8 @@ class Condition:
         tracker: knows what the replica has applied; None before the first time as a replica.
         committed: the GTID sequence of the newest group that this node knows to be committed.
         retiring: this member is about to stop.
+        replaying: it leads, and goes on with doubtful data since nobody has better.
+        lag: measures how far the replica is behind.
     """
 
     def __init__(self, context: DatabaseContext, versions: VersionRules, clone_need: Cloning) -> None:
@@ -42,7 +45,12 @@ class Condition:
         self.ending = False
         self.tracker: AppliedTracker | None = None
         self.committed = CommittedSequence(context.cluster.log)
-        self.retiring = False
+        self.retiring = self.replaying = False
+        self.lag = ReplicaLag(
+            context,
+            self.committed,
+            lambda: self.applied_sequence if self.state is DatabaseState.REPLICA else None,
+        )
         self._context = context
         self._versions = versions
         self._clone_need = clone_need
@@ -105,6 +113,7 @@ class Condition:
         # The process may be gone a moment before its role has noticed.
         gone = process_id == 0 and self.serving
         worth = self._clone_need.worth
+        lag_seconds, catch_up_seconds = self.lag.seconds()
         return MemberNotice(
             state=DatabaseState.STOPPED if gone else self.reported_state,
             writable=self.writable,
@@ -113,6 +122,8 @@ class Condition:
             applied_sequence=self.applied_sequence,
             applied_index=cluster.log.find_sequence(self.applied_sequence) or 0,
             committed_sequence=self.committed.value,
+            lag_seconds=lag_seconds,
+            catch_up_seconds=catch_up_seconds,
             settled_index=record.settled.index,
             reason=self._explanation(),
             doubt=worth.doubt,

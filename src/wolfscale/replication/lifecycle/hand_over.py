@@ -1,11 +1,11 @@
-"""Hands the leadership to another member."""
+"""Hands the leadership to another member, as planned."""
 
 import trio
 
 from wolfscale import logs
 from wolfscale.changes import Changes
-from wolfscale.replication.members.candidates import successor
 from wolfscale.replication.members.cluster import Cluster
+from wolfscale.replication.members.ranking import successor
 
 log = logs.logger("wolfscale.replication.lifecycle")
 
@@ -13,17 +13,15 @@ HAND_OVER_SECONDS = 5.0
 
 
 class HandOver:
-    """A change of leadership that somebody asked for, or that the database's condition calls for.
+    """A change of leadership that somebody asked for.
 
     Attributes:
         planned: a primary is being drained, or was, for another member to lead; false again when that
             has failed, too.
-        kept_term: the newest term in which nobody took the leadership over.
     """
 
     def __init__(self, cluster: Cluster, changes: Changes) -> None:
         self.planned = False
-        self.kept_term = 0
         self._cluster = cluster
         self._changes = changes
         self._heir: str | None = None
@@ -39,7 +37,7 @@ class HandOver:
         self._changes.notify()
 
     async def run(self) -> None:
-        """Ask for a change of leadership, and remember when nobody took it."""
+        """Ask for a change of leadership, and end the plan whether somebody takes it or not."""
         cluster, term, wanted = self._cluster, self._cluster.term, self._heir
         heir = successor(cluster.peers(), wanted)
         # A wanted heir that went away during the drain is not waited for: nobody can write meanwhile.
@@ -51,7 +49,6 @@ class HandOver:
             self.end()
             return
         log.warning("nobody took the leadership over", term=term)
-        self.kept_term = term
         self.end()
 
     async def run_without_server(self) -> None:

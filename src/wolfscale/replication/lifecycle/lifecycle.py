@@ -10,7 +10,6 @@ from collections.abc import Awaitable, Callable
 import trio
 
 from wolfscale import logs
-from wolfscale.beat import sleep_a_beat
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.replication.feed.barriers import FeedBarriers
 from wolfscale.replication.feed.feed import Feed
@@ -24,6 +23,7 @@ from wolfscale.replication.lifecycle.fencing import fence
 from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.hand_over import HandOver
+from wolfscale.replication.lifecycle.leader_choice import LeaderChoice
 from wolfscale.replication.lifecycle.lost_rows import EmptiedTables
 from wolfscale.replication.lifecycle.primary_step import PrimaryStep
 from wolfscale.replication.lifecycle.promotion import no_uploads
@@ -47,7 +47,6 @@ from wolfscale.replication.recovery.open_intents import OpenIntents
 
 log = logs.logger("wolfscale.replication.lifecycle")
 
-PUBLISH_SECONDS = 1.0
 RETRY_SECONDS = 1.0
 
 
@@ -114,6 +113,7 @@ class Lifecycle:
         self._settings_keeper = settings = SettingsKeeper(self.settings, versions, condition)
         self._hand_over = HandOver(cluster, condition.changes)
         self._choice = StepChoice(cluster, condition, versions, self._hand_over)
+        self._leader_choice = LeaderChoice(context, condition, versions, self._hand_over)
         self._failures = FailureHandler(context, condition, versions)
         self._replica = Replica(context, condition, settings)
         self.applied_changes = self._replica.applied_changes
@@ -135,6 +135,7 @@ class Lifecycle:
             replica=self._replica,
             settings=settings,
             hand_over=self._hand_over,
+            wait_chosen=self._leader_choice.wait_chosen,
             count_uploads=self._count_uploads,
         )
 
@@ -242,7 +243,7 @@ class Lifecycle:
             InvariantError: a bug of ours; the node must stop.
         """
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._publish_regularly)
+            nursery.start_soon(self._leader_choice.run)
             nursery.start_soon(self._settings_keeper.run)
             nursery.start_soon(self._versions.watch, self._condition.publish)
             while True:
@@ -265,18 +266,11 @@ class Lifecycle:
                 await self._primary.run()
             case Step.FENCE:
                 await fence(self._context, self._condition, "its term is over")
-            case Step.HAND_OVER:
-                await self._hand_over.run()
             case Step.WAIT if self._condition.state is DatabaseState.REPLICA:
                 async with self._replica.running():
                     await self._choice.wait_for_another()
             case Step.WAIT:
                 await self._choice.wait_for_another()
-
-    async def _publish_regularly(self) -> None:
-        while True:
-            self.tell_peers()
-            await sleep_a_beat(PUBLISH_SECONDS)
 
     async def stop(self) -> None:
         """End the database in good order; `run` must have been cancelled before.

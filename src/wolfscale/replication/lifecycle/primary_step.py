@@ -13,9 +13,11 @@ from wolfscale.replication.lifecycle.obstacles import ending_obstacles
 from wolfscale.replication.lifecycle.primary import PrimaryRole
 from wolfscale.replication.lifecycle.promotion import end_transactions
 from wolfscale.replication.lifecycle.replica import Replica, watch_process
+from wolfscale.replication.lifecycle.replica_health import watch_answers
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.log.positions import newest_group
+from wolfscale.replication.mariadb.applied import AppliedTracker
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.decision import Position
 
@@ -36,6 +38,7 @@ class PrimaryStep:
         replica: Replica,
         settings: SettingsKeeper,
         hand_over: HandOver,
+        wait_chosen: Callable[[], Awaitable[None]],
         count_uploads: Callable[[], Awaitable[int]],
     ) -> None:
         """Prepare; nothing runs yet.
@@ -47,6 +50,7 @@ class PrimaryStep:
             replica: makes the drained server a replica.
             settings: the server's global variables.
             hand_over: whether, and to whom, the leadership is to go.
+            wait_chosen: returns when no other member is to lead in this one's place.
             count_uploads: how many long commands proxies are passing on to the server.
         """
         self._context = context
@@ -55,6 +59,7 @@ class PrimaryStep:
         self._replica = replica
         self._settings = settings
         self._hand_over = hand_over
+        self._wait_chosen = wait_chosen
         self._count_uploads = count_uploads
 
     async def run(self) -> None:
@@ -99,11 +104,19 @@ class PrimaryStep:
         context, condition = self._context, self._condition
         started = trio.current_time()
         async with ending_obstacles(context.database):
-            await self._apply_everything()
-            condition.become(DatabaseState.PROMOTING)
-            condition.tenure = role.term
-            with context.database.waits.on("its first commit waits for a majority, or for a session's lock"):
-                await role.promote(nursery)
+            async with self._replica.running() as tracker:
+                await self._apply_everything(tracker)
+                await self._wait_chosen()
+                # From here on the leadership is not handed over, since that would cost a recovery.
+                condition.tenure = role.term
+                condition.become(DatabaseState.PROMOTING)
+            async with trio.open_nursery() as watching:
+                watching.start_soon(watch_answers, context.database)
+                with context.database.waits.on(
+                    "its first commit waits for a majority, or for a session's lock"
+                ):
+                    await role.promote(nursery)
+                watching.cancel_scope.cancel()
         await self._settings.apply()
         context.barriers.settle_by(role.settler)
         condition.writable_term = role.term
@@ -113,16 +126,15 @@ class PrimaryStep:
         context.statistics.promotion_seconds += seconds
         log.info("MariaDB is primary", term=role.term, seconds=seconds)
 
-    async def _apply_everything(self) -> None:
+    async def _apply_everything(self, tracker: AppliedTracker) -> None:
         """Wait until the replica has applied all that is committed; nothing new can come in this term."""
         database, committed_log = self._context.database, self._context.cluster.log
-        async with self._replica.running() as tracker:
-            # A backup may have stopped the thread that applies (`mariadb-backup --safe-slave-backup`).
-            await database.replica.restart()
-            newest = newest_group(committed_log, committed_log.commit_index)
-            if newest is not None:
-                with database.waits.on("it applies what was committed before it takes writes"):
-                    await tracker.wait_applied(newest[0].sequence)
+        # A backup may have stopped the thread that applies (`mariadb-backup --safe-slave-backup`).
+        await database.replica.restart()
+        newest = newest_group(committed_log, committed_log.commit_index)
+        if newest is not None:
+            with database.waits.on("it applies what was committed before it takes writes"):
+                await tracker.wait_applied(newest[0].sequence)
 
     async def _become_replica(self, role: PrimaryRole, drained: Position, stepped_down: float) -> None:
         """Make a drained primary a replica again, and hand the leadership over."""

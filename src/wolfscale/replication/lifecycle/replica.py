@@ -61,6 +61,12 @@ class Replica:
             ServerError, ConnectionLost: the server refused a step, or is gone.
         """
         context = self._context
+        tracker = AppliedTracker(
+            connect=context.database.connect, log=context.cluster.log, demand=context.applied_demand
+        )
+        # The ranking goes by the very first notice of a replica, so its position must be known by then.
+        tracker.reset(await context.database.position())
+        self._condition.tracker = tracker
         await context.database.set_server_id(RESERVED_SERVER_ID + context.cluster.number)
         host, port = await context.feed.wait_listening()
         login = context.feed_login
@@ -70,8 +76,8 @@ class Replica:
     async def running(self, *, watch: bool = True) -> AsyncIterator[AppliedTracker]:
         """Keep a replica's tasks running inside the context; see `ReplicaRole.running`."""
         context, condition = self._context, self._condition
-        role = ReplicaRole(context, condition.committed)
-        condition.tracker = role.tracker
+        assert condition.tracker is not None, "`start` comes first"
+        role = ReplicaRole(context, condition.committed, condition.tracker)
         context.barriers.settle_by(role.settler)
         condition.changes.notify()
         try:
@@ -89,11 +95,11 @@ class ReplicaRole:
         settler: makes it durable.
     """
 
-    def __init__(self, context: DatabaseContext, committed: CommittedSequence) -> None:
+    def __init__(
+        self, context: DatabaseContext, committed: CommittedSequence, tracker: AppliedTracker
+    ) -> None:
         cluster, database = context.cluster, context.database
-        self.tracker = AppliedTracker(
-            connect=database.connect, log=cluster.log, demand=context.applied_demand
-        )
+        self.tracker = tracker
         reader = replica_position(database, cluster.log.find_sequence)
         self.settler = Settler(database, context.records, context.intent_mark, reader)
         self._cluster = cluster

@@ -7,9 +7,7 @@ from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.hand_over import HandOver
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.members.cluster import Cluster
-from wolfscale.replication.members.steps import DatabaseState, Older, Situation, Step, next_step
-
-_WITHOUT_SERVICE = frozenset({DatabaseState.STOPPED, DatabaseState.CLONE_NEEDED, DatabaseState.FAILED})
+from wolfscale.replication.members.steps import DatabaseState, Situation, Step, next_step
 
 
 class StepChoice:
@@ -44,24 +42,13 @@ class StepChoice:
         scope.cancel()
 
     def _situation(self) -> Situation:
-        cluster, condition, versions = self._cluster, self._condition, self._versions
-        state = condition.state
-        kept_leadership = cluster.term == self._hand_over.kept_term
-        outdated = state is DatabaseState.REPLICA and versions.outdated
-        # Peers are looked at only where it matters: this runs at each commit.
-        may_hand_over = cluster.is_leader and (
-            outdated or (state in _WITHOUT_SERVICE and not kept_leadership)
-        )
-        recovers = state is DatabaseState.STOPPED and not condition.failed_starts
-        asks_for_older = cluster.is_leader and state is DatabaseState.REPLICA and not kept_leadership
+        cluster, condition = self._cluster, self._condition
         return Situation(
-            state=state,
+            state=condition.state,
             is_leader=cluster.is_leader,
             term=cluster.term,
             term_start_committed=cluster.term_start_committed,
             tenure=condition.tenure,
-            has_successor=may_hand_over and versions.heir(recovers=recovers) is not None,
             stepping_down=self._hand_over.planned,
-            outdated=outdated,
-            older=versions.older(condition.committed.value) if asks_for_older else Older.NONE,
+            outdated=condition.state is DatabaseState.REPLICA and self._versions.outdated,
         )

@@ -4,23 +4,18 @@ before it writes anything. Once a newer one has written, since no older one coul
 until their packages are upgraded.
 """
 
-from collections.abc import Callable
-
-import trio
+from collections.abc import Callable, Sequence
 
 from wolfscale import logs
 from wolfscale.mariadb_versions import is_newer, series_name
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.log.positions import newest_writer
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.members.candidates import donor, older, successor, version_for_data
+from wolfscale.replication.members.candidates import donor, version_for_data
 from wolfscale.replication.members.cluster import Cluster, Peer
-from wolfscale.replication.members.steps import DatabaseState, Older
+from wolfscale.replication.members.steps import DatabaseState
 
 log = logs.logger("wolfscale.replication.version_rules")
-
-PATIENCE_SECONDS = 10.0
-"""How long a new leader waits for an older server that is coming up; nobody can write meanwhile."""
 
 
 class VersionRules:
@@ -30,8 +25,6 @@ class VersionRules:
         self._cluster = cluster
         self._database = database
         self._feed = feed
-        self._term = 0
-        self._leads_since = 0.0
 
     @property
     def outdated(self) -> bool:
@@ -72,27 +65,9 @@ class VersionRules:
             "upgrade its packages and restart the node"
         )
 
-    def heir(self, *, recovers: bool) -> Peer | None:
-        """Who could take the leadership.
-
-        Args:
-            recovers: this member's own server will be back in a moment: better than a leader that it
-                could not follow then.
-        """
-        found = successor(self._cluster.peers())
-        if found is not None and recovers and is_newer(found.notice.server_version, self._database.version):
-            return None
-        return found
-
-    def older(self, committed_sequence: int) -> Older:
-        """Whether a member that could not follow this one is to lead in its place."""
-        cluster, version = self._cluster, self._database.version
-        if cluster.term != self._term:
-            self._term, self._leads_since = cluster.term, trio.current_time()
-        peers = [peer for peer in cluster.peers() if is_newer(version, peer.notice.server_version)]
-        if not peers:
-            return Older.NONE
-        found = older(peers, written_by=newest_writer(cluster.log), committed_sequence=committed_sequence)
-        if found is Older.EXPECTED and trio.current_time() > self._leads_since + PATIENCE_SECONDS:
-            return Older.NONE
-        return found
+    def able_to_follow(self, peers: Sequence[Peer]) -> Sequence[Peer]:
+        """Return the peers without those whose server is older than the one that has last written."""
+        if not any(is_newer(self._database.version, peer.notice.server_version) for peer in peers):
+            return peers
+        written_by = newest_writer(self._cluster.log)
+        return [peer for peer in peers if not is_newer(written_by, peer.notice.server_version)]

@@ -1,11 +1,14 @@
 """Finds event groups in the log by where they stand, not by their GTID."""
 
+from wolfscale.mysql.binlog.events import seconds_of_ddl
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.replication.log.fragments import decode_fragment, sequence_of
 from wolfscale.replication.log.interface import EVENTS, LogEntry, ReplicatedLog
 
 SCAN_ENTRIES = 16
 """Entries read at a time while walking backwards; a fragment is at most 1 MiB."""
+MAX_DDL_SECONDS = 7 * 24 * 3600
+"""A longer execution time comes from a session that has set its `timestamp`."""
 
 
 def newest_group(log: ReplicatedLog, index: int) -> tuple[Gtid, int] | None:
@@ -56,6 +59,18 @@ def newest_writer(log: ReplicatedLog) -> str:
         else:
             index -= 1
     return ""
+
+
+def seconds_on_leader(log: ReplicatedLog, sequence: int) -> float:
+    """Return how long the DDL of a committed group ran on the leader; 0 for other groups, and if unknown."""
+    index = log.find_sequence(sequence)
+    if index is None or not log.first_index <= index <= log.commit_index:
+        return 0.0
+    [entry] = log.read(index, index, 1)
+    fragment = decode_fragment(entry.data)
+    # A group of several fragments has rows, and is judged by its size.
+    seconds = 0 if fragment.number else seconds_of_ddl(fragment.body)
+    return seconds if seconds <= MAX_DDL_SECONDS else 0.0
 
 
 class CommittedSequence:

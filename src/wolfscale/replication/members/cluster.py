@@ -13,7 +13,7 @@ from wolfscale.replication.members.notice import MemberNotice
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Peer:
-    """Another member whose notice is fresh.
+    """A member whose notice is fresh.
 
     Attributes:
         id: its member id.
@@ -66,6 +66,14 @@ class Cluster(Protocol):
         """Whether this leader's first entry of `term` is committed."""
 
     @property
+    def is_transferring(self) -> bool:
+        """Whether this leader is handing its leadership over, and takes no proposals."""
+
+    @property
+    def own(self) -> Peer:
+        """This member as its peers see it, by the notice that it has published last."""
+
+    @property
     def wants_vote(self) -> bool:
         """Whether this member is to have a vote."""
 
@@ -78,6 +86,9 @@ class Cluster(Protocol):
 
     def transfer_leadership(self, to: str | None = None) -> None:
         """Ask Raft to hand leadership to a member (None: the most caught-up voter)."""
+
+    def campaign_late(self, late: bool) -> None:
+        """Say whether this member lets the others go first in an election."""
 
     def publish(self, notice: MemberNotice) -> None:
         """Tell the peers about this member's database."""

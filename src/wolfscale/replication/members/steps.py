@@ -2,7 +2,8 @@
 
 The design's rule is "one way in, one way out": a server always boots as a replica at a position that is
 exactly InnoDB's, becomes primary only when its node leads and it has applied everything before the
-leader's own first entry, and leaves that role by being drained (planned) or killed and recovered.
+leader's own first entry, and leaves that role by being drained (planned) or killed and recovered. Whether
+another member should lead is decided beside these steps, in `succession`.
 """
 
 from dataclasses import dataclass
@@ -38,17 +39,6 @@ class Step(Enum):
     """Make the replica the primary of the current term."""
     FENCE = "fence"
     """Kill a primary whose term is over; recovery follows."""
-    HAND_OVER = "hand over"
-    """Ask Raft to give the leadership to a member that can serve."""
-
-
-class Older(Enum):
-    """Whether a member runs an older MariaDB, which could not follow this one and so shall lead itself."""
-
-    NONE = "none"
-    EXPECTED = "expected"
-    """There is one that is coming up."""
-    READY = "ready"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -61,11 +51,8 @@ class Situation:
         term: the node's Raft term.
         term_start_committed: whether the leader's own first entry of `term` is committed.
         tenure: the term in which the database became primary; None when it is not.
-        witness: this member has no database by design.
-        has_successor: another voter with a healthy database is connected.
         stepping_down: a planned hand-over is under way.
         outdated: a newer MariaDB wrote what comes next in the log, which this replica must not apply.
-        older: what the versions of the other members say about who shall lead.
     """
 
     state: DatabaseState
@@ -73,11 +60,8 @@ class Situation:
     term: int
     term_start_committed: bool
     tenure: int | None
-    witness: bool = False
-    has_successor: bool = False
     stepping_down: bool = False
     outdated: bool = False
-    older: Older = Older.NONE
 
 
 def next_step(situation: Situation) -> Step:
@@ -87,23 +71,14 @@ def next_step(situation: Situation) -> Step:
     for an acknowledgement that must never come.
     """
     s = situation
-    if s.witness:
-        return Step.HAND_OVER if s.is_leader and s.has_successor else Step.WAIT
     if s.tenure is not None and (not s.is_leader or s.tenure != s.term):
         return Step.FENCE
-    leads_without_database = s.is_leader and s.has_successor
     match s.state:
         case DatabaseState.STOPPED:
-            return Step.HAND_OVER if leads_without_database else Step.RECOVER
+            return Step.RECOVER
         case DatabaseState.CLONE_NEEDED:
-            return Step.HAND_OVER if leads_without_database else Step.CLONE
-        case DatabaseState.FAILED:
-            return Step.HAND_OVER if leads_without_database else Step.WAIT
-        case DatabaseState.REPLICA if s.outdated:
-            return Step.HAND_OVER if leads_without_database else Step.WAIT
-        case DatabaseState.REPLICA if s.is_leader and not s.stepping_down:
-            if s.older is Older.READY:
-                return Step.HAND_OVER
-            return Step.PROMOTE if s.term_start_committed and s.older is Older.NONE else Step.WAIT
+            return Step.CLONE
+        case DatabaseState.REPLICA if s.term_start_committed and s.is_leader:
+            return Step.WAIT if s.outdated or s.stepping_down else Step.PROMOTE
         case _:
             return Step.WAIT

@@ -1,0 +1,101 @@
+"""Tells the peers of this member's database, and has the member lead that can take writes soonest.
+
+This runs beside the lifecycle's steps, so that a leader hands over in the middle of a clone, a recovery or an
+ALTER, and none of these is interrupted for it.
+"""
+
+import trio
+
+from wolfscale import logs
+from wolfscale.beat import next_beat
+from wolfscale.replication.lifecycle.condition import Condition
+from wolfscale.replication.lifecycle.context import DatabaseContext
+from wolfscale.replication.lifecycle.hand_over import HandOver
+from wolfscale.replication.lifecycle.version_rules import VersionRules
+from wolfscale.replication.members.succession import Outlook, Succession
+
+log = logs.logger("wolfscale.replication.lifecycle")
+
+PUBLISH_SECONDS = 1.0
+URGENT_SECONDS = 0.1
+"""The time between two notices while nobody takes writes."""
+
+
+class LeaderChoice:
+    """Carries out what `Succession` decides. One task calls `run`."""
+
+    def __init__(
+        self, context: DatabaseContext, condition: Condition, versions: VersionRules, hand_over: HandOver
+    ) -> None:
+        self._context = context
+        self._condition = condition
+        self._versions = versions
+        self._hand_over = hand_over
+        self._succession = Succession()
+
+    async def run(self) -> None:
+        """Publish notices and choose until cancelled."""
+        while True:
+            outlook = self._publish()
+            self._choose(outlook)
+            is_urgent = bool(outlook.peers) and not outlook.takes_writes
+            if is_urgent:
+                self._context.applied_demand.renew()
+            await self._wait(next_beat(URGENT_SECONDS if is_urgent else PUBLISH_SECONDS))
+
+    async def wait_chosen(self) -> None:
+        """Return once this leader, which has applied everything, is the one to take writes.
+
+        The caller begins the promotion before its next checkpoint.
+        """
+        while not self._choose(self._publish(is_ready=True)):
+            await self._wait(next_beat(URGENT_SECONDS))
+
+    def _choose(self, outlook: Outlook) -> bool:
+        """Do what is due about the leadership, and return whether this member may promote its server."""
+        cluster = self._context.cluster
+        choice = self._succession.choose(outlook)
+        cluster.campaign_late(choice.campaigns_late)
+        if choice.heir is not None:
+            log.info(
+                "handing over to a member that can take writes sooner",
+                to=choice.heir.name,
+                state=outlook.own.notice.state.value,
+                catch_up_seconds=outlook.own.notice.catch_up_seconds,
+            )
+            cluster.transfer_leadership(choice.heir.id)
+        return choice.may_promote
+
+    def _publish(self, *, is_ready: bool = False) -> Outlook:
+        """Tell the peers how this member stands now, and return how all do."""
+        cluster, condition = self._context.cluster, self._condition
+        condition.lag.measure()
+        cluster.publish(condition.notice())
+        return Outlook(
+            now=trio.current_time(),
+            own=cluster.own,
+            peers=self._versions.able_to_follow(cluster.peers()),
+            term=cluster.term,
+            is_leader=cluster.is_leader,
+            term_start_committed=cluster.term_start_committed,
+            is_transferring=cluster.is_transferring,
+            is_ready=is_ready,
+            is_bound=condition.tenure is not None or condition.replaying or self._hand_over.planned,
+        )
+
+    async def _wait(self, deadline: float) -> None:
+        """Wait until a deadline, or until the term, the role or the database's state is another one."""
+        cluster, condition = self._context.cluster, self._condition
+
+        def standing() -> object:
+            return cluster.term, cluster.is_leader, condition.state
+
+        before = standing()
+        scope = trio.CancelScope(deadline=deadline)
+
+        def wake() -> None:
+            if standing() != before:
+                scope.cancel()
+
+        with scope, cluster.changes.calling(wake), condition.changes.calling(wake):
+            await trio.sleep_forever()

@@ -1,0 +1,175 @@
+"""Decides whether a member campaigns late, and whether a leader that is not yet writable gives way. Pure.
+
+The decision is made again at every notice for as long as nobody takes writes, whatever the member's MariaDB
+is doing meanwhile. So a wrong estimate costs nothing: whoever has really caught up first gets the leadership.
+"""
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from wolfscale.mariadb_versions import is_newer
+from wolfscale.replication.members.cluster import Peer
+from wolfscale.replication.members.ranking import (
+    CURRENT_SECONDS,
+    OLDER_SECONDS,
+    ranked,
+    seconds_to_writable,
+)
+from wolfscale.replication.members.steps import DatabaseState
+
+PATIENCE_SECONDS = 1.0
+"""A new leader that is not ready after this time gives way to a current member, whatever it has estimated."""
+
+_COMING_UP = frozenset(
+    {
+        DatabaseState.STOPPED,
+        DatabaseState.RECOVERING,
+        # A primary whose term is over does not know it yet.
+        DatabaseState.PROMOTING,
+        DatabaseState.PRIMARY,
+        DatabaseState.DEMOTING,
+    }
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Outlook:
+    """The cluster as one member sees it at one moment.
+
+    Attributes:
+        now: the time, in seconds.
+        own: this member, with its latest notice.
+        peers: the members heard from, without those whose server is too old for what the log holds.
+        term: this member's Raft term.
+        is_leader: whether it leads in `term`.
+        term_start_committed: whether its first entry of `term` is committed.
+        is_transferring: whether Raft is handing its leadership over.
+        is_ready: whether its server has just shown that it has applied everything.
+        is_bound: whether it has begun what only a leader can finish, such as a promotion.
+    """
+
+    now: float
+    own: Peer
+    peers: Sequence[Peer]
+    term: int
+    is_leader: bool
+    term_start_committed: bool
+    is_transferring: bool = False
+    is_ready: bool = False
+    is_bound: bool = False
+
+    @property
+    def takes_writes(self) -> bool:
+        """Whether the leader of `term` is known to take writes."""
+        return any(
+            member.notice.writable and member.notice.term == self.term for member in (self.own, *self.peers)
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Choice:
+    """What a member does about the leadership.
+
+    Attributes:
+        campaigns_late: another member should win an election.
+        heir: the member to which the leadership is to be transferred now.
+        may_promote: this member leads, and nobody shall do so in its place.
+    """
+
+    campaigns_late: bool = False
+    heir: Peer | None = None
+    may_promote: bool = False
+
+
+class Succession:
+    """One member's part in having the right one lead; it remembers what it has tried."""
+
+    def __init__(self) -> None:
+        self._term = 0
+        self._elected_at = self._committed_at = math.inf
+        self._tried: set[str] = set()
+        self._patience = PATIENCE_SECONDS
+
+    def choose(self, outlook: Outlook) -> Choice:
+        """Return what to do now; the caller carries it out."""
+        if outlook.takes_writes:
+            self._patience = PATIENCE_SECONDS
+        if not outlook.is_leader:
+            return Choice(campaigns_late=_is_outranked(outlook.own, outlook.peers))
+        self._note_term(outlook)
+        if outlook.is_bound or outlook.is_transferring:
+            return Choice()
+        peers = [peer for peer in outlook.peers if peer.id not in self._tried]
+        expected = _expected([outlook.own, *peers]) if outlook.now < self._elected_at + OLDER_SECONDS else []
+        # Who says that it follows this member can be reached both ways, and has spoken since the election.
+        following = [peer for peer in peers if peer.notice.leader in (None, outlook.own.id)]
+        heir = self._heir(outlook, [peer for peer in following if not _would_strand(peer, expected)])
+        if heir is not None:
+            self._tried.add(heir.id)
+            return Choice(heir=heir)
+        if seconds_to_writable(outlook.own.notice) > CURRENT_SECONDS:
+            self._tried.clear()  # asking again those who did not take over costs nothing then
+        return Choice(may_promote=not _would_strand(outlook.own, expected))
+
+    def _note_term(self, outlook: Outlook) -> None:
+        if outlook.term != self._term:
+            self._term, self._elected_at, self._committed_at = outlook.term, outlook.now, math.inf
+            self._tried.clear()
+        if outlook.term_start_committed:
+            self._committed_at = min(self._committed_at, outlook.now)
+
+    def _heir(self, outlook: Outlook, peers: Sequence[Peer]) -> Peer | None:
+        own = outlook.own
+        order = ranked([own, *peers])
+        best = next((member for member in order if member is not own), None)
+        if best is None or own not in order:
+            return best
+        own_seconds, seconds = seconds_to_writable(own.notice), seconds_to_writable(best.notice)
+        if _differ_in_version(own, best):
+            return best if order[0] is best else None
+        if outlook.is_ready:
+            return None
+        # The margin keeps two members whose estimates waver from handing the leadership to and fro.
+        if 2 * seconds + CURRENT_SECONDS < own_seconds:
+            return best
+        is_current = best.notice.applied_sequence >= own.notice.committed_sequence
+        if is_current and outlook.now > self._committed_at + self._patience:
+            # This server is slower than it says, or hangs. If all are slow, one must get its time in the end.
+            self._patience *= 2
+            return best
+        return None
+
+
+def _is_outranked(own: Peer, peers: Sequence[Peer]) -> bool:
+    """Whether another member ranks higher by more than the few transactions that change with each notice."""
+    order = ranked([own, *peers])
+    if not order or order[0] is own:
+        return False
+    best = order[0]
+    return (
+        own not in order
+        or seconds_to_writable(own.notice) > CURRENT_SECONDS
+        or own.notice.priority < best.notice.priority
+        or _differ_in_version(own, best)
+    )
+
+
+def _expected(members: Sequence[Peer]) -> list[Peer]:
+    """Return the voters that will be able to lead in a moment, or can already."""
+    return [
+        member
+        for member in members
+        if member.votes
+        and not (member.notice.retiring or member.notice.needs_version)
+        and (member.notice.state in _COMING_UP or seconds_to_writable(member.notice) < OLDER_SECONDS)
+    ]
+
+
+def _would_strand(leader: Peer, members: Sequence[Peer]) -> bool:
+    """Whether one of these members has a server that could not follow this leader's."""
+    return any(is_newer(leader.notice.server_version, member.notice.server_version) for member in members)
+
+
+def _differ_in_version(one: Peer, other: Peer) -> bool:
+    return _would_strand(one, [other]) or _would_strand(other, [one])

@@ -1,0 +1,166 @@
+"""Who ranks first, who campaigns late, and when a leader that takes no writes gives way."""
+
+import math
+from typing import Any
+
+import pytest
+
+from wolfscale.replication.members.cluster import Peer
+from wolfscale.replication.members.notice import HostNotice, MemberNotice
+from wolfscale.replication.members.ranking import OLDER_SECONDS, ranked, seconds_to_writable, successor
+from wolfscale.replication.members.steps import DatabaseState
+from wolfscale.replication.members.succession import Choice, Outlook, Succession
+
+OLD, NEW = "10.11.19-MariaDB-log", "11.8.9-MariaDB-log"
+RECOVERING, CLONING = DatabaseState.RECOVERING, DatabaseState.CLONING
+PROMOTE, WAIT = Choice(may_promote=True), Choice()
+
+
+def member(name: str, seconds: float = 0.0, *, votes: bool = True, **notice: Any) -> Peer:
+    usual = {
+        "state": DatabaseState.REPLICA,
+        "server_version": OLD,
+        "committed_sequence": 9,
+        "applied_sequence": 8 if seconds else 9,
+        "catch_up_seconds": seconds,
+    }
+    return Peer(id=name, name=name, address="", votes=votes, notice=MemberNotice(**usual | notice))
+
+
+def leading(own: Peer, *peers: Peer, now: float = 0.0, term: int = 5, **more: Any) -> Outlook:
+    return Outlook(
+        now=now, own=own, peers=peers, term=term, is_leader=True, term_start_committed=True, **more
+    )
+
+
+def test_ranking_goes_by_time_to_writable_then_by_priority_then_by_position() -> None:
+    order = [
+        member("preferred", 0.3, priority=5),
+        member("level"),
+        member("a moment behind", 0.1),
+        member("preferred, but behind", 3, priority=9),
+        member("newer", server_version=NEW),
+        member("in an ALTER", 3600),
+    ]
+    assert ranked(reversed(order)) == order
+    assert successor(order) == order[0]
+    assert successor(order, "newer") == order[4]
+
+
+@pytest.mark.parametrize(
+    "unable",
+    [
+        *(member("a", state=state) for state in DatabaseState if state is not DatabaseState.REPLICA),
+        member("a", votes=False),
+        member("a", retiring=True),
+        member("a", lineage=0),
+        member("a", host=HostNotice(log_problem="the disk is full")),
+    ],
+)
+def test_member_that_cannot_lead_has_no_rank(unable: Peer) -> None:
+    able = member("b", 3600, lineage=4)
+    assert ranked([unable, able]) == [able]
+
+
+def test_older_release_that_tells_no_seconds_is_judged_by_its_transactions() -> None:
+    assert seconds_to_writable(member("a", catch_up_seconds=None).notice) == 0
+    assert (
+        1
+        < seconds_to_writable(member("a", catch_up_seconds=None, committed_sequence=10**5).notice)
+        < math.inf
+    )
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "late"),
+    [
+        (member("a", state=CLONING), member("b", 60), True),
+        (member("a", 60), member("b"), True),
+        (member("a"), member("b", priority=2), True),
+        (member("a", server_version=NEW), member("b"), True),
+        (member("a", 0.1), member("b"), False),
+        (member("a"), member("b", 60, priority=2), False),
+        (member("a", state=CLONING), member("b", state=RECOVERING), False),
+        (member("a", 60), member("b", state=DatabaseState.PRIMARY), False),
+    ],
+)
+def test_follower_campaigns_late_when_another_is_better_placed(own: Peer, other: Peer, late: bool) -> None:
+    outlook = Outlook(now=0, own=own, peers=[other], term=5, is_leader=False, term_start_committed=False)
+    assert Succession().choose(outlook) == Choice(campaigns_late=late)
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "gives_way"),
+    [
+        (member("a", state=CLONING), member("b", 60), True),
+        (member("a", state=RECOVERING), member("b"), True),
+        (member("a", 60), member("b", 20), True),
+        (member("a", server_version=NEW), member("b", 5), True),
+        (member("a", 60), member("b", server_version=NEW), True),
+        (member("a", 60), member("b", 50), False),
+        (member("a", 0.3), member("b"), False),
+        (member("a"), member("b", priority=2), False),
+        (member("a", 5), member("b", server_version=NEW), False),
+        (member("a", server_version=NEW), member("b", 60), False),
+        (member("a", 60), member("b", leader="c"), False),
+    ],
+)
+def test_new_leader_gives_way_to_who_is_clearly_better_placed(
+    own: Peer, other: Peer, gives_way: bool
+) -> None:
+    assert Succession().choose(leading(own, other)) == (Choice(heir=other) if gives_way else PROMOTE)
+
+
+@pytest.mark.parametrize("busy", ["is_bound", "is_transferring"])
+def test_leader_begins_nothing_during_a_promotion_or_a_transfer(busy: str) -> None:
+    assert Succession().choose(leading(member("a", 60), member("b"), **{busy: True})) == WAIT
+
+
+def test_leader_that_is_slower_than_it_says_gives_way_and_is_given_more_time_when_it_leads_again() -> None:
+    succession, own, other = Succession(), member("a"), member("b")
+    assert succession.choose(leading(own, other)) == PROMOTE
+    assert succession.choose(leading(own, other, now=1.1, is_ready=True)) == PROMOTE
+    assert succession.choose(leading(own, other, now=1.1)).heir == other
+    assert succession.choose(leading(own, other, now=10, term=7)) == PROMOTE
+    assert succession.choose(leading(own, other, now=11.1, term=7)) == PROMOTE
+    assert succession.choose(leading(own, other, now=12.1, term=7)).heir == other
+
+
+def test_leader_without_a_server_asks_each_member_in_turn_and_again() -> None:
+    succession, outlook = Succession(), leading(member("a", state=CLONING), member("b"), member("c", 5))
+    heirs = [succession.choose(outlook).heir for _ in range(4)]
+    assert [heir.id for heir in heirs if heir] == ["b", "c", "b"]
+
+
+def test_newer_leader_whose_older_heir_does_not_take_over_is_promoted() -> None:
+    succession, outlook = Succession(), leading(member("a", server_version=NEW), member("b"))
+    assert succession.choose(outlook).heir is not None
+    assert succession.choose(outlook) == PROMOTE
+
+
+@pytest.mark.parametrize(
+    ("older", "choice"),
+    [
+        (member("b", state=RECOVERING), WAIT),
+        (member("b", state=DatabaseState.PRIMARY), WAIT),
+        (member("b", leader=""), WAIT),
+        (member("b", state=DatabaseState.CLONE_NEEDED), PROMOTE),
+        (member("b", state=DatabaseState.FAILED), PROMOTE),
+        (member("b", votes=False), PROMOTE),
+        (member("b", retiring=True), PROMOTE),
+        (member("b", state=RECOVERING, needs_version=NEW), PROMOTE),
+    ],
+)
+def test_newer_leader_waits_a_while_for_an_older_server_that_is_coming_up(
+    older: Peer, choice: Choice
+) -> None:
+    succession, own = Succession(), member("a", server_version=NEW)
+    for term, elected_at in ((5, 0), (7, 100)):
+        for waited, expected in ((0, choice), (OLDER_SECONDS - 1, choice), (OLDER_SECONDS + 1, PROMOTE)):
+            assert succession.choose(leading(own, older, now=elected_at + waited, term=term)) == expected
+
+
+def test_older_leader_that_recovers_keeps_a_newer_server_waiting_for_a_while() -> None:
+    succession, own, newer = Succession(), member("a", state=RECOVERING), member("b", server_version=NEW)
+    assert succession.choose(leading(own, newer)).heir is None
+    assert succession.choose(leading(own, newer, now=OLDER_SECONDS + 1)).heir == newer
