@@ -124,6 +124,10 @@ REFUSED_VARIABLES: dict[str, str] = {
     "SKIP_REPLICATION": _OWN_LOG,
     "BINLOG_FORMAT": "the log must hold rows, or replicas may compute other values",
     "BINLOG_ROW_IMAGE": "the log must hold full rows",
+    "BINLOG_ALTER_TWO_PHASE": (
+        "a leader that dies during an ALTER TABLE would leave it unfinished in the log; use an online schema "
+        "change tool"
+    ),
     "SERVER_ID": _OWN_GTID,
     "PSEUDO_SLAVE_MODE": _OWN_LOG,
     "OLD_MODE": "the other servers would go on with another meaning of `utf8` and the like",
@@ -147,9 +151,11 @@ REFUSED_VARIABLES: dict[str, str] = {
 }
 """Variables that no SET may touch in any scope; `_refused_variable` adds two families by prefix."""
 
+_OFF = frozenset({"OFF", "FALSE", "0", "DEFAULT"})
 _PASSING_VALUES = {
+    "BINLOG_ALTER_TWO_PHASE": _OFF,
     "INNODB_STRICT_MODE": frozenset({"ON", "TRUE", "1", "DEFAULT"}),
-    "OLD_PASSWORDS": frozenset({"OFF", "FALSE", "0", "DEFAULT"}),
+    "OLD_PASSWORDS": _OFF,
 }
 """What such a variable may be set to all the same."""
 
