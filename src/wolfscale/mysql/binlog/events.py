@@ -56,6 +56,7 @@ class _MoreFlag(IntFlag):
     """What stands at the end of a Gtid event."""
 
     ENGINES = 0x01
+    START_ALTER = 0x02
     COMMIT_ALTER = 0x04
     ROLLBACK_ALTER = 0x08
     THREAD = 0x10
@@ -93,6 +94,34 @@ def parse_gtid_event(event: bytes | bytearray | memoryview, server_id: int) -> G
     return GtidEvent(gtid=Gtid(domain=domain, server_id=server_id, sequence=sequence), flags2=flags2)
 
 
+def _read_flags(body: PacketBuffer) -> tuple[int, int]:
+    """Read a Gtid event from its flags2 to its `_MoreFlag` bits, and return both."""
+    flags2 = body.uint8()
+    if flags2 & GroupFlag.GROUP_COMMIT_ID:
+        body.take(8)
+    if flags2 & (GroupFlag.PREPARED_XA | GroupFlag.COMPLETED_XA):
+        body.take(4)
+        body.take(body.uint8() + body.uint8())
+    return flags2, body.uint8() if body.remaining else 0
+
+
+def is_uncommitted_alter(event: bytes | bytearray | memoryview) -> bool:
+    """Tell whether a group is the START or the ROLLBACK of a two-phase ALTER, which change no table.
+
+    Args:
+        event: the group's Gtid event with its checksum.
+
+    Raises:
+        BinlogError: it is cut short.
+    """
+    end = parse_header(event).length - CHECKSUM_BYTES
+    try:
+        _, more = _read_flags(PacketBuffer(event[HEADER_BYTES + _GTID.size - 1 : end]))
+    except RemoteProtocolError as error:
+        raise BinlogError(f"a Gtid event cannot be read: {error}") from error
+    return bool(more & (_MoreFlag.START_ALTER | _MoreFlag.ROLLBACK_ALTER))
+
+
 def thread_of_group(event: bytes | bytearray | memoryview) -> int | None:
     """The id of the connection that wrote a group; None where it is not logged.
 
@@ -112,13 +141,7 @@ def thread_of_group(event: bytes | bytearray | memoryview) -> int | None:
     end = length - CHECKSUM_BYTES
     body = PacketBuffer(event[HEADER_BYTES + _GTID.size - 1 : end])
     try:
-        flags2 = body.uint8()
-        if flags2 & GroupFlag.GROUP_COMMIT_ID:
-            body.take(8)
-        if flags2 & (GroupFlag.PREPARED_XA | GroupFlag.COMPLETED_XA):
-            body.take(4)
-            body.take(body.uint8() + body.uint8())
-        more = body.uint8() if body.remaining else 0
+        flags2, more = _read_flags(body)
         if more & _MoreFlag.ENGINES:
             body.take(1)
         if more & (_MoreFlag.COMMIT_ALTER | _MoreFlag.ROLLBACK_ALTER):

@@ -2,7 +2,7 @@
 
 import trio
 
-from wolfscale.mysql.binlog.events import thread_of_group
+from wolfscale.mysql.binlog.events import is_uncommitted_alter, thread_of_group
 from wolfscale.mysql.binlog.rows import WrittenGroup
 from wolfscale.replication.log.group_reader import GroupReader
 from wolfscale.replication.log.interface import ReplicatedLog
@@ -53,7 +53,7 @@ async def groups_written(
             writer = thread_of_group(next(reader.bodies(group)))
             if writer is None and not (definition and group.plain):
                 return None
-            if writer == thread_id:
+            if writer == thread_id and not is_uncommitted_alter(next(reader.bodies(group))):
                 bodies = group.bodies or ()
                 short = sum(map(len, bodies)) <= LONGEST_EVENTS
                 found.append(
