@@ -10,6 +10,7 @@ from fault_rig import Member, Rig, running_rig, until
 from fault_seeds import CHAOS, chance_from
 
 from wolfscale.errors import WolfScaleError
+from wolfscale.replication.lifecycle import clone_need, clone_step
 from wolfscale.replication.recovery.node_record import RecordStore, Settled
 from wolfscale.testing.hold import Stage
 
@@ -82,6 +83,36 @@ async def test_leader_whose_data_diverged_yields_to_one_whose_data_is_only_in_do
         await rig.level()
         assert any("diverged" in reason for reason in diverged.clone_reasons)
         assert await rig.differences() == []
+
+
+async def test_replay_is_given_up_when_a_member_with_good_data_returns_and_is_elected(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    replaying = trio.Event()
+
+    async def replay_for_hours(*_: object, **__: object) -> None:
+        replaying.set()
+        await trio.sleep_forever()
+
+    monkeypatch.setattr(clone_need, "PATIENCE_SECONDS", 0.0)
+    monkeypatch.setattr(clone_step, "replay_tolerantly", replay_for_hours)
+    async with running_rig(members=2) as rig:
+        await rig.on_leader(*SETUP)
+        await rig.level()
+        doubtful, good = rig.members.values()
+        newest = rig.log.find_sequence(rig.log.newest_sequence())
+        await until(lambda: good.records.current.settled.index == newest, rig.describe)
+        good.kill()
+        await _die_during(rig, KINDS["CREATE TABLE"], chance_from(SEED), sent=False)
+        doubtful.start()
+        rig.log.elect(doubtful.number)
+        await until(replaying.is_set, rig.describe)
+        good.start()
+        rig.log.elect(good.number)
+        await rig.level()
+        assert await rig.differences() == []
+        assert not good.clone_reasons
+        assert doubtful.records.current.lineage == good.records.current.lineage == 0
 
 
 async def _die_during(rig: Rig, statements: tuple[str, ...], chance: random.Random, *, sent: bool) -> Member:
