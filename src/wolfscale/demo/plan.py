@@ -25,11 +25,12 @@ Settings = Mapping[str, Mapping[str, object]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodePlan:
-    """One node: where it lives and where it listens (always on loopback).
+    """One node: where it lives and where it listens (for clients always on loopback).
 
     Attributes:
         number: from 1.
         directory: holds the configuration, the log file and the data directory.
+        peer_host: the address at which it listens for the other nodes.
         settings: this node's own keys over everything else.
     """
 
@@ -38,6 +39,7 @@ class NodePlan:
     mysql_port: int
     http_port: int
     peer_port: int
+    peer_host: str = LOOPBACK
     settings: Settings = field(default_factory=dict)
 
     @property
@@ -68,7 +70,7 @@ class NodePlan:
     @property
     def peer_address(self) -> str:
         """Where the other nodes reach it."""
-        return f"{LOOPBACK}:{self.peer_port}"
+        return f"{self.peer_host}:{self.peer_port}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -20,16 +20,22 @@ from wolfscale.testing.forked_worker import PR_SET_PDEATHSIG, keep_worker_ready
 
 CHECK_SECONDS = 5.0
 """So often such a node looks for what its log no longer needs; a test cannot wait for the usual minute."""
+_CLONE_NEWNET = 0x40000000
 _context = multiprocessing.get_context("forkserver")
 _context.set_forkserver_preload([__name__, "wolfscale.cli.start"])
 
 
 class ForkedCommand:
-    """A `NodeProcess` that runs a command of `wolfscale` in a process group of its own."""
+    """A `NodeProcess` that runs a command of `wolfscale` in a process group of its own.
 
-    def __init__(self, arguments: Sequence[str], log: Path) -> None:
+    It runs in the network namespace `network`, if one is given.
+    """
+
+    def __init__(self, arguments: Sequence[str], log: Path, network: Path | None = None) -> None:
         environment = {name: value for name, value in os.environ.items() if not name.startswith("WOLFSCALE_")}
-        self._process = _context.Process(target=_run, args=(arguments, log, environment), daemon=True)
+        self._process = _context.Process(
+            target=_run, args=(arguments, log, environment, network), daemon=True
+        )
         self._process.start()
         assert self._process.pid is not None
         self.pid: int = self._process.pid
@@ -67,10 +73,14 @@ class ForkedCluster(DemoCluster):
     def start_process(self, node: NodePlan, *, bootstrap: bool) -> ForkedCommand:
         """See `DemoCluster`."""
         arguments = ["start", "--config", str(node.config_path)] + (["--bootstrap"] if bootstrap else [])
-        return ForkedCommand(arguments, node.log_path)
+        return ForkedCommand(arguments, node.log_path, self.network_namespace(node))
+
+    def network_namespace(self, node: NodePlan) -> Path | None:
+        """Return the network namespace in which a node runs; None is the machine's own."""
+        return None
 
 
-def _run(arguments: Sequence[str], log: Path, environment: dict[str, str]) -> None:
+def _run(arguments: Sequence[str], log: Path, environment: dict[str, str], network: Path | None) -> None:
     """Become what a process of its own would be: nothing of the tests' stays open."""
     os.setpgid(0, 0)
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGTERM)
@@ -78,6 +88,10 @@ def _run(arguments: Sequence[str], log: Path, environment: dict[str, str]) -> No
     with log.open("ab") as output:
         os.dup2(output.fileno(), 1)
         os.dup2(output.fileno(), 2)
+    if network is not None:
+        with network.open("rb") as namespace:
+            if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), _CLONE_NEWNET):
+                raise OSError(ctypes.get_errno(), f"cannot enter the network namespace {network}")
     os.environ.clear()
     os.environ.update(environment)
     retention.CHECK_SECONDS = CHECK_SECONDS

@@ -12,6 +12,10 @@ class Requirement(enum.Enum):
     ROOT = "true"
     MOUNTS = "unshare --mount mount -t tmpfs tmpfs /tmp"
     NAMESPACES = "unshare --pid --fork --mount-proc --net --uts --ipc --cgroup ip link set lo up"
+    PACKET_FILTERS = """unshare --net sh -ec '
+        ip link add bridge0 type bridge; ip link add host1 type veth
+        nft "add table bridge t; add chain bridge t c { type filter hook forward priority 0; }"
+        nft "add rule bridge t c numgen random mod 2 0 drop"'"""
     OVERLAYS = """unshare --mount sh -ec '
         mount -t tmpfs tmpfs /tmp; cd /tmp; mkdir upper work root
         mount -t overlay overlay -o lowerdir=/,upperdir=upper,workdir=work root'"""
