@@ -39,12 +39,16 @@ class Record:
 
     Attributes:
         acknowledged: writes whose OK the client has seen.
+        newest: the number of each writer's last one.
         unknown: writes that were sent and not answered with an OK: they may be there or not.
+        failures: the number of the error that each of those got.
         errors: the errors seen, with how often.
     """
 
     acknowledged: set[WriteKey] = field(default_factory=set)
+    newest: dict[int, int] = field(default_factory=dict)
     unknown: set[WriteKey] = field(default_factory=set)
+    failures: dict[WriteKey, int] = field(default_factory=dict)
     errors: Counter[str] = field(default_factory=Counter)
 
 
@@ -92,11 +96,15 @@ class Writers:
             f"{missing} of {more} writes not acknowledged in {PATIENCE:.0f} s; {dict(self.record.errors)}"
         )
 
-    def _write_until_stopped(self, writer: int) -> None:
-        numbers = itertools.count(1)
+    def nodes_of(self, writer: int) -> list[int]:
+        """Return the nodes that a writer connects to, the next one after each error."""
         nodes = list(self._cluster.numbers)
         turn = writer % len(nodes)
-        for node in itertools.cycle(nodes[turn:] + nodes[:turn]):
+        return nodes[turn:] + nodes[:turn]
+
+    def _write_until_stopped(self, writer: int) -> None:
+        numbers = itertools.count(1)
+        for node in itertools.cycle(self.nodes_of(writer)):
             if self._stop.is_set():
                 return
             try:
@@ -118,10 +126,12 @@ class Writers:
                 _write(connection, key)
             except pymysql.err.MySQLError as error:
                 self.record.unknown.add(key)
+                self.record.failures[key] = error.args[0]
                 self._count(error)
                 self._stop.wait(POLL_SECONDS)
                 return
             self.record.acknowledged.add(key)
+            self.record.newest[writer] = key[1]
             if PAUSE_SECONDS:
                 self._cluster.nobody_awaited.wait(PAUSE_SECONDS)
 

@@ -49,7 +49,9 @@ async def network_cluster(
         try:
             await cluster.start()
             yield cluster
-        except BaseException:
+        except BaseException as error:
+            # A run of many rounds would otherwise tell it only at its end.
+            print(f"failed: {error!r}")
             for number in cluster.numbers:
                 print(f"--- node-{number}, {cluster.node(number).log_path}\n{cluster.log_tail(number, 40)}")
             raise

@@ -1,0 +1,114 @@
+"""Writers and readers that stay with their node whatever happens to it, and the check of their history."""
+
+import threading
+from collections import Counter
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+
+import pymysql
+import trio
+from cluster_clients import Client
+from cluster_comparing import assert_identical
+from cluster_under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from cluster_writing import TABLES, WriteKey, Writers, written_wholly
+
+NOT_RUN = frozenset({1053, 1213, 1290})
+"""docs/errors.md says of these errors that nothing was carried out."""
+IN_DOUBT = frozenset({1180, 2006, 2013})
+"""After these the write may be there or not. Any other error is a fault: a write that ran twice gets 1062."""
+LEVELS = ("strong", "node")
+NEWEST = "SELECT /* wolfscale_consistency = {} */ writer, MAX(number) FROM written GROUP BY writer"
+
+
+class History(Writers):
+    """Each node has two writers, and a reader at each of `LEVELS`."""
+
+    def __init__(self, cluster: ClusterUnderTest) -> None:
+        super().__init__(cluster, 2 * len(cluster.numbers))
+        self._seen: set[WriteKey] = set()
+        self._strong: dict[int, dict[int, int]] = {node: {} for node in cluster.numbers}
+        """What the last strong read on each node returned."""
+        self._strong_reads: Counter[int] = Counter()
+        self._stale_reads: list[str] = []
+        self._threads += [
+            threading.Thread(target=self._read_until_stopped, args=(node, level), daemon=True)
+            for node in cluster.numbers
+            for level in LEVELS
+        ]
+
+    def nodes_of(self, writer: int) -> list[int]:
+        return super().nodes_of(writer)[:1]
+
+    async def wait_served(self, *nodes: int) -> None:
+        """Wait until each of these nodes (default: all) has served some more writes and strong reads."""
+        before = {node: self._served(node) for node in nodes or self._cluster.numbers}
+        with trio.move_on_after(PATIENCE):
+            while before := {
+                node: counts
+                for node, counts in before.items()
+                if any(now < then + 5 for now, then in zip(self._served(node), counts, strict=True))
+            }:
+                self._cluster.check_processes()
+                await trio.sleep(0.2)
+        assert not before, f"nodes {list(before)} do not serve their clients: {dict(self.record.errors)}"
+
+    async def check(self) -> None:
+        """Check the history against each server; the clients have stopped."""
+        record = self.record
+        print(f"{len(record.acknowledged)} writes, {self._strong_reads.total()} strong reads")
+        print(f"errors of writes: {dict(Counter(record.failures.values()))}")
+        assert not self._stale_reads, self._stale_reads[:5]
+        await assert_identical(self._cluster)
+        not_run = {key for key, code in record.failures.items() if code in NOT_RUN}
+        for node in self._cluster.numbers:
+            present = await written_wholly(self._cluster, node, self)
+            assert not record.acknowledged - present, f"node-{node} has lost acknowledged writes"
+            assert not self._seen - present, f"node-{node} lacks rows that a read has returned"
+            assert not not_run & present, f"node-{node} has writes that were reported as not run"
+        assert set(record.failures.values()) <= NOT_RUN | IN_DOUBT, dict(record.errors)
+
+    def _served(self, node: int) -> list[int]:
+        writers = [writer for writer in self.writers if self.nodes_of(writer) == [node]]
+        return [self._strong_reads[node], *(self.record.newest.get(writer, 0) for writer in writers)]
+
+    def _read_until_stopped(self, node: int, level: str) -> None:
+        while not self._stop.wait(POLL_SECONDS):
+            with suppress(pymysql.err.MySQLError, OSError):
+                connection = self._cluster.clients.connect(node)
+                try:
+                    self._read_through(connection, node, level)
+                finally:
+                    connection._force_close()
+
+    def _read_through(self, connection: Client, node: int, level: str) -> None:
+        """Read the newest number of each writer: it must not be less than what was known before the read."""
+        found: dict[int, int] = {}
+        while not self._stop.wait(POLL_SECONDS):
+            # Without a leader, level `node` promises only that a session never goes back.
+            known = [self.record.newest.copy(), *self._strong.values()] if level == "strong" else [found]
+            with connection.cursor() as cursor:
+                cursor.execute(NEWEST.format(level))
+                found = dict(cursor.fetchall())
+            self._seen.update(found.items())
+            if any(found.get(writer, 0) < number for each in known for writer, number in each.items()):
+                self._stale_reads.append(f"a read at level {level} on node-{node} gave {found} after {known}")
+            if level == "strong":
+                self._strong[node] = found
+                self._strong_reads[node] += 1
+
+
+@asynccontextmanager
+async def checked_history(cluster: ClusterUnderTest) -> AsyncIterator[History]:
+    """Run clients during the block. Then every node must serve them again, and their history must hold."""
+    await cluster.on_writable(TABLES)
+    history = History(cluster)
+    history.start()
+    try:
+        await history.wait_served()
+        yield history
+        await cluster.wait_serving()
+        await history.wait_served()
+    finally:
+        with trio.CancelScope(shield=True):
+            await history.stop()
+    await history.check()
