@@ -3,13 +3,16 @@
 from types import SimpleNamespace
 from typing import Any
 
+import msgspec
 import pytest
 import trio
 
+from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.bounds import Bounds
 from wolfscale.proxy.cluster.consistency import SessionConsistency
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.execution.freshness import Freshness
+from wolfscale.proxy.execution.waiting_read import ReadAwaitingLeader, ReplicaAvailable
 from wolfscale.proxy.execution.waits import Waits
 
 SECONDS = 5.0
@@ -25,6 +28,10 @@ def freshness(views: Views, written: int) -> Freshness:
     """Of a session that has written up to this sequence."""
     consistency = SessionConsistency()
     consistency.on_written(written)
+    return freshness_of(views, consistency)
+
+
+def freshness_of(views: Views, consistency: SessionConsistency) -> Freshness:
     connections: Any = SimpleNamespace(waits=Waits(), writer=None)
     backends: Any = SimpleNamespace(views=views)
     return Freshness(connections, backends, consistency, Bounds(replica_seconds=SECONDS))
@@ -71,3 +78,41 @@ async def test_what_no_log_has_is_not_waited_for_by_the_others() -> None:
     views.update(at(12, committed=12))
     assert await waited(freshness(views, 12)) == (True, 0)
     assert await waited(freshness(views, 13)) == (False, SECONDS)
+
+
+def beside_a_writer(written: int) -> SessionConsistency:
+    """A session of a proxy that has told another one of a commit with this sequence."""
+    acknowledged = Acknowledged()
+    acknowledged.note(written)
+    return SessionConsistency(acknowledged=acknowledged)
+
+
+@pytest.mark.autojump
+@pytest.mark.parametrize(
+    ("changes", "read_here"), [({}, False), ({"writable": False}, True), ({"elsewhere": True}, True)]
+)
+async def test_write_that_the_local_log_lacks_is_not_given_up_while_the_leader_can_answer(
+    changes: dict[str, bool], read_here: bool
+) -> None:
+    views = Views(msgspec.structs.replace(at(12, committed=12), **changes))
+    reads = freshness_of(views, beside_a_writer(13))
+    assert not await reads.wait_applied()
+    assert await reads.wait_applied() is read_here
+
+
+@pytest.mark.autojump
+async def test_read_that_loses_the_leader_goes_back_to_a_server_that_lacks_another_sessions_write() -> None:
+    views = Views(msgspec.structs.replace(at(12, committed=12), writable=False))
+
+    async def reselect_reader() -> bool:
+        return False
+
+    connections: Any = SimpleNamespace(
+        backends=SimpleNamespace(views=views),
+        may_read=True,
+        failed_replicas=0,
+        reselect_reader=reselect_reader,
+    )
+    read = ReadAwaitingLeader(connections, beside_a_writer(13), Bounds(), 0)
+    with trio.fail_at(read.until), pytest.raises(ReplicaAvailable):
+        await read.until_writable()

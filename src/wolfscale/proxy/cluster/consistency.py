@@ -107,8 +107,8 @@ class SessionConsistency:
         """A server has waited in vain for what the proxy has acknowledged.
 
         Args:
-            committed_sequence: what the log has committed as far as this node knows: what is beyond that,
-                after all the time, no log has, since the cluster was founded anew.
+            committed_sequence: what the log has committed as far as this node knows: what is beyond that is
+                given up, since no leader can supply it, or the cluster was founded anew.
         """
         self._acknowledged.lower(committed_sequence)
 

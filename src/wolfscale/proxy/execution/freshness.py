@@ -67,7 +67,9 @@ class Freshness:
                 await views.wait_applied(lambda: has_applied() or not views.current.database_ready)
             if not has_applied():
                 committed = views.progress.committed_sequence
-                consistency.on_never_applied(committed)
+                # The leader answers for a log that is late. Only a standalone proxy outlives its cluster.
+                if views.current.elsewhere or not views.current.writable:
+                    consistency.on_never_applied(committed)
                 views.missed_sequence = min(bound, committed)
         return has_applied()
 

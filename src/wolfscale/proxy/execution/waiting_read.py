@@ -60,6 +60,8 @@ class ReadAwaitingLeader:
                 await connections.backends.views.changes.wait()
             if await connections.reselect_reader():
                 served = False
+            if trio.current_time() >= retry_at:
+                self._consistency.on_never_applied(connections.backends.views.progress.committed_sequence)
             serves = self._serves()
             if serves and (not served or trio.current_time() >= retry_at):
                 raise ReplicaAvailable
