@@ -1,7 +1,7 @@
 """One member of a cluster: the core, its disk, its links and its place in the membership, as one object."""
 
 import contextlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from types import MappingProxyType
 
@@ -104,6 +104,8 @@ class Node:
             role_changes=self.role_changes,
         )
         self._read_index = ReadIndex(self._leader_calls)
+        self.before_reading: Callable[[Index], Awaitable[None]] | None = None
+        """The leader awaits it between confirming a read index and giving it out."""
         self._admission = Admission(
             driver=self._driver, id=identity.id, name=identity.name, connected=self._links.connected
         )
@@ -381,7 +383,10 @@ class Node:
         return b""
 
     async def _on_read_index(self, _payload: bytes) -> bytes:
-        return (await self._driver.read_index()).to_bytes(8, "big")
+        index = await self._driver.read_index()
+        if self.before_reading is not None:
+            await self.before_reading(index)
+        return index.to_bytes(8, "big")
 
     def publish(self, notice: bytes) -> None:
         """Tell every peer something about this node; sent again every second, a newer one replaces it.

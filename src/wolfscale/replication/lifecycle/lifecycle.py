@@ -193,6 +193,10 @@ class Lifecycle:
         """Whether a planned hand-over is under way; false again when it has failed, too."""
         return self._hand_over.planned
 
+    async def wait_visible(self, index: int) -> None:
+        """Wait until reads on a primary see the log up to a committed index; other servers do not wait."""
+        await self._primary.wait_visible(index)
+
     def notice(self) -> MemberNotice:
         """What this member reports of its database to its peers."""
         return self._condition.notice()

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Set
 import trio
 
 from wolfscale.mysql.binlog.events import Statement
-from wolfscale.mysql.binlog.gtid import Gtid
+from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.replication.capture.capture import Capture
 from wolfscale.replication.errors import Diverged
 from wolfscale.replication.lifecycle.context import DatabaseContext
@@ -36,6 +36,7 @@ class PrimaryRole:
     def __init__(self, context: DatabaseContext, term: int) -> None:
         reader = primary_position(context.database, self._acknowledged)
         self.settler = Settler(context.database, context.records, context.intent_mark, reader)
+        self._read_visible = primary_position(context.database, self._acknowledged)
         self._context = context
         self._given_values = GivenValues(context.database, context.intents)
         self._enabled_events = EnabledEvents(context.database.events)
@@ -99,6 +100,15 @@ class PrimaryRole:
         """
         context = self._context
         await create_missing(context.database, context.intents, context.application)
+
+    async def shows(self, sequence: int) -> bool:
+        """Return whether reads on the server see the committed group with this GTID sequence.
+
+        Raises:
+            ServerError, ConnectionLost: the server does not tell, or is gone.
+        """
+        visible = await self._read_visible()
+        return visible is not None and parse_gtid(visible.gtid).sequence >= sequence
 
     async def drain(
         self, count_uploads: Callable[[], Awaitable[int]], overdue: Set[OpenTransaction]

@@ -1,10 +1,12 @@
 """The step that makes a leader's server the primary, for as long as its term lasts."""
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 
 import trio
 
 from wolfscale import logs
+from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.fencing import fence
@@ -24,6 +26,7 @@ from wolfscale.replication.recovery.decision import Position
 log = logs.logger("wolfscale.replication.lifecycle")
 
 DRAIN_SECONDS = 15.0
+VISIBLE_POLL_SECONDS = 0.002
 
 
 class PrimaryStep:
@@ -61,6 +64,23 @@ class PrimaryStep:
         self._hand_over = hand_over
         self._wait_chosen = wait_chosen
         self._count_uploads = count_uploads
+        self._role: PrimaryRole | None = None
+
+    async def wait_visible(self, index: int) -> None:
+        """Wait until reads on a primary see the log up to a committed index; other servers do not wait.
+
+        MariaDB shows a commit only after it has got the ACK, and a replica may have applied it by then.
+        """
+        if self._role is None:
+            return
+        committed_log = self._context.cluster.log
+        await committed_log.changes.wait_until(lambda: committed_log.commit_index >= index)
+        sequence = self._condition.committed.value
+        while (role := self._role) is not None:
+            with suppress(ServerError, ConnectionLost):
+                if await role.shows(sequence):
+                    return
+            await trio.sleep(VISIBLE_POLL_SECONDS)
 
     async def run(self) -> None:
         """Be the primary of the current term until it ends, a fault, or a planned hand-over.
@@ -90,6 +110,7 @@ class PrimaryStep:
                     drained = await role.drain(self._count_uploads, overdue)
                 nursery.cancel_scope.cancel()
         finally:
+            self._role = None
             condition.writable_term, condition.ending = 0, False
             context.barriers.settle_by(None)
             context.intents.forget_all()
@@ -119,6 +140,7 @@ class PrimaryStep:
                 watching.cancel_scope.cancel()
         await self._settings.apply()
         context.barriers.settle_by(role.settler)
+        self._role = role
         condition.writable_term = role.term
         condition.become(DatabaseState.PRIMARY)
         seconds = round(trio.current_time() - started, 3)

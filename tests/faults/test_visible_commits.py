@@ -1,0 +1,41 @@
+"""A commit is in the log before the primary shows it; a strong read waits for both."""
+
+import pytest
+import trio
+from fault_rig import running_rig, until
+
+from wolfscale.replication.capture.dump import Dump
+from wolfscale.replication.mariadb.binlog_files import BinlogPosition
+
+pytestmark = pytest.mark.faults
+
+
+async def test_wait_for_visible_commits_lasts_until_the_primary_has_the_ack(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async with running_rig(1) as rig, trio.open_nursery() as nursery:
+        await rig.on_leader("CREATE DATABASE shown", "CREATE TABLE shown.t (id INT PRIMARY KEY)")
+        leader = await rig.writable()
+        send, engine_position = Dump.send, leader.database.engine_position
+        held: list[Dump] = []
+
+        def hold(dump: Dump) -> None:
+            held.append(dump)
+
+        async def release_ack_after_reading() -> BinlogPosition:
+            position = await engine_position()
+            monkeypatch.undo()
+            for dump in held:
+                send(dump)
+            return position
+
+        monkeypatch.setattr(Dump, "send", hold)
+        nursery.start_soon(rig.on_leader, "INSERT INTO shown.t VALUES (1)")
+        before = leader.lifecycle.committed_sequence
+        await until(lambda: leader.lifecycle.committed_sequence > before, rig.describe)
+        assert await leader.database.value("SELECT COUNT(*) FROM shown.t") == "0"
+        shown = await engine_position()
+
+        monkeypatch.setattr(leader.database, "engine_position", release_ack_after_reading)
+        await leader.lifecycle.wait_visible(rig.log.commit_index)
+        assert await engine_position() != shown
