@@ -8,7 +8,7 @@ PYTHON ?= $(firstword $(wildcard /usr/bin/python3) python3)
 unexport PYTHONDONTWRITEBYTECODE
 SLOW := slow or mariadb or browser or cluster or faults
 
-.PHONY: help setup packages browser-packages container-packages test-packages older-mariadb fmt lint types imports check test test-fast test-slow image-test compat chaos debian12 debian13 lowest fuzz fuzz-api bench demo tour screenshots reference clean
+.PHONY: help setup packages browser-packages container-packages test-packages older-mariadb fmt lint types imports check test test-fast test-slow image-test compat chaos chaos-network debian12 debian13 lowest fuzz fuzz-api bench demo tour screenshots reference clean
 
 help: ## Show this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -51,7 +51,7 @@ test-fast: .venv/installed
 	@$(BIN)/pytest -q -n 3 --dist loadfile -m "not ($(SLOW) or image or compat)"
 
 test-packages: older-mariadb
-	@docker/install-packages chromium docker-compose e2fsprogs sysbench systemd
+	@docker/install-packages chromium docker-compose e2fsprogs nftables sysbench systemd
 
 # tests/conftest.py puts them in their order.
 test-slow: setup test-packages ## Only the tests that take servers, clusters, disks, a browser or processes
@@ -90,7 +90,13 @@ lowest: setup ## The fast tests and the tour with the lowest versions of depende
 	@build/lowest/bin/wolfscale demo --tour
 
 chaos: setup ## Random seeds, longer runs
+	@docker/install-packages nftables
 	@WOLFSCALE_HYPOTHESIS=chaos $(BIN)/pytest -q -m "not compat and not image"
+
+chaos-network: setup ## Random network faults and kills (CHAOS_SECONDS=600; SEED=7 repeats the round that printed it)
+	@docker/install-packages nftables
+	@WOLFSCALE_HYPOTHESIS=chaos WOLFSCALE_SEED=$(SEED) WOLFSCALE_NETWORK_SECONDS=$${CHAOS_SECONDS:-600} \
+		$(BIN)/pytest -v -s tests/network/test_random_faults.py
 
 # SEED=7 repeats a run; each prints its own.
 FUZZ_SEED = $(or $(filter-out random,$(SEED)),$$RANDOM)

@@ -1,4 +1,7 @@
-"""Where chance comes from: a fixed seed for each test; under `make chaos` any other, which is printed."""
+"""Where chance comes from: a fixed seed for each test; under `make chaos` any other, which is printed.
+
+WOLFSCALE_SEED repeats a seed that was printed.
+"""
 
 import os
 import random
@@ -9,6 +12,6 @@ CHAOS = os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos"
 def chance_from(seed: int) -> random.Random:
     """A generator with this seed; under chaos with another one, shown where the test fails."""
     if CHAOS:
-        seed = random.SystemRandom().randrange(1 << 32)
+        seed = int(os.environ.get("WOLFSCALE_SEED") or random.SystemRandom().randrange(1 << 32))
         print(f"seed {seed}")
     return random.Random(seed)
