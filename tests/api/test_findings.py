@@ -88,6 +88,26 @@ ROWS: list[tuple[str, NodeStatus, Severity, str, str]] = [
         "node-2 does not hear from node-1, which leads",
         "the network between node-2 and node-1",
     ),
+    (
+        "two other members are cut apart",
+        node(
+            members=(
+                HEALTHY[0],
+                HEALTHY[1].model_copy(update={"cannot_reach": (HEALTHY[2].id,)}),
+                HEALTHY[2].model_copy(update={"cannot_reach": (HEALTHY[1].id,)}),
+            )
+        ),
+        WARNING,
+        "node-2 and node-3 are up, but cannot reach each other",
+        "between 127.0.0.1:7401 and 127.0.0.1:7402",
+    ),
+    (
+        "one other member cannot dial another",
+        with_member(3, cannot_reach=(HEALTHY[1].id,)),
+        WARNING,
+        "node-3 is up, but its connections to node-2 fail",
+        "node-3 connect to 127.0.0.1:7401",
+    ),
     ("election", node(leader=None), ERROR, "no leader is known", "an election takes a second or two"),
     (
         "joining",

@@ -172,6 +172,7 @@ class MemberStatus(Shown):
         wants_vote: a learner gets a vote once its data is complete.
         alive: heard from recently.
         unreachable: why the answering node cannot connect to it; empty when it can.
+        cannot_reach: the ids of the members that it has not reached for some seconds, though both are up.
         silent_seconds: how long ago it was last heard from; None when never.
         match_index: the newest entry that it surely holds; known by the leader only, else 0.
         database: its MariaDB, by its own word.
@@ -193,6 +194,7 @@ class MemberStatus(Shown):
     wants_vote: bool = True
     alive: bool
     unreachable: str = ""
+    cannot_reach: tuple[str, ...] = ()
     silent_seconds: float | None = None
     match_index: int = 0
     database: DatabaseStatus

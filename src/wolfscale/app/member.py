@@ -27,6 +27,7 @@ from wolfscale.app.node.database_access import keep_database_access
 from wolfscale.app.node.founding import check_not_founded_before, keep_note
 from wolfscale.app.node.identity import certificate_files, cluster_secret, lock_data_directory, node_account
 from wolfscale.app.node.ids import NodeIds, NodePlace
+from wolfscale.app.node.partitions import Partitions
 from wolfscale.app.node.preferred_leader import keep_preferred_leader
 from wolfscale.app.node.removal import Removals, RemovedFromCluster
 from wolfscale.app.node.retention import keep_log_short
@@ -155,7 +156,8 @@ class _Member:
         self._http_options = http_options(config, secret) if config.api.enabled else ServerOptions()
         self._ids = NodeIds(NodePlace(node), config.data_dir)
         self._workers: Workers | None = None
-        self._status = NodeStatusSource(node, self._notice, self._proxy_status)
+        self._partitions = Partitions(node, announcement)
+        self._status = NodeStatusSource(node, self._notice, self._proxy_status, self._partitions)
         self._recorder = Recorder(
             node=node,
             storage=storage,
@@ -187,6 +189,7 @@ class _Member:
             read_wait_seconds=config.proxy.read_wait_ms / 1000,
         )
         if parts is not None:
+            node.before_reading = parts.lifecycle.wait_visible
             accounts = AccountLookup(node, parts.database)
             if memory is not None:
                 self._workers = Workers(
@@ -263,6 +266,7 @@ class _Member:
         nursery.start_soon(self._waits.watch)
         nursery.start_soon(self._publisher.run)
         nursery.start_soon(self._ids.run)
+        nursery.start_soon(self._partitions.run)
         nursery.start_soon(keep_note, self._node, self._note)
         if self._parts is None:
             nursery.start_soon(self._be_witness)

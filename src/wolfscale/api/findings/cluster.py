@@ -1,5 +1,6 @@
 """Checks of the cluster: members, votes, leadership, commits. Pure."""
 
+import itertools
 from collections.abc import Iterator
 
 from wolfscale.api.dashboard_models import Finding
@@ -88,6 +89,26 @@ def leader_takes_no_writes(seen: Seen) -> Iterator[Finding]:
             "it hands leadership to a member whose MariaDB serves; start one, or mend this one (its finding "
             "says how)",
         )
+
+
+def members_cut_apart(seen: Seen) -> Iterator[Finding]:
+    """Two members are up, and one or both cannot reach the other."""
+    for one, other in itertools.combinations(seen.status.members, 2):
+        if other.id in one.cannot_reach and one.id in other.cannot_reach:
+            yield warning(
+                f"{one.name} and {other.name} are up, but cannot reach each other",
+                f"mend the network between {one.address} and {other.address}; while one of the two leads, "
+                "the other does not get the log",
+            )
+            continue
+        for source, target in ((one, other), (other, one)):
+            # `members_unreachable` reports this node's own failures, with their reason.
+            if target.id in source.cannot_reach and not (source.id == seen.status.id and target.alive):
+                yield warning(
+                    f"{source.name} is up, but its connections to {target.name} fail",
+                    f"let the machine of {source.name} connect to {target.address}: check the firewalls and "
+                    "the routes between the two",
+                )
 
 
 def members_down(seen: Seen) -> Iterator[Finding]:

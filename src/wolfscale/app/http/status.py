@@ -22,6 +22,7 @@ from wolfscale.api.models import (
     RaftRole,
 )
 from wolfscale.app.node.cluster import FRESH_SECONDS
+from wolfscale.app.node.partitions import Partitions
 from wolfscale.node.node import Node
 from wolfscale.raft.types import Role, Suffrage
 from wolfscale.replication.members.notice import HostNotice, MemberNotice, decode_notice
@@ -39,11 +40,16 @@ class NodeStatusSource:
     """Builds one `NodeStatus` for each request; nothing in it blocks."""
 
     def __init__(
-        self, node: Node, own_notice: Callable[[], MemberNotice], proxy: Callable[[], ProxyStatus | None]
+        self,
+        node: Node,
+        own_notice: Callable[[], MemberNotice],
+        proxy: Callable[[], ProxyStatus | None],
+        partitions: Partitions,
     ) -> None:
         self._node = node
         self._own_notice = own_notice
         self._proxy = proxy
+        self._partitions = partitions
         self._started = time.monotonic()
 
     def status(self) -> NodeStatus:
@@ -68,6 +74,7 @@ class NodeStatusSource:
                     wants_vote=said.wants_vote,
                     alive=alive,
                     unreachable=member.unreachable or "",
+                    cannot_reach=self._partitions.unreached_by(member.id),
                     silent_seconds=0.0 if member.id == node.id else _rounded(member.notice_age),
                     match_index=member.match_index or 0,
                     database=_database(said),

@@ -31,6 +31,7 @@ class Announcement:
         pace: how fast the node commits; kept up to date by whoever measures it.
         log_problem: why the node cannot write its log at the moment, empty when it can; likewise.
         standby: no client uses the node; likewise.
+        hears: whether the node hears each other member, by id; likewise.
         directories: those that must not run out of room.
     """
 
@@ -38,6 +39,7 @@ class Announcement:
         self.pace = Pace()
         self.log_problem = ""
         self.standby = False
+        self.hears: dict[str, bool] = {}
         self.directories = [config.data_dir, config.data_dir / WAL_NAME]
         self._leader = leader
         self._config = config
@@ -69,6 +71,7 @@ class Announcement:
             host=host,
             pace=self.pace,
             standby=self.standby,
+            hears=self.hears,
             priority=self._priority,
             wants_vote=self._wants_vote,
         )

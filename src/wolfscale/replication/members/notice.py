@@ -137,6 +137,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         host: likewise, the machine that it runs on.
         pace: likewise, how fast it commits while it leads.
         standby: likewise, no client uses it, so the log may reach it in batches.
+        hears: likewise, whether it gets the notices of each other member, by id; an old version names none.
     """
 
     state: DatabaseState = DatabaseState.STOPPED
@@ -168,6 +169,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     host: HostNotice = HostNotice()
     pace: Pace = Pace()
     standby: bool = False
+    hears: dict[str, bool] = {}
 
 
 _encoder = msgspec.msgpack.Encoder()
