@@ -1,7 +1,8 @@
 """`python -m bench`: everything side by side in one run; writes its sections of docs/performance.md.
 
 python -m bench [--rounds 3] [--seconds 8] [--threads 1,16,64] [--minutes 5] [--dry-run]
-    [--only commits|ceiling|large|everyday|disks|throughput|outages|relay|levels|connections|footprint]
+    [--only commits|ceiling|large|everyday|disks|throughput|outages|relay|levels|connections|footprint
+    |catch-up]
 """
 
 import argparse
@@ -16,7 +17,7 @@ from pathlib import Path
 
 import trio
 
-from bench import ceiling, commits, connections, disks, everyday, footprint, large, levels, relay
+from bench import catch_up, ceiling, commits, connections, disks, everyday, footprint, large, levels, relay
 from bench.connections import BASE
 from bench.outages import longest_gap
 from bench.report import made_by, write_sections
@@ -29,7 +30,7 @@ from wolfscale.demo.plan import ClusterPlan, Settings
 
 SECTIONS = (
     *("commits", "ceiling", "large", "everyday", "disks", "throughput", "outages", "relay", "levels"),
-    *("connections", "footprint"),
+    *("connections", "footprint", "catch-up"),
 )
 SCRIPTS = ("oltp_point_select", "oltp_write_only", "oltp_insert")
 PEER_PACKAGES = ("sysbench", "galera-4", "rsync", "haproxy", "gcc", "libc6-dev")
@@ -86,6 +87,8 @@ def main() -> None:
         if only in (None, "footprint"):
             taken = trio.run(enduring, directory, arguments.minutes)
             sections.append(footprint.section(*taken, arguments.minutes))
+        if only in (None, "catch-up"):
+            sections.append(catch_up.section(trio.run(catch_up.catch_up, directory, rounds), rounds))
         print("\n".join(sections))
         if not arguments.dry_run:
             write_sections(*sections)

@@ -7,6 +7,7 @@ from wolfscale.mariadb_versions import (
     STORAGE_ENGINE,
     TRANSACTION_VARIABLES,
     Version,
+    can_apply_in_parallel,
     is_untried,
     other_names,
     parse_version,
@@ -25,6 +26,11 @@ from wolfscale.mariadb_versions import (
 def test_version_is_read_from_what_a_server_says(text: str, version: Version | None, untried: bool) -> None:
     assert parse_version(text) == version
     assert is_untried(text) is untried
+
+
+def test_parallel_replication_needs_a_release_with_its_fixes() -> None:
+    assert all(map(can_apply_in_parallel, ("10.6.24", "5.5.5-10.11.15-MariaDB", "11.8.9", "12.3.1")))
+    assert not any(map(can_apply_in_parallel, ("10.11.14", "11.2.6", "11.8.3", "12.0.2", "")))
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,9 @@ OLDEST: Version = (10, 6)
 NEWEST_TRIED: Version = (11, 8)
 """A server of a later series is run all the same, with a warning."""
 
+_PARALLEL_SINCE: dict[Version, Version] = {
+    since[:2]: since for since in ((10, 6, 24), (10, 11, 15), (11, 4, 9), (11, 8, 4))
+}
 _NUMBERS = re.compile(r"(?:\b5\.5\.5-)?(\d+)\.(\d+)\.(\d+)")
 
 
@@ -51,6 +54,15 @@ def is_newer(text: str, than: str) -> bool:
 def is_untried(text: str) -> bool:
     """Whether what a server says of itself names a newer series than all that WolfScale was tried with."""
     return (series_of(text) or ()) > NEWEST_TRIED
+
+
+def can_apply_in_parallel(text: str) -> bool:
+    """Whether a version has the fixes that parallel replication needs beside a backup.
+
+    Earlier ones can skip transactions (MDEV-31509), or crash when a worker thread retries one (MDEV-37453).
+    """
+    version = parse_version(text) or ()
+    return version >= _PARALLEL_SINCE.get(version[:2], (12, 1, 2))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,6 +5,7 @@ import random
 import threading
 from pathlib import Path
 
+import fault_backlog
 import pymysql
 import pytest
 import trio
@@ -22,6 +23,9 @@ pytestmark = pytest.mark.faults
 CUTS = 5 if CHAOS else 2
 WRITES = 10
 """Acknowledged before each cut."""
+BACKLOG, BACKLOGS = 2000, 20
+SEARCHED = "INSERT INTO busy.keyless SELECT 1000 + seq, 0 FROM busy.seq_1_to_10000"
+"""Rows that make each search of the table take some time, so that a small backlog lasts."""
 SEED = 8
 
 
@@ -42,6 +46,25 @@ async def test_power_cuts_of_leader_and_follower_under_load_lose_nothing() -> No
                 await _cut_follower(disks, workload, chance)
             await _cut_everybody(disks, workload, chance)
         # Nothing but plain transactions was under way, so that recovery was exact each time.
+        assert disks.clones() == []
+
+
+@fault_backlog.NEEDS_WORKERS
+async def test_power_cuts_of_a_follower_that_applies_in_parallel_lose_nothing() -> None:
+    chance = chance_from(SEED)
+    async with disk_cluster() as disks:
+        cluster = disks.cluster
+        await cluster.on_writable([*SCHEMA, *fault_backlog.SCHEMA, SEARCHED])
+        with Workload([disks.client_of(n) for n in cluster.numbers], seed=chance.random()) as workload:
+            for turn in range(CUTS):
+                leader = await cluster.wait_writable()
+                follower = chance.choice([number for number in cluster.numbers if number != leader])
+                await _while_applied_in_parallel(disks, follower, chance)
+                cut = cluster.numbers if turn % 2 else (follower,)
+                await disks.cut_power(*cut)
+                await disks.restore_power(*cut)
+                await disks.all_serve()
+                await disks.check(workload)
         assert disks.clones() == []
 
 
@@ -133,6 +156,26 @@ async def _cut_everybody(disks: DiskCluster, workload: Workload, chance: random.
     await disks.restore_power(*disks.cluster.numbers)
     await disks.all_serve()
     await disks.check(workload)
+
+
+async def _while_applied_in_parallel(disks: DiskCluster, follower: int, chance: random.Random) -> None:
+    """Come to a moment at which several worker threads of a follower are in a transaction."""
+    cluster = disks.cluster
+    for _ in range(BACKLOGS):
+        await cluster.query(follower, "STOP SLAVE SQL_THREAD")
+        await fault_backlog.write_backlog(cluster.on_writable, BACKLOG, chance)
+        [[(written,)]] = await cluster.on_writable(["SELECT @@gtid_binlog_pos"])
+        await cluster.query(follower, "START SLAVE SQL_THREAD")
+        looks = chance.randint(1, 5)
+        question = f"SELECT MASTER_GTID_WAIT('{written}', 0.01), ({fault_backlog.BUSY_WORKERS})"
+        while True:
+            [(behind, busy)] = await cluster.query(follower, question)
+            looks -= busy > 1
+            if not looks:
+                return
+            if not behind:
+                break
+    raise AssertionError("the follower has applied every backlog with one thread")
 
 
 async def _while_written(workload: Workload, chance: random.Random) -> None:

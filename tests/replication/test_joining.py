@@ -22,9 +22,10 @@ from replication_servers import (
     run,
 )
 
+from wolfscale.mysql.binlog.events import GroupFlag
 from wolfscale.mysql.binlog.format import BinlogFormat
 from wolfscale.mysql.binlog.gtid import Gtid
-from wolfscale.mysql.binlog.header import EventType, build_event
+from wolfscale.mysql.binlog.header import EventType, build_event, check_checksum, parse_header
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.feed.joining import JOINED_BYTES, joined
 from wolfscale.replication.log.group_reader import LoggedGroup
@@ -60,6 +61,22 @@ def test_neighbours_become_one_transaction_under_the_last_gtid():
     begin, end = events(3)
     assert one.bodies == (begin + rows(1) + rows(2) + rows(3) + end,)
     assert (one.gtid.sequence, one.first_index, one.index) == (3, 1, 3)
+
+
+def test_joined_transaction_is_not_said_to_be_committed_together_with_others():
+    def committed_together(sequence):
+        body = struct.pack("<QIBQ", sequence, 0, GroupFlag.TRANSACTIONAL | GroupFlag.GROUP_COMMIT_ID, 77)
+        begin = build_event(EventType.GTID, body, server_id=TERM)
+        return logged(sequence, begin + rows(sequence) + events(sequence)[1])
+
+    groups = [committed_together(sequence) for sequence in range(1, 6)]
+    ids = []
+    for part in joined(groups, 2 * len(groups[0].bodies[0])):
+        [body] = part.bodies
+        check_checksum(body[: parse_header(body).length])
+        ids.append(struct.unpack_from("<19xQ5xQ", body))
+    assert [sequence for sequence, _ in ids] == [2, 4, 5]
+    assert len({commit_id for _, commit_id in ids}) == 3
 
 
 @pytest.mark.parametrize(

@@ -52,7 +52,7 @@ def build_database_parts(
     if server is None:
         return None
     announcement.directories.append(server.data_directory)
-    database = Database(server)
+    database = Database(server, apply_threads=config.database.apply_threads)
     records = RecordStore.open(config.data_dir / RECORD_FILE)
     login = Account(user=FEED_USER, password=secrets.token_hex(16))
 

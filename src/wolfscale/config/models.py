@@ -220,6 +220,13 @@ class DatabaseConfig(Section):
         description='`"wal"`: commits are synced to the node\'s log; after a crash it restores what MariaDB '
         'has lost. `"full"`: MariaDB also syncs each commit, which is slower.',
     )
+    apply_threads: int = Field(
+        default=8,
+        ge=1,
+        le=256,
+        description="How many threads of MariaDB apply transactions while this node is behind; 1: never in "
+        "parallel. See docs/sizing.md.",
+    )
     snapshot_isolation: bool | None = Field(
         default=None,
         description="`true`: a transaction gets error 1020 when it changes a row that has changed since its "

@@ -3,10 +3,12 @@
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from math import isinf
 
 import trio
 
+from wolfscale.changes import Changes
 from wolfscale.errors import InvariantError
 from wolfscale.mysql.binlog.dump import DumpEncoder
 from wolfscale.mysql.binlog.events import build_gtid_list
@@ -20,11 +22,15 @@ from wolfscale.replication.feed.files import FeedFiles, Files
 from wolfscale.replication.feed.joining import joined
 from wolfscale.replication.feed.session import FEED_SERVER_ID, FEED_VERSION, ReplicaGone
 from wolfscale.replication.log.group_reader import GroupSource, LoggedGroup
+from wolfscale.replication.mariadb.replica_threads import ReplicaThreads
 
 HEARTBEAT_SECONDS = 10.0
 """How often an idle replica hears of the feed where it does not say how often it wants to."""
 
 SEND_BYTES = 1 << 18
+AHEAD_BYTES = 64 << 20
+"""A replica is sent up to twice as much as this that it has not applied: whenever its worker threads start or
+end, all of that is sent again."""
 
 NotPlainHook = Callable[[Gtid, int], Awaitable[None]]
 """Takes a group's GTID and the log index of its last fragment."""
@@ -60,18 +66,52 @@ class Gate:
 
     Attributes:
         pending: the last group that was let through and is not known to be settled, and its log index.
+        threads: the replica's, if they may apply in parallel. Their worker threads get no such group.
+        waits_for_sql_thread: such a group is next, and the worker threads have applied all before it.
+        changes: notified when that becomes true.
     """
 
     def __init__(self, before: NotPlainHook | None, after: NotPlainHook | None) -> None:
         self.pending: tuple[Gtid, int] | None = None
+        self.threads: ReplicaThreads | None = None
+        self.waits_for_sql_thread = False
+        self.changes = Changes()
         self._before = before
         self._after = after
+        self._entering = False
 
-    async def enter(self, gtid: Gtid, index: int) -> None:
-        """Announce a group; it may be sent when this returns."""
-        if self._before is not None:
-            await self._before(gtid, index)
-        self.pending = (gtid, index)
+    @property
+    def parallel(self) -> bool:
+        """Whether the replica may be applying in parallel."""
+        return self.threads is not None and self.threads.parallel
+
+    @property
+    def in_use(self) -> bool:
+        """Whether such a group is about to be sent, or is not settled: no worker threads may start."""
+        return self._entering or self.pending is not None
+
+    async def enter(self, gtid: Gtid, index: int, sent: Gtid | None) -> None:
+        """Announce a group; it may be sent when this returns.
+
+        Args:
+            gtid: the group's.
+            index: of its last fragment in the log.
+            sent: the plain transaction that was sent before it, if that may not be applied yet.
+
+        Raises:
+            ReplicaGone: its server does not answer.
+        """
+        # The gate stays free meanwhile, so that a backlog before the group can be applied in parallel.
+        await self.wait_applied(sent)
+        if self.parallel:
+            await self._wait_for_next_connection()
+        self._entering = True
+        try:
+            if self._before is not None:
+                await self._before(gtid, index)
+            self.pending = (gtid, index)
+        finally:
+            self._entering = False
 
     async def leave(self) -> None:
         """Wait until the pending group is applied and settled. Cancelled, the group stays pending."""
@@ -81,6 +121,27 @@ class Gate:
         if self._after is not None:
             await self._after(*pending)
         self.pending = None
+
+    async def wait_applied(self, gtid: Gtid | None) -> None:
+        """Wait until a replica that may apply in parallel has applied a group.
+
+        Raises:
+            ReplicaGone: its server does not answer.
+        """
+        if self.threads is not None and gtid is not None:
+            try:
+                await self.threads.wait_applied(gtid.sequence)
+            except (ServerError, ConnectionLost) as error:
+                raise ReplicaGone(str(error)) from error
+
+    async def _wait_for_next_connection(self) -> None:
+        """The worker threads end only when all threads stop, and with those this connection."""
+        self.waits_for_sql_thread = True
+        self.changes.notify()
+        try:
+            await trio.sleep_forever()
+        finally:
+            self.waits_for_sql_thread = False
 
 
 class FeedDump:
@@ -101,7 +162,7 @@ class FeedDump:
         non_blocking: bool = False,
         files: Files | None = None,
         select: Callable[[LoggedGroup], Iterator[bytes | memoryview]] | None = None,
-        joins: Callable[[], bool] = lambda: False,
+        joined_bytes: Callable[[], int] = lambda: 0,
     ) -> None:
         """Begin behind the replica's request.
 
@@ -118,7 +179,7 @@ class FeedDump:
             non_blocking: end the dump at the log's end instead of waiting.
             files: the binlog files that the groups are said to be in; None: `FeedFiles`.
             select: gives those events of a group that the replica wants; None: it gets all.
-            joins: whether small transactions that are sent together may become one; see `joining`.
+            joined_bytes: up to what size transactions that are sent together become one; see `joining`.
         """
         self._packets = packets
         self._reader = reader
@@ -132,7 +193,9 @@ class FeedDump:
         self._non_blocking = non_blocking
         self._files = files or FeedFiles()
         self._select = select or reader.bodies
-        self._joins = joins
+        self._joined_bytes = joined_bytes
+        self._last_plain: Gtid | None = None
+        """The newest group that was sent, unless it is known to be applied."""
         self._encoder = DumpEncoder(sequence=packets.next_sequence)
         self._format: BinlogFormat | None = None
         self._out: list[bytes] = []
@@ -149,12 +212,16 @@ class FeedDump:
         if pending is not None and any(gtid.sequence >= pending[0].sequence for gtid in self._position or ()):
             # An earlier connection sent it this group; what follows must wait for it here too.
             await self._while_beating(self._gate.leave)
+        milestone, sent_bytes = None, self._statistics.bytes
         while True:
             groups = self._reader.read()
             # Asked now: what is committed while definitions are applied has the next turn, and one sync.
             is_behind = self._reader.has_more
             if groups:
                 await self._send_groups(groups)
+                if self._statistics.bytes - sent_bytes >= AHEAD_BYTES:
+                    await self._while_beating(partial(self._gate.wait_applied, milestone))
+                    milestone, sent_bytes = groups[-1].gtid, self._statistics.bytes
             elif is_behind:
                 await trio.lowlevel.checkpoint()
             elif self._non_blocking:
@@ -173,7 +240,8 @@ class FeedDump:
             await self._send_heartbeat()
 
     async def _send_groups(self, groups: list[LoggedGroup]) -> None:
-        for part in _parts(list(joined(groups)) if len(groups) > 1 and self._joins() else groups):
+        max_bytes = self._joined_bytes() if len(groups) > 1 else 0
+        for part in _parts(list(joined(groups, max_bytes)) if max_bytes else groups):
             first, last = part[0], part[-1]
             if first.format != self._format and not self._may_serve(first.format.server_version):
                 await self._flush()
@@ -181,9 +249,13 @@ class FeedDump:
                 await self._while_beating(trio.sleep_forever)
             if last.plain:
                 await self._send_group(last)
+                self._last_plain = last.gtid
                 continue
             await self._flush()
-            await self._gate.enter(last.gtid, last.index)
+            before, self._last_plain = self._last_plain, None
+            if before is not None:
+                self._on_served(before)
+            await self._while_beating(partial(self._gate.enter, last.gtid, last.index, before))
             for group in part:
                 await self._send_group(group)
             await self._flush()

@@ -23,6 +23,7 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.replication.capture.dump_commands import NON_BLOCKING, DumpRequest
 from wolfscale.replication.feed.dump import FeedDump, FeedStatistics, Gate, NotPlainHook
+from wolfscale.replication.feed.joining import JOINED_BYTES, PARALLEL_JOINED_BYTES
 from wolfscale.replication.feed.session import FeedSession, ReplicaGone
 from wolfscale.replication.log.group_reader import GroupReader
 from wolfscale.replication.log.interface import ReplicatedLog
@@ -44,6 +45,7 @@ class Feed:
         demand: renewed by who waits for the replica; else it is served a little later, and more at a time.
         applied_demand: by who waits until it has applied a certain group, which is not to be held up by a
             later one: none are joined then.
+        gate: what is no plain transaction passes it.
         statistics: counters.
     """
 
@@ -75,7 +77,7 @@ class Feed:
         self.demand = Demand()
         self.applied_demand = Demand(self.demand)
         self.statistics = FeedStatistics()
-        self._gate = Gate(before_not_plain, after_not_plain)
+        self.gate = Gate(before_not_plain, after_not_plain)
         self._applies = applies
         self._held = ""
         self._joins = True
@@ -211,14 +213,14 @@ class Feed:
                 session.packets,
                 reader,
                 position=position,
-                gate=self._gate,
+                gate=self.gate,
                 statistics=self.statistics,
                 wait_more=wait_more,
                 on_served=self._on_served,
                 may_serve=self._may_serve,
                 heartbeat_seconds=questions.heartbeat_seconds,
                 non_blocking=bool(request.flags & NON_BLOCKING),
-                joins=lambda: self._joins and not self.applied_demand.lasts,
+                joined_bytes=self._joined_bytes,
             )
             await dump.run()
             nursery.cancel_scope.cancel()
@@ -229,6 +231,11 @@ class Feed:
         if not isinstance(error, ServerError):
             error = ServerError(POSITION_ERRNO, "HY000", str(error))
         await session.refuse(error)
+
+    def _joined_bytes(self) -> int:
+        if not self._joins or self.applied_demand.lasts:
+            return 0
+        return PARALLEL_JOINED_BYTES if self.gate.parallel else JOINED_BYTES
 
     def _may_serve(self, version: str) -> bool:
         self._held = version

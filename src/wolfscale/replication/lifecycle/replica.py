@@ -13,6 +13,7 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.replication.errors import DatabaseUnavailable, Superseded
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
+from wolfscale.replication.lifecycle.parallel_apply import ParallelApply
 from wolfscale.replication.lifecycle.replica_health import watch_answers, watch_replica
 from wolfscale.replication.lifecycle.row_searches import RowSearches
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
@@ -109,6 +110,7 @@ class ReplicaRole:
         self._held_up = context.held_up
         self._emptied_tables = context.emptied_tables
         self._row_searches = RowSearches(database, context.barriers, self.tracker.is_behind)
+        self._parallel_apply = ParallelApply(database, context.feed, self.tracker)
 
     @asynccontextmanager
     async def running(self, applied: Changes, *, watch: bool) -> AsyncIterator[None]:
@@ -134,6 +136,7 @@ class ReplicaRole:
             if watch:
                 nursery.start_soon(watch_replica, self._database, self.tracker)
                 nursery.start_soon(self._watch_lineage)
+                nursery.start_soon(self._parallel_apply.run)
             yield
             nursery.cancel_scope.cancel()
 

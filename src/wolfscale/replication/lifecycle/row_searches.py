@@ -89,7 +89,7 @@ class RowSearches:
             position = str(await self._database.position())
             if self._indexed_after not in {None, position}:
                 await self._drop_indexes()
-            if position != before or not await self._database.replica.changes_rows():
+            if position != before or not await self._database.replica.row_changer_ids():
                 before, since = position, trio.current_time()
                 continue
             impatient = trio.current_time() - since - PATIENCE_SECONDS
@@ -106,9 +106,9 @@ class RowSearches:
         return int(rows.value or 0) / _INDEXED_ROWS_A_SECOND
 
     async def _applied_tables(self) -> str:
-        """The condition for the tables that the present transaction has changed so far."""
-        applier = await self._database.replica.applier_connection_id()
-        names = await used_tables(self._database.query, applier) if applier else []
+        """The condition for the tables that the present transactions have changed so far."""
+        appliers = await self._database.replica.row_changer_ids()
+        names = [name for applier in appliers for name in await used_tables(self._database.query, applier)]
         pairs = [f"({literal(schema)}, {literal(name)})" for schema, name in names]
         return f"(table_schema, table_name) IN ({', '.join(pairs)})" if pairs else "FALSE"
 

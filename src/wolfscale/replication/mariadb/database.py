@@ -63,8 +63,10 @@ class Database:
     cancelled operation may or may not have happened.
     """
 
-    def __init__(self, server: Server) -> None:
+    def __init__(self, server: Server, *, apply_threads: int = 8) -> None:
         self.server = server
+        self.apply_threads = apply_threads
+        """How many threads apply transactions while the server is a replica that is behind."""
         self.version = ""
         """The server's, or that of the program that is to be started; empty when unknown."""
         self.time_zone = ""

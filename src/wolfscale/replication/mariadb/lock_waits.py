@@ -28,6 +28,8 @@ _ACCOUNTS = (
 )
 """Has who changes accounts. Until all of them are changed nobody's privileges can be looked up, which no
 state tells (`LOCK_grant` in sql/sql_acl.cc): with thousands of accounts that takes seconds."""
+_NO_WORKER = "p.command <> 'Slave_worker'"
+"""The worker threads of parallel replication wait for each other all the time, and see to that themselves."""
 _UNKNOWN_TABLE = Errno.UNKNOWN_TABLE
 """The plugin is not loaded."""
 
@@ -113,7 +115,8 @@ async def are_named_locks_held(query: Query) -> bool:
 
 
 async def _holders(query: Query, condition: str) -> list[LockHolder]:
-    rows = [row for row in await _held(query, condition) if not waits_for_session(row[3])]
+    held = await _held(query, f"{condition} AND {_NO_WORKER}")
+    rows = [row for row in held if not waits_for_session(row[3])]
     # Nobody has a strong lock while somebody waits for it, behind statements that run.
     strong = [row for row in rows if _STRONG.match(row[4] or "")]
     return list(dict.fromkeys(_holder(row) for row in strong or rows))
@@ -141,7 +144,7 @@ async def _row_lock_holders(query: Query, connection_id: int) -> list[LockHolder
         "JOIN information_schema.innodb_trx waiting ON waiting.trx_id = requesting_trx_id "
         "JOIN information_schema.innodb_trx blocking ON blocking.trx_id = blocking_trx_id "
         "JOIN information_schema.processlist p ON p.id = blocking.trx_mysql_thread_id "
-        f"WHERE waiting.trx_mysql_thread_id = {connection_id}"
+        f"WHERE waiting.trx_mysql_thread_id = {connection_id} AND {_NO_WORKER}"
     )
     return [_holder(row) for row in result.rows]
 

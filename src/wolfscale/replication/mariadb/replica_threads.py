@@ -1,10 +1,27 @@
-"""The threads by which a server replicates from the feed: one receives, one applies."""
+"""The threads by which a server replicates from the feed: one receives, and the SQL thread applies.
+
+In parallel replication the SQL thread hands the transactions to worker threads, which commit them in order.
+"""
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+import trio
 
 from wolfscale.mysql.client import Result
+from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import literal
+
+_WAIT_SECONDS = 0.1
+_SET_SECONDS = 10.0
+_THREADS = "information_schema.processlist WHERE user='system user'"
+_APPLIERS = f"{_THREADS} AND command IN ('Slave_SQL', 'Slave_worker')"
+_BUSY_WORKERS = (
+    f"{_THREADS} AND command='Slave_worker' AND state NOT REGEXP '^(Commit|Waiting for (work|prior|backup))'"
+)
+"""Those that have not begun to commit. One that is killed while it waits for a backup's lock may commit in
+spite of the lock (`wait_for_prior_commit2` in sql/sql_class.cc)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -20,6 +37,8 @@ class ReplicaStatus:
         sql_errno: last error of the applying thread; 0: none.
         sql_error: its text.
         received: GTID position received so far, as text.
+        worker_error: what stopped parallel replication. It is no `sql_error`, since it says nothing about the
+            data until the SQL thread meets it too.
     """
 
     configured: bool = False
@@ -30,6 +49,7 @@ class ReplicaStatus:
     sql_errno: int = 0
     sql_error: str = ""
     received: str = ""
+    worker_error: str = ""
 
 
 class ReplicaThreads:
@@ -37,10 +57,19 @@ class ReplicaThreads:
 
     Args:
         query: runs a statement on the server.
+
+    Attributes:
+        parallel: worker threads may be running. They must be given plain transactions only.
+        switching: `switch` has begun and not ended; if it was cancelled, the threads may be stopped.
     """
 
     def __init__(self, query: Callable[[str], Awaitable[Result]]) -> None:
+        self.parallel = False
+        self.switching = False
         self._query = query
+        self._lock = trio.Lock()
+        self._workers_stopped = False
+        """The server shows the error of a worker thread that `stop` has killed until the next start."""
 
     async def start(self, *, host: str, port: int, user: str, password: str) -> None:
         """Replicate from the feed, beginning at `gtid_slave_pos`; replaces an earlier primary.
@@ -59,15 +88,81 @@ class ReplicaThreads:
             f"MASTER_PASSWORD={literal(password)}, MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=1, "
             "MASTER_HEARTBEAT_PERIOD=5, MASTER_SSL=0"
         )
-        await self._query("START SLAVE")
+        await self.restart()
+        self.switching = False
 
     async def restart(self) -> None:
         """Start the replica threads that have stopped."""
-        await self._query("START SLAVE")
+        async with self._lock:
+            await self._restart()
 
     async def stop(self) -> None:
-        """Stop the replica threads; harmless when there are none."""
-        await self._query("STOP SLAVE")
+        """Stop the replica threads; harmless when there are none. They start again without worker threads."""
+        async with self._lock:
+            await self._stop()
+
+    async def switch(self, workers: int, *, unless: Callable[[], bool] = lambda: False) -> None:
+        """Apply with so many worker threads from now on; the feed is asked again for what is not applied.
+
+        Threads that somebody else has stopped, or an error of the SQL thread, are left as they are.
+
+        Args:
+            workers: 0 for the SQL thread alone.
+            unless: asked at the last moment; `parallel` is set in the same turn.
+        """
+        async with self._lock:
+            status = await self._status()
+            if not (status.sql_running or status.worker_error or self.switching) or unless():
+                return
+            self.switching = True
+            if workers:
+                self.parallel = True
+                await self._query("STOP SLAVE")
+                # Cancelled, the statement could still reach the server after one that ends all this.
+                with trio.move_on_after(_SET_SECONDS, shield=True):
+                    await self._query(
+                        f"SET GLOBAL slave_parallel_threads={workers}, slave_parallel_mode='optimistic', "
+                        "slave_domain_parallel_threads=0"
+                    )
+            else:
+                await self._stop()
+            await self._restart()
+            self.switching = False
+
+    async def _restart(self) -> None:
+        await self._query("START SLAVE")
+        self._workers_stopped = False
+
+    async def _stop(self) -> None:
+        if not self.parallel:
+            await self._query("STOP SLAVE")
+            return
+        self._workers_stopped = True
+        failure: ServerError | ConnectionLost | None = None
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._interrupt_workers)
+            try:
+                await self._query("STOP SLAVE")
+            except (ServerError, ConnectionLost) as error:
+                failure = error  # the nursery would wrap it
+            nursery.cancel_scope.cancel()
+        if failure is not None:
+            raise failure
+        await self._query("SET GLOBAL slave_parallel_threads=0")
+        self.parallel = False
+
+    async def _interrupt_workers(self) -> None:
+        """STOP SLAVE waits for every transaction that a worker thread has begun, however long it takes."""
+        while True:
+            await trio.sleep(_WAIT_SECONDS)
+            with suppress(ServerError, ConnectionLost):
+                for connection_id in await self.busy_worker_ids():
+                    await self._query(f"KILL QUERY {connection_id}")
+
+    async def wait_applied(self, sequence: int) -> None:
+        """Wait until the group with this sequence number is applied."""
+        while (await self._query(f"SELECT MASTER_GTID_WAIT('0-1-{sequence}', {_WAIT_SECONDS})")).value != "0":
+            pass
 
     async def reset(self) -> None:
         """Forget the primary and delete the relay logs; the threads must be stopped."""
@@ -75,11 +170,15 @@ class ReplicaThreads:
 
     async def status(self) -> ReplicaStatus:
         """Return how the replica threads are."""
+        async with self._lock:
+            return await self._status()
+
+    async def _status(self) -> ReplicaStatus:
         rows = (await self._query("SHOW SLAVE STATUS")).mappings()
         if not rows:
             return ReplicaStatus()
         row = {name: value or "" for name, value in rows[0].items()}
-        return ReplicaStatus(
+        status = ReplicaStatus(
             configured=True,
             io_running=row["Slave_IO_Running"] == "Yes",
             sql_running=row["Slave_SQL_Running"] == "Yes",
@@ -89,22 +188,26 @@ class ReplicaThreads:
             sql_error=row["Last_SQL_Error"],
             received=row["Gtid_IO_Pos"],
         )
+        if self.parallel or self._workers_stopped:
+            error = "" if self._workers_stopped else status.sql_error
+            return replace(status, sql_errno=0, sql_error="", worker_error=error)
+        return status
 
     async def is_blocked(self) -> bool:
-        """Whether the thread that applies waits for a session to give up a table (its metadata lock)."""
+        """Whether a thread that applies waits for a session to give up a table (its metadata lock)."""
         result = await self._query(
             "SELECT 1 FROM information_schema.processlist WHERE user='system user' "
             "AND state LIKE 'Waiting for table metadata lock%'"
         )
         return bool(result.rows)
 
-    async def changes_rows(self) -> bool:
-        """Whether the thread that applies is at an UPDATE or DELETE of rows."""
-        result = await self._query(
-            "SELECT 1 FROM information_schema.processlist WHERE user='system user' "
-            "AND command='Slave_SQL' AND state REGEXP '^(Update|Delete)_rows'"
-        )
-        return bool(result.rows)
+    async def row_changer_ids(self) -> list[int]:
+        """Return the ids of the threads that are at an UPDATE or DELETE of rows."""
+        return await self._ids(f"{_APPLIERS} AND state REGEXP '^(Update|Delete)_rows'")
+
+    async def busy_worker_ids(self) -> list[int]:
+        """Return the ids of the worker threads that are in the middle of a transaction."""
+        return await self._ids(_BUSY_WORKERS)
 
     async def waits_for_table(self, connection_id: int) -> bool:
         """Whether a session waits for others to give up a table (its metadata lock)."""
@@ -115,8 +218,12 @@ class ReplicaThreads:
         return bool(result.rows)
 
     async def applier_connection_id(self) -> int:
-        """Return the id of the thread that applies, in the process list; 0 when it does not run."""
-        result = await self._query(
-            "SELECT id FROM information_schema.processlist WHERE user='system user' AND command='Slave_SQL'"
+        """Return the id of a worker thread that waits for a lock, or else the SQL thread's; 0: none runs."""
+        found = await self._ids(
+            f"{_APPLIERS} AND (command='Slave_SQL' OR state LIKE 'Waiting for %lock') "
+            "ORDER BY command='Slave_SQL'"
         )
-        return int(result.value or 0)
+        return found[0] if found else 0
+
+    async def _ids(self, threads: str) -> list[int]:
+        return [int(row[0] or 0) for row in (await self._query(f"SELECT id FROM {threads}")).rows]

@@ -173,7 +173,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         name="slave_parallel_threads",
         value="0",
-        reason="groups are applied in the order of the log, one at a time; serial apply keeps up",
+        reason="only plain transactions may be applied in parallel, so the node starts the worker threads",
     ),
     Setting(
         name="relay_log",

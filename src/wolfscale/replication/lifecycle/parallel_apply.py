@@ -1,0 +1,138 @@
+"""Has a replica that is behind apply plain transactions in parallel, and nothing else.
+
+MariaDB's worker threads begin transactions optimistically and commit them in the order of the log, each with
+its GTID. So the data is always that of one position, after a crash too.
+
+The SQL thread alone applies whatever is no plain transaction, and whatever the worker threads fail at. It
+also applies everything while it keeps up: it takes less time for a single transaction, and never does one
+twice.
+"""
+
+from collections import deque
+from statistics import fmean
+
+import trio
+
+from wolfscale import logs
+from wolfscale.mariadb_versions import can_apply_in_parallel
+from wolfscale.replication.feed.feed import Feed
+from wolfscale.replication.mariadb.applied import AppliedTracker
+from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.mariadb.lock_waits import lock_holders
+
+log = logs.logger("wolfscale.replication.parallel_apply")
+
+BEHIND_SECONDS = 0.5
+"""A replica is behind if it needs longer for what it was sent."""
+MIN_BACKLOG = 16
+"""Fewer transactions are not worth stopping the threads for."""
+CURRENT_SECONDS = 30.0
+"""The worker threads end when the replica has not been behind for so long."""
+TRIAL_LOOKS = 4
+"""They also end when they were slower than the SQL thread over so many times `BEHIND_SECONDS`, as they are
+where most transactions have a row in common."""
+PAUSE_SECONDS = 10.0
+"""Then they are not tried again for so long."""
+
+
+class ParallelApply:
+    """Starts and ends the worker threads of one replica."""
+
+    def __init__(self, database: Database, feed: Feed, tracker: AppliedTracker) -> None:
+        """Prepare; nothing runs yet.
+
+        Args:
+            database: the server.
+            feed: what it replicates from.
+            tracker: knows what it has applied.
+        """
+        self._database = database
+        self._threads = database.replica
+        self._feed = feed
+        self._tracker = tracker
+        self._starts, self._errors = logs.Repetition(), logs.Repetition()
+        self._serial_speed = 0.0
+        """Transactions a second of the SQL thread, before the worker threads were started."""
+
+    async def run(self) -> None:
+        """Run until cancelled; the threads then go on as they are.
+
+        Raises:
+            ServerError, ConnectionLost: the server refused a statement, or is gone.
+        """
+        if self._database.apply_threads == 1 or not can_apply_in_parallel(self._database.version):
+            return
+        gate, threads = self._feed.gate, self._threads
+        gate.threads = threads
+        if threads.switching:
+            await threads.switch(0)
+        while True:
+            if threads.parallel:
+                pause = await self._watch_workers()
+                await threads.switch(0, unless=lambda: not threads.parallel)
+                # They are left if somebody else has stopped the threads.
+                await trio.sleep(BEHIND_SECONDS if threads.parallel else pause)
+            else:
+                self._serial_speed = await self._wait_behind()
+                await threads.switch(self._database.apply_threads, unless=lambda: gate.in_use)
+                if threads.parallel and (times := self._starts.times("")):
+                    log.info("MariaDB is behind, applying in parallel", times=times)
+
+    @property
+    def _sent(self) -> int:
+        return self._feed.served.sequence if self._feed.served is not None else 0
+
+    def _has_backlog(self) -> bool:
+        return self._sent - self._tracker.applied_sequence >= MIN_BACKLOG and not self._feed.gate.in_use
+
+    async def _wait_behind(self) -> float:
+        """Return the transactions a second that the SQL thread applies, when that is not enough."""
+        tracker = self._tracker
+        while True:
+            await self._feed.changes.wait_until(self._has_backlog)
+            sent = self._sent
+            await trio.sleep(BEHIND_SECONDS)
+            if tracker.applied_sequence >= sent:
+                continue
+            # From one commit to another. Stopping then rolls back a transaction that has only just begun.
+            await tracker.changes.wait()
+            applied, began = tracker.applied_sequence, trio.current_time()
+            await trio.sleep(BEHIND_SECONDS)
+            if tracker.is_behind():
+                await tracker.changes.wait()
+            if self._has_backlog():
+                return (tracker.applied_sequence - applied) / (trio.current_time() - began)
+
+    async def _watch_workers(self) -> float:
+        """Return when the SQL thread is to go on alone: for how many seconds at least."""
+        gate, tracker = self._feed.gate, self._tracker
+        behind_at = trio.current_time()
+        progress: deque[int] = deque(maxlen=TRIAL_LOOKS)
+        while self._threads.parallel and trio.current_time() < behind_at + CURRENT_SECONDS:
+            sent, applied = self._sent, tracker.applied_sequence
+            with trio.move_on_after(BEHIND_SECONDS):
+                await gate.changes.wait_until(lambda: gate.waits_for_sql_thread)
+                break
+            if tracker.applied_sequence >= sent:
+                continue
+            behind_at = trio.current_time()
+            if tracker.applied_sequence > applied:
+                # Times without any are left out: a large transaction or a lock holds up the SQL thread too.
+                progress.append(tracker.applied_sequence - applied)
+                if len(progress) == TRIAL_LOOKS and fmean(progress) < self._serial_speed * BEHIND_SECONDS:
+                    return PAUSE_SECONDS
+            elif await self._are_stuck():
+                break
+        return 0.0
+
+    async def _are_stuck(self) -> bool:
+        if error := (await self._threads.status()).worker_error:
+            if times := self._errors.times(error):
+                log.warning("a worker thread stopped, going on without them", reason=error, times=times)
+            return True
+        # MariaDB sees no deadlock where one worker thread waits for a session, the session for a second
+        # worker thread, and that for the commit of the first.
+        for worker in await self._threads.busy_worker_ids():
+            if await lock_holders(self._database.query, worker) is not None:
+                return True
+        return False

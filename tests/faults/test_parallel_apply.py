@@ -1,0 +1,281 @@
+"""A follower that is behind applies in parallel, is killed, copied, locked and promoted, and stays equal."""
+
+import math
+import random
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+
+import pytest
+import trio
+from fault_backlog import BUSY_WORKERS, NEEDS_WORKERS, SCHEMA, write_backlog
+from fault_kinds import KINDS, SETUP
+from fault_rig import SERVING, Member, Rig, running_rig, until
+from fault_seeds import CHAOS, chance_from
+
+from wolfscale.mysql.errors import ServerError
+from wolfscale.replication.feed import dump
+from wolfscale.replication.lifecycle import parallel_apply, row_searches
+from wolfscale.replication.members.cluster import Peer
+from wolfscale.testing.single_server import until_true
+
+pytestmark = [pytest.mark.faults, NEEDS_WORKERS]
+
+SEED = 39
+BACKLOG = 4000 if CHAOS else 1000
+KILLS = 10 if CHAOS else 2
+RETRIED = (
+    "SELECT variable_value FROM information_schema.global_status WHERE variable_name LIKE 'Slave_retried%'"
+)
+
+
+@pytest.fixture(autouse=True)
+def soon_behind(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(parallel_apply, "BEHIND_SECONDS", 0.02)
+    monkeypatch.setattr(parallel_apply, "MIN_BACKLOG", 0)
+    monkeypatch.setattr(parallel_apply, "CURRENT_SECONDS", 3600)
+    monkeypatch.setattr(parallel_apply, "TRIAL_LOOKS", 1_000_000)
+
+
+@asynccontextmanager
+async def busy_rig(members: int = 2) -> AsyncIterator[tuple[Rig, Member]]:
+    """A rig with the backlog's tables, and a follower."""
+    async with running_rig(members) as rig:
+        await rig.on_leader(*SCHEMA)
+        await rig.level()
+        yield rig, rig.members[2]
+
+
+async def start_workers(rig: Rig, member: Member) -> None:
+    """Hold the member up until it has worker threads; then it is level."""
+    threads = member.database.replica
+
+    async def has_workers() -> bool:
+        async with await member.database.connect() as reader:
+            await reader.query("LOCK TABLES busy.done READ")
+            await rig.on_leader("INSERT INTO busy.done VALUES ()")
+            await until_true(threads.is_blocked)
+            await trio.sleep(2 * parallel_apply.BEHIND_SECONDS)
+        await rig.level()
+        await trio.sleep(2 * parallel_apply.BEHIND_SECONDS)
+        await threads.status()  # waits for a switch that has begun
+        return threads.parallel
+
+    await rig.level()
+    if not threads.parallel:
+        await until_true(has_workers)
+
+
+async def write(rig: Rig, chance: random.Random, transactions: int = BACKLOG) -> None:
+    await write_backlog(lambda statements: rig.on_leader(*statements), transactions, chance)
+
+
+async def release_backlog(rig: Rig, member: Member, chance: random.Random) -> None:
+    """Give the member's worker threads a backlog; returns while several are in a transaction."""
+    await start_workers(rig, member)
+    async with await member.database.connect() as backup:
+        await backup.query("BACKUP STAGE START")
+        await backup.query("BACKUP STAGE BLOCK_COMMIT")
+        await write(rig, chance)
+        await wait_busy(member)
+
+
+async def wait_busy(member: Member) -> None:
+    async def are_busy() -> bool:
+        return int(await member.database.value(BUSY_WORKERS) or 0) > 1
+
+    await until_true(are_busy)
+
+
+async def assert_equal_without_a_clone(rig: Rig) -> None:
+    await rig.level()
+    assert await rig.differences() == []
+    assert [member.clone_reasons for member in rig.members.values() if member.clone_reasons] == []
+
+
+async def test_follower_killed_while_worker_threads_apply_goes_on_from_its_exact_position() -> None:
+    chance = chance_from(SEED)
+    async with busy_rig() as (rig, follower):
+        for _ in range(KILLS):
+            await release_backlog(rig, follower, chance)
+            await trio.sleep(chance.uniform(0, 0.1))
+            follower.kill()
+            await follower.wait_dead()
+            follower.start()
+            await assert_equal_without_a_clone(rig)
+
+
+async def test_what_is_no_plain_transaction_meets_no_worker_thread() -> None:
+    chance = chance_from(SEED)
+    async with busy_rig() as (rig, follower):
+        await rig.on_leader(*SETUP)
+        await rig.level()
+        seen = []
+
+        async def look(member: Member) -> None:
+            assert member.records.current.unsettled is not None
+            seen.append(await member.database.value("SELECT @@slave_parallel_threads"))
+
+        follower.after_mark = follower.before_settling = look
+        for statements in (*KINDS.values(), ("SELECT NEXTVAL(app.s)",)):
+            await start_workers(rig, follower)
+            await write(rig, chance, 100)
+            await rig.on_leader(*statements)
+            await write(rig, chance, 100)
+            await rig.level()
+        assert len(seen) > 2 * len(KINDS)
+        assert set(seen) == {"0"}
+        assert int(await follower.database.value(RETRIED) or 0) > 0
+        await assert_equal_without_a_clone(rig)
+
+
+async def test_position_under_a_backup_s_lock_is_that_of_the_data() -> None:
+    chance = chance_from(SEED)
+    is_told = "SELECT SUBSTRING_INDEX(@@gtid_slave_pos, '-', -1) = MAX(seq_no) FROM mysql.gtid_slave_pos"
+    async with busy_rig() as (rig, follower):
+        await release_backlog(rig, follower, chance)
+        async with await follower.database.connect() as backup:
+            while follower.lifecycle.applied_sequence < rig.log.newest_sequence():
+                for lock, unlock in (
+                    (("BACKUP STAGE START", "BACKUP STAGE BLOCK_COMMIT"), "BACKUP STAGE END"),
+                    (("FLUSH TABLES WITH READ LOCK",), "UNLOCK TABLES"),
+                ):
+                    for statement in lock:
+                        await backup.query(statement)
+                    rows = await backup.value("SELECT COUNT(*) FROM busy.done")
+                    while await backup.value(is_told) != "1":
+                        pass
+                    assert await backup.value("SELECT COUNT(*) FROM busy.done") == rows
+                    await backup.query(unlock)
+        assert follower.database.replica.parallel
+        await assert_equal_without_a_clone(rig)
+
+
+async def test_follower_that_applies_in_parallel_is_promoted_past_a_backup() -> None:
+    chance = chance_from(SEED)
+    async with busy_rig() as (rig, follower):
+        await start_workers(rig, follower)
+        with await trio.to_thread.run_sync(follower.client) as backup:
+            for stage in ("START", "BLOCK_COMMIT"):
+                await trio.to_thread.run_sync(backup.query, f"BACKUP STAGE {stage}")
+            await write(rig, chance)
+            await wait_busy(follower)
+            rig.log.elect(follower.number)
+            await until(lambda: follower.lifecycle.writable, rig.describe)
+        assert await follower.database.value("SELECT @@slave_parallel_threads") == "0"
+        await write(rig, chance, 100)
+        await rig.level()
+        assert await rig.differences() == []
+
+
+async def test_worker_threads_end_if_they_are_slower_or_not_needed(monkeypatch: pytest.MonkeyPatch) -> None:
+    chance = chance_from(SEED)
+    wait_behind = parallel_apply.ParallelApply._wait_behind
+
+    async def infinitely_fast(self: parallel_apply.ParallelApply) -> float:
+        return await wait_behind(self) + math.inf
+
+    monkeypatch.setattr(parallel_apply.ParallelApply, "_wait_behind", infinitely_fast)
+    async with busy_rig() as (rig, follower):
+        threads = follower.database.replica
+        await start_workers(rig, follower)
+        with monkeypatch.context() as patch:
+            patch.setattr(parallel_apply, "CURRENT_SECONDS", 0)
+            await until(lambda: not threads.parallel)
+        monkeypatch.setattr(parallel_apply, "TRIAL_LOOKS", 1)
+
+        async def is_serial() -> bool:
+            await write(rig, chance, 100)
+            return not threads.parallel
+
+        await start_workers(rig, follower)
+        await until_true(is_serial)
+        await assert_equal_without_a_clone(rig)
+
+
+async def test_error_of_a_worker_thread_costs_no_clone(caplog: pytest.LogCaptureFixture) -> None:
+    chance = chance_from(SEED)
+    async with busy_rig() as (rig, follower):
+        database = follower.database
+        await database.query("SET GLOBAL slave_transaction_retries = 0")
+
+        async def has_failed() -> bool:
+            await release_backlog(rig, follower, chance)
+            for worker in await database.replica.busy_worker_ids():
+                with suppress(ServerError):  # it has ended
+                    await database.query(f"KILL {worker}")
+            await rig.level()
+            return "a worker thread stopped" in caplog.text
+
+        await until_true(has_failed)
+        await assert_equal_without_a_clone(rig)
+
+
+async def test_follower_that_is_held_up_is_not_sent_the_whole_backlog(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(dump, "AHEAD_BYTES", 1)
+    monkeypatch.setattr(parallel_apply, "BEHIND_SECONDS", 3600)  # a switch would begin another dump
+    async with busy_rig() as (rig, follower):
+        async with await follower.database.connect() as reader:
+            await reader.query("LOCK TABLES busy.done READ")
+            await rig.on_leader("INSERT INTO busy.done VALUES ()")
+            first = rig.log.newest_sequence()
+            await until_true(follower.database.replica.is_blocked)
+            await rig.on_leader("INSERT INTO busy.done VALUES ()")
+            await until(lambda: follower.feed.served.sequence > first)
+            served, heartbeats = follower.feed.served, follower.feed.statistics.heartbeats
+            await rig.on_leader("INSERT INTO busy.done VALUES ()")
+            await until(lambda: follower.feed.statistics.heartbeats > heartbeats)
+            assert follower.feed.served == served
+        await assert_equal_without_a_clone(rig)
+
+
+async def test_data_that_differs_is_found_and_cloned_from_a_follower_that_applies_in_parallel() -> None:
+    chance = chance_from(SEED)
+    async with busy_rig(3) as (rig, follower):
+        donor, donors = rig.members[3], []
+        open_clone = follower.open_clone
+
+        async def note_donor(peer: Peer, *, checkpoint: bool = False) -> trio.abc.Stream:
+            donors.append((peer.name, donor.database.replica.parallel))
+            return await open_clone(peer, checkpoint=checkpoint)
+
+        follower.open_clone = note_donor
+        await start_workers(rig, follower)
+        await start_workers(rig, donor)
+        await follower.database.query("SET STATEMENT sql_log_bin = 0 FOR DELETE FROM busy.hot")
+        await rig.on_leader("UPDATE busy.hot SET n = n + 1")
+        await until(lambda: bool(follower.clone_reasons), rig.describe)
+        assert "1032" in follower.clone_reasons[0]
+        while follower.lifecycle.state not in SERVING:
+            await write(rig, chance, 100)
+        assert donors == [(donor.name, True)]
+        await rig.level()
+        assert await rig.differences() == []
+
+
+async def test_deadlock_of_two_worker_threads_with_a_reader_ends() -> None:
+    async with busy_rig() as (rig, follower):
+        await start_workers(rig, follower)
+        async with await follower.database.connect() as reader:
+            await reader.query("BEGIN")
+            await reader.query("SELECT * FROM busy.hot LOCK IN SHARE MODE")
+            # The first waits for the reader. The second has its row then, and waits for the first's commit.
+            await rig.on_leader("UPDATE busy.hot SET n = n + 1")
+            await rig.on_leader("INSERT INTO busy.parent VALUES (1, 1)")
+            await until(lambda: not follower.database.replica.parallel)
+            assert (await reader.query("SELECT * FROM busy.parent LOCK IN SHARE MODE")).rows == []
+        await assert_equal_without_a_clone(rig)
+
+
+async def test_worker_thread_that_searches_rows_without_a_key_gets_an_index(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(row_searches, "PATIENCE_SECONDS", 0.0)
+    async with busy_rig() as (rig, follower):
+        await rig.on_leader("INSERT INTO busy.keyless SELECT seq, seq FROM busy.seq_1_to_100000")
+        await start_workers(rig, follower)
+        await rig.on_leader(
+            "UPDATE busy.keyless SET b = b + 1 ORDER BY a DESC", "INSERT INTO busy.done VALUES ()"
+        )
+        await assert_equal_without_a_clone(rig)
