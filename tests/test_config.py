@@ -177,6 +177,7 @@ def test_missing_node_id_is_named(document: str) -> None:
         ("database", "options = [1]", "a text in quotes, not 1"),
         ("cluster", "heartbeat_interval_ms = -5", "at least 10, not -5"),
         ("cluster", "election_timeout_ms = 1400", "1500 or more"),
+        ("cluster", "flow_control_lag_ms = 5", "2000 or more, or to 0"),
         ("cluster", 'peers = "a:1"', "a list"),
         ("cluster", 'peers = ["192.168.1.11"]', "has no port: write '192.168.1.11:7400'"),
         ("cluster", 'peers = ["::1"]', "has no port"),

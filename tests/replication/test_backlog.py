@@ -23,6 +23,12 @@ def test_replica_at_half_the_leaders_rate_lags_by_half_the_time_and_needs_all_of
     assert backlog.lag_seconds(60, 6000) == 0
 
 
+def test_estimate_for_a_slow_replica_is_right_after_a_few_seconds() -> None:
+    backlog = Backlog(lambda _: 0)
+    follow(backlog, range(5), lambda now: 10 * now, lambda now: 2 * now)
+    assert backlog.catch_up_seconds(4, at(8), 32) == pytest.approx(16, rel=0.1)
+
+
 def test_few_commits_that_are_applied_at_once_are_no_measure_of_the_rate() -> None:
     backlog = Backlog(lambda _: 0)
     follow(backlog, range(1, 60), lambda now: now, lambda now: now - 1)

@@ -1,5 +1,6 @@
 """What a node has for its MariaDB: the server, what feeds it, and the task that owns it."""
 
+import math
 import secrets
 from dataclasses import dataclass
 
@@ -80,6 +81,7 @@ def build_database_parts(
         intent_mark=DurableIntentMark(records),
         application=_application(config),
         probe_seconds=config.cluster.election_timeout_ms / 1000,
+        max_lag_seconds=config.cluster.flow_control_lag_ms / 1000 or math.inf,
         founds=lambda: creates_first_data(node),
     )
     return DatabaseParts(database=database, feed=feed, lifecycle=lifecycle)

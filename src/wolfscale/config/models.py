@@ -260,6 +260,13 @@ class ClusterConfig(Section):
         description="How long the others wait for a silent leader, in milliseconds; at least three "
         "heartbeats. A leader whose process dies is replaced at once.",
     )
+    flow_control_lag_ms: int = Field(
+        default=5000,
+        ge=0,
+        le=86_400_000,
+        description="The leader slows commits while even its best follower needs longer than this to catch "
+        "up, in milliseconds; at least 2000. 0 switches flow control off.",
+    )
     secret: Secret | None = Field(
         default=None,
         description="Proves that a node belongs to the cluster: at least 16 characters, the same on all "

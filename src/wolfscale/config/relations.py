@@ -8,6 +8,7 @@ from wolfscale.config.addresses import Address, is_elsewhere, is_loopback, is_th
 from wolfscale.config.models import MINIMUM_SECRET_CHARACTERS, Config
 
 Key = tuple[str, str]
+_MIN_FLOW_CONTROL_LAG_MS = 2000
 _HEARTBEATS_PER_ELECTION = 3
 _EXTERNAL_ONLY = ("socket", "data_dir", "systemd_unit", "start_command", "stop_command", "kill_command")
 _MANAGED_ONLY = ("buffer_pool_mb", "application_user")
@@ -56,6 +57,12 @@ def _timing(config: Config) -> Iterator[Conflict]:
             reason=f"{config.cluster.election_timeout_ms} ms is less than three heartbeats of {heartbeat} "
             f"ms: one lost packet would unseat a leader; set it to {least} or more",
             involves=(("cluster", "heartbeat_interval_ms"),),
+        )
+    if 0 < (lag := config.cluster.flow_control_lag_ms) < _MIN_FLOW_CONTROL_LAG_MS:
+        yield Conflict(
+            key=("cluster", "flow_control_lag_ms"),
+            reason=f"{lag} ms is less than followers that keep up may seem to be behind, since they report "
+            f"once a second; set it to {_MIN_FLOW_CONTROL_LAG_MS} or more, or to 0 for no flow control",
         )
 
 

@@ -16,6 +16,7 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.client import Connection
 from wolfscale.replication.capture.capture import Capture
+from wolfscale.replication.capture.flow_control import FlowControl
 from wolfscale.replication.log.fragments import decode_fragment, sequence_of
 from wolfscale.replication.log.interface import EVENTS
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
@@ -158,11 +159,11 @@ class Node:
         return await self.recover()
 
     @asynccontextmanager
-    async def primary(self, term: int) -> AsyncIterator["Primary"]:
+    async def primary(self, term: int, flow_control: FlowControl | None = None) -> AsyncIterator["Primary"]:
         """Promote the running server for as long as the block lasts; it is not demoted at its end."""
         async with trio.open_nursery() as nursery:
             primary = Primary(self, term, nursery)
-            await primary.promote()
+            await primary.promote(flow_control)
             yield primary
             nursery.cancel_scope.cancel()
 
@@ -177,14 +178,16 @@ class Primary:
         self.capture: Capture
         self.settler: Settler
 
-    async def promote(self) -> None:
+    async def promote(self, flow_control: FlowControl | None = None) -> None:
         """Take the steps of a promotion in their order."""
         node, database = self.node, self.node.database
         position = await database.position()
         await begin_tenure(database, node.store, self.term, node.log)
         await database.set_server_id(self.term)
         await database.enable_semi_sync()
-        self.capture = Capture(connect=database.connect, log=node.log, term=self.term, start=position)
+        self.capture = Capture(
+            connect=database.connect, log=node.log, term=self.term, start=position, flow_control=flow_control
+        )
         self.nursery.start_soon(self._capture)
         connection_id = await self.capture.wait_registered()
         await until_true(lambda: database.is_semi_sync_client(connection_id))

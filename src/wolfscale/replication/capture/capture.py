@@ -5,6 +5,8 @@ binlog, invisible and unanswered, until the ACK for its position arrives. Groups
 to the log fragment by fragment. When the log has committed a group's last fragment, the group is
 acknowledged, the newest such group for all before it: from within the log's own notice, since a client waits.
 
+Flow control may keep a group waiting before it is proposed. Nothing more is read meanwhile.
+
 A connection that breaks is opened again from the last acknowledged GTID. The primary then sends what waits a
 second time, with the request for an ACK; groups that the log holds already are not proposed again.
 """
@@ -29,6 +31,8 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.capture.dump import Dump
 from wolfscale.replication.capture.dump_commands import start_dump
+from wolfscale.replication.capture.flow_control import FlowControl
+from wolfscale.replication.capture.gate import Gate, Piece
 from wolfscale.replication.capture.groups import CapturedGroup, CaptureStatistics, captured_group
 from wolfscale.replication.errors import BinlogGap, Diverged, LeadershipLost
 from wolfscale.replication.log.fragments import checkpoint_fragment, encode_fragment, fragment_of
@@ -90,6 +94,7 @@ class Capture:
         after_not_plain: AfterNotPlain | None = None,
         unpersisted_limit_bytes: int = UNPERSISTED_LIMIT_BYTES,
         statistics: CaptureStatistics | None = None,
+        flow_control: FlowControl | None = None,
     ) -> None:
         """Prepare; nothing is connected.
 
@@ -105,6 +110,7 @@ class Capture:
                 at a time; later groups are captured and acknowledged meanwhile.
             unpersisted_limit_bytes: how much may wait for the node's disk.
             statistics: counted on, where captures before this one have counted.
+            flow_control: says when a group may be proposed; None: at once.
         """
         self.changes = Changes()
         self.statistics = statistics or CaptureStatistics()
@@ -114,6 +120,7 @@ class Capture:
         self._on_not_plain = on_not_plain
         self._after_not_plain = after_not_plain
         self._unpersisted_limit_bytes = unpersisted_limit_bytes
+        self._flow_control = flow_control
         self._captured = start
         self._proposed_end: GroupEnd | Checkpoint | None = None
         self._acknowledged = start
@@ -217,6 +224,13 @@ class Capture:
         reader = PrimaryDump()
         decoder, assembler = reader.decoder, reader.assembler
         by_flag = self.statistics.ends_by_flag
+        gate = Gate(self._flow_control, self.statistics)
+
+        def propose() -> None:
+            if slices := gate.take():
+                self._take(slices, assembler, dump, gate.read_at)
+                # What the log holds already, or has committed at once, it gives no notice of.
+                self._acknowledge(dump)
 
         def take(data: bytes) -> None:
             try:
@@ -237,26 +251,27 @@ class Capture:
                 self.changes.notify()
             self.statistics.ends_by_flag = by_flag + assembler.ends_by_flag
             dump.send()
-            if slices:
-                self._take(slices, assembler, dump)
-                # What the log holds already, or has committed at once, it gives no notice of.
-                self._acknowledge(dump)
+            gate.put(slices)
+            propose()
 
         def is_full() -> bool:
             return self._log.unpersisted_bytes > self._unpersisted_limit_bytes
 
         while True:
-            await dump.receive(take, until=is_full)
-            self.statistics.pauses += 1
-            await self._log.changes.wait_until(lambda: not is_full())
+            await dump.receive(take, until=lambda: gate.holds or is_full())
+            while gate.holds:
+                await gate.wait()
+                propose()
+            if is_full():
+                self.statistics.pauses += 1
+                await self._log.changes.wait_until(lambda: not is_full())
 
-    def _take(self, slices: list[GroupSlice | Checkpoint], assembler: GroupAssembler, dump: Dump) -> None:
+    def _take(self, slices: list[Piece], assembler: GroupAssembler, dump: Dump, read_at: float) -> None:
         """Propose the slices that the log does not hold, and queue the groups that end with them."""
         if assembler.format is None:
             raise BinlogError("the primary's dump has groups before its Format Description event")
         datas: list[bytes] = []
         ended: list[tuple[GroupSlice, GroupEnd, int]] = []  # the number is an offset into datas
-        read_at = time.perf_counter()
         for piece in slices:
             if isinstance(piece, Checkpoint):
                 if self._captured is not None and self._is_new(piece):

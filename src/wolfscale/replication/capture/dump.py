@@ -46,6 +46,8 @@ class Dump:
         assert isinstance(stream, NonblockingStream)
         if first := packets.take_buffered():
             take(first)
+            if until():
+                return
         try:
             await stream.receive_each(take, until=until)
         except trio.BrokenResourceError as error:

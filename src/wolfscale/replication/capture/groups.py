@@ -44,6 +44,7 @@ class CaptureStatistics:
         acknowledgements: ACKs sent.
         ends_by_flag: groups whose end only the primary's flag told.
         pauses: times that reading waited for the node's disk.
+        held_seconds: for how long flow control has kept groups waiting.
         ack_seconds: from a group's end on the wire to its ACK, for each group.
     """
 
@@ -56,6 +57,7 @@ class CaptureStatistics:
     acknowledgements: int = 0
     ends_by_flag: int = 0
     pauses: int = 0
+    held_seconds: float = 0.0
     ack_seconds: Histogram = field(default_factory=Histogram)
 
 

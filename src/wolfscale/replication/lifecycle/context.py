@@ -40,6 +40,7 @@ class DatabaseContext:
         applied_demand: renewed by who waits until the server has applied something.
         held_up: whose lock keeps the server from writing.
         probe_seconds: silence after which a primary must prove that it makes progress, and the time it has.
+        max_lag_seconds: the best follower's backlog above which a primary's commits are slowed.
     """
 
     cluster: Cluster
@@ -58,3 +59,4 @@ class DatabaseContext:
     applied_demand: Demand
     held_up: HeldUp
     probe_seconds: float
+    max_lag_seconds: float

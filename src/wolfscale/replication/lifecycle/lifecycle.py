@@ -5,6 +5,7 @@ One way in, one way out: every server boots through recovery as a replica; a lea
 that belong to a role live in a nursery that ends with the role.
 """
 
+import math
 from collections.abc import Awaitable, Callable
 
 import trio
@@ -68,6 +69,7 @@ class Lifecycle:
         application: Application,
         probe_seconds: float,
         founds: Callable[[], bool],
+        max_lag_seconds: float = math.inf,
     ) -> None:
         self.statistics = LifecycleStatistics()
         """What happened since the node's start."""
@@ -104,6 +106,7 @@ class Lifecycle:
             applied_demand=self.applied_demand,
             held_up=HeldUp(),
             probe_seconds=probe_seconds,
+            max_lag_seconds=max_lag_seconds,
         )
         self._versions = versions = VersionRules(cluster, database, feed)
         clone_need = Cloning(context)

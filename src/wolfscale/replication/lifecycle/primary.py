@@ -1,12 +1,14 @@
 """The tasks that run while the server is the primary of one term, from promotion to the end of the tenure."""
 
-from collections.abc import Awaitable, Callable, Set
+from collections.abc import Awaitable, Callable, Iterable, Set
 
 import trio
 
 from wolfscale.mysql.binlog.events import Statement
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.replication.capture.capture import Capture
+from wolfscale.replication.capture.flow_control import FlowControl
+from wolfscale.replication.capture.follower_speed import Follower
 from wolfscale.replication.errors import Diverged
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.enabled_events import EnabledEvents
@@ -16,6 +18,8 @@ from wolfscale.replication.lifecycle.promotion import become_primary, drain
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.client_sessions import OpenTransaction
 from wolfscale.replication.mariadb.watchdog import Progress
+from wolfscale.replication.members.cluster import Peer
+from wolfscale.replication.members.ranking import ranked
 from wolfscale.replication.recovery.boot import end_tenure
 from wolfscale.replication.recovery.decision import Position
 from wolfscale.replication.recovery.node_record import Settled
@@ -23,6 +27,13 @@ from wolfscale.replication.recovery.settler import Settler, primary_position
 
 BURST_SECONDS = 0.25
 """Between two groups of a burst that are settled at once; those in between share the next round."""
+
+
+def best_follower(peers: Iterable[Peer]) -> Follower | None:
+    """Return the replica that has applied the most among those that could be elected."""
+    notices = [peer.notice for peer in ranked(peers)]
+    best = max(notices, key=lambda notice: notice.applied_sequence, default=None)
+    return Follower(applied_sequence=best.applied_sequence, blocked=best.lock is not None) if best else None
 
 
 class PrimaryRole:
@@ -42,6 +53,7 @@ class PrimaryRole:
         self._enabled_events = EnabledEvents(context.database.events)
         self.term = term
         self._capture: Capture | None = None
+        self._flow_control: FlowControl | None = None
         self._progress: Progress | None = None
         self._settled_sequence = 0
         self._settled_at = float("-inf")
@@ -55,6 +67,12 @@ class PrimaryRole:
         context = self._context
 
         def start_capture(start: Gtid | None) -> Capture:
+            self._flow_control = FlowControl(
+                context.max_lag_seconds,
+                lambda: best_follower(context.cluster.peers()),
+                now=trio.current_time(),
+                sequence=start.sequence if start else 0,
+            )
             self._capture = Capture(
                 connect=context.database.connect,
                 log=context.cluster.log,
@@ -63,6 +81,7 @@ class PrimaryRole:
                 on_not_plain=context.definitions.note,
                 after_not_plain=self._after_not_plain,
                 statistics=context.statistics.capture,
+                flow_control=self._flow_control,
             )
             nursery.start_soon(self._capture.run)
             return self._capture
@@ -109,6 +128,11 @@ class PrimaryRole:
         """
         visible = await self._read_visible()
         return visible is not None and parse_gtid(visible.gtid).sequence >= sequence
+
+    def end_flow_control(self) -> None:
+        """Let commits go at full speed, so that they delay no planned hand-over."""
+        assert self._flow_control is not None
+        self._flow_control.end()
 
     async def drain(
         self, count_uploads: Callable[[], Awaitable[int]], overdue: Set[OpenTransaction]

@@ -100,6 +100,7 @@ class PrimaryStep:
                 await self._promote(role, nursery)
                 await role.create_missing()
                 await condition.changes.wait_until(lambda: self._hand_over.planned)
+                role.end_flow_control()
                 stepped_down = trio.current_time()
                 condition.ending = True
                 condition.publish()

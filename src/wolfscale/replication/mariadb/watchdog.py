@@ -179,7 +179,9 @@ class Progress:
                     raise NoProgress(DISK_SECONDS)
 
     def _captured(self) -> tuple[object, ...]:
-        return self._capture.captured, self._capture.statistics.bytes
+        # A group that flow control keeps waiting has reached the capture, and a marker row would queue up.
+        counted = self._capture.statistics
+        return self._capture.captured, counted.bytes, counted.held_seconds
 
     def _written_mebibytes(self) -> int:
         """What the server has written so far, in whole MiB (`wchar`, proc(5)); 0 when that cannot be read."""

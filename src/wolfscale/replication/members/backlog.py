@@ -44,6 +44,7 @@ class Backlog:
         self._seconds_on_leader = seconds_on_leader
         self._samples: list[_Sample] = []
         self._rate = USUAL_ENTRIES_PER_SECOND
+        self._measured_seconds = 0.0  # the weight of `_rate`: none while it is only assumed
         self._applied: Applied | None = None
         self._goal = 0
         self._busy_since: float | None = None
@@ -79,6 +80,7 @@ class Backlog:
             self._measure(applied.log_index - before.log_index, now - self._busy_since)
         else:
             self._rate = max(self._rate, USUAL_ENTRIES_PER_SECOND)
+            self._measured_seconds = 0.0
         self._goal = self.committed_sequence
         self._busy_since = now if applied.sequence < self._goal else None
         self._expected_seconds, self._was_locked = None, False
@@ -87,7 +89,9 @@ class Backlog:
     def _measure(self, entries: int, seconds: float) -> None:
         """Take a time in which the replica was never idle into the rate, unless DDL or a lock explains it."""
         if entries > 0 and seconds > 0 and not (self._expected_seconds or self._was_locked):
-            self._rate += (1 - math.exp(-seconds / RATE_SECONDS)) * (entries / seconds - self._rate)
+            earlier = self._measured_seconds * math.exp(-seconds / RATE_SECONDS)
+            self._measured_seconds = earlier + seconds
+            self._rate = (self._rate * earlier + entries) / self._measured_seconds
 
     @property
     def committed_sequence(self) -> int:

@@ -76,10 +76,12 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         commit_p50_ms: from the log to the commit, the median.
         commit_p99_ms: what 99 of 100 stayed below.
+        flow_control_share: the share of the last ten seconds for which flow control kept commits waiting.
     """
 
     commit_p50_ms: float | None = None
     commit_p99_ms: float | None = None
+    flow_control_share: float = 0.0
 
 
 class LockNotice(msgspec.Struct, frozen=True, kw_only=True):

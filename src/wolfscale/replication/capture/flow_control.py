@@ -1,0 +1,113 @@
+"""Flow control: limits the rate at which groups enter the log while no follower keeps up. Pure.
+
+A failover lasts as long as the successor needs for its backlog. When the best follower's is longer than the
+limit, the leader's rate is brought down to that follower's own, and to half of it at most. So writers never
+stop, and a follower that is stuck on one statement, whose speed is unknown, slows nobody.
+
+Groups wait before they are proposed, not before their ACK. MariaDB releases all commits of a group commit
+together, so late ACKs would let one transaction of each writer into the log at once, however many they are.
+Followers would also show rows for seconds that the leader does not show yet.
+"""
+
+import math
+from collections.abc import Callable
+
+from wolfscale.replication.capture.follower_speed import GROUP_WORK, Follower, FollowerSpeed, WorkHistory
+
+LOOK_SECONDS = 0.1
+"""The follower's position is read so often while groups come, and never otherwise."""
+AIM = 0.8
+"""The share of the limit at which the leader goes exactly as fast as the follower."""
+MIN_SHARE = 0.5
+"""The leader's rate is never less than this share of the follower's."""
+MIN_RATE = 16 * GROUP_WORK
+"""Nor is it less than this, whatever was measured."""
+SLOWER_PER_SECOND, FASTER_PER_SECOND = 4.0, 2.0
+"""The rate changes by these factors at most."""
+UNUSED_SECONDS = 3.0
+"""A rate that has kept nobody waiting for so long is lifted, unless the follower is still behind."""
+BURST_SECONDS = 0.05
+"""Unused time is saved up to this much, so that timers need not be exact."""
+LONG_WAIT_SECONDS = 1.0
+"""One large group makes the next wait for so long at most. That doubles with each such group that the
+follower has yet to apply: a single one stops nobody, and a stream of them is limited all the same."""
+
+
+class FlowControl:
+    """Tells one tenure's capture how long the next group must wait.
+
+    Args:
+        limit_seconds: the backlog that the best follower may have; infinite: commits are never slowed.
+        best_follower: returns it; None when no voter is a replica.
+        now: the time, on the clock of all later calls.
+        sequence: the GTID sequence of the log's newest group.
+
+    Attributes:
+        rate: the work that may enter the log in a second; infinite while commits are not slowed.
+    """
+
+    def __init__(
+        self, limit_seconds: float, best_follower: Callable[[], Follower | None], *, now: float, sequence: int
+    ) -> None:
+        self.rate = math.inf
+        self._limit_seconds = limit_seconds
+        self._best_follower = best_follower
+        self._history = WorkHistory(now, sequence)
+        self._speed = FollowerSpeed(self._history)
+        self._looked_at = self._waited_at = self._free_at = now
+        self._large: list[int] = []  # the sequences of groups whose wait was cut short
+
+    def wait_seconds(self, now: float) -> float:
+        """How long the next group must wait before this is asked again; 0: it may enter the log."""
+        if now - self._looked_at >= LOOK_SECONDS:
+            self._look(now)
+        if now >= self._free_at:
+            return 0.0
+        self._waited_at = now
+        return min(self._free_at - now, LOOK_SECONDS)
+
+    def count(self, now: float, sequence: int, size: int, *, plain: bool) -> None:
+        """Count a group of so many bytes that has entered the log."""
+        if sequence <= self._history.sequence:
+            return  # sent again after a reconnect
+        work = size + GROUP_WORK
+        self._history.add(now, sequence, work, plain=plain)
+        if self.rate == math.inf:
+            return
+        seconds, longest = work / self.rate, LONG_WAIT_SECONDS * 2 ** len(self._large)
+        if seconds > longest:
+            self._large.append(sequence)
+        self._free_at = max(self._free_at, now - BURST_SECONDS) + min(seconds, longest)
+
+    def end(self) -> None:
+        """Let no group wait from now on: the tenure ends as planned, and writers wait for that."""
+        self.rate, self._limit_seconds, self._free_at = math.inf, math.inf, -math.inf
+
+    def _look(self, now: float) -> None:
+        elapsed, self._looked_at = now - self._looked_at, now
+        history, speed, follower = self._history, self._speed, self._best_follower()
+        history.mark(now)
+        speed.observe(now, follower)
+        behind = speed.backlog_seconds > self._limit_seconds
+        if self.rate == math.inf:
+            if behind:
+                last_second = history.work - history.work_up_to(history.sequence_at(now - 1))
+                self.rate = max(self._wanted_rate(), last_second)
+                self._waited_at = now
+            return
+        if follower is None or (not behind and now - self._waited_at > UNUSED_SECONDS):
+            self.rate, self._free_at, self._large = math.inf, now, []
+            return
+        self._large = [sequence for sequence in self._large if sequence > follower.applied_sequence]
+        if not speed.backlog_seconds:
+            self._free_at = min(self._free_at, now + LONG_WAIT_SECONDS)
+        steps = min(elapsed, UNUSED_SECONDS)
+        slowest, fastest = self.rate / SLOWER_PER_SECOND**steps, self.rate * FASTER_PER_SECOND**steps
+        self.rate = min(max(self._wanted_rate(), slowest), fastest)
+
+    def _wanted_rate(self) -> float:
+        speed = self._speed
+        if not speed.backlog_seconds:
+            return math.inf
+        share = max(MIN_SHARE, (AIM * self._limit_seconds / speed.backlog_seconds) ** 2)
+        return max(MIN_RATE, share * speed.apply_rate)

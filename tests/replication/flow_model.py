@@ -1,0 +1,129 @@
+"""A leader with writers, and followers that apply at their own speeds, on a clock that tests turn."""
+
+import heapq
+import math
+import random
+from bisect import bisect_left, bisect_right
+from collections import deque
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from itertools import pairwise
+
+from wolfscale.replication.capture.flow_control import FlowControl
+from wolfscale.replication.capture.follower_speed import Follower
+
+LIMIT_SECONDS = 5.0
+STEP_SECONDS = 0.02
+FIRST_SEQUENCE = 1000
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Transaction:
+    """Its size, and how long it takes a writer and a follower of speed 1."""
+
+    size: int
+    write_seconds: float
+    apply_seconds: float
+    plain: bool = True
+
+
+@dataclass(slots=True, kw_only=True)
+class Replica:
+    """It applies one group after the other, and tells once a second where it was `delay` seconds before."""
+
+    speed: float = 1.0
+    delay: float = 0.25
+    blocked: bool = False
+    """It applies nothing; `tells_lock` is whether its notice says so."""
+    tells_lock: bool = True
+    done_seconds: float = 0.0
+    positions: deque[tuple[float, int]] = field(default_factory=deque)
+    notice: Follower = field(default_factory=lambda: Follower(applied_sequence=FIRST_SEQUENCE))
+    next_notice: float = 0.0
+
+
+class Model:
+    """Each writer waits for its commit, and all that wait together are released together, as in MariaDB."""
+
+    def __init__(self, seed: int, replicas: Sequence[Replica], limit_seconds: float = LIMIT_SECONDS) -> None:
+        self.now = 0.0
+        self.replicas = list(replicas)
+        self.flow = FlowControl(limit_seconds, self._best, now=0.0, sequence=FIRST_SEQUENCE)
+        self.commits: list[float] = []
+        self.held_seconds = 0.0
+        self.backlogs: list[tuple[float, float]] = []
+        self._random = random.Random(seed)
+        self._apply_seconds = [0.0]  # of all groups up to each
+        self._writing: list[tuple[float, float, Transaction, bool]] = []
+        self._batch: list[tuple[Transaction, bool]] = []
+        self._proposed = 0
+        for replica in self.replicas:
+            replica.next_notice = self._random.random()
+
+    def write(self, transaction: Transaction, *, writers: int = 1, repeat: bool = True) -> None:
+        for _ in range(writers):
+            done = self.now + transaction.write_seconds * self._random.uniform(0.5, 1.5)
+            heapq.heappush(self._writing, (done, self._random.random(), transaction, repeat))
+
+    def run(self, seconds: float) -> None:
+        for _ in range(round(seconds / STEP_SECONDS)):
+            self.now += STEP_SECONDS
+            self._commit()
+            for replica in self.replicas:
+                self._apply(replica)
+            total = self._apply_seconds[-1]
+            backlogs = [(total - replica.done_seconds) / replica.speed for replica in self.replicas]
+            self.backlogs.append((self.now, min(backlogs, default=0.0)))
+
+    def longest_backlog(self, since: float) -> float:
+        """How long a failover would have taken at worst."""
+        return max(seconds for time, seconds in self.backlogs if time >= since)
+
+    def commits_per_second(self, since: float) -> float:
+        return (len(self.commits) - bisect_left(self.commits, since)) / (self.now - since)
+
+    def longest_pause(self, since: float) -> float:
+        times = [since, *self.commits[bisect_left(self.commits, since) :], self.now]
+        return max(later - earlier for earlier, later in pairwise(times))
+
+    @property
+    def slowed(self) -> bool:
+        return self.flow.rate != math.inf
+
+    def _best(self) -> Follower | None:
+        notices = (replica.notice for replica in self.replicas)
+        return max(notices, key=lambda notice: notice.applied_sequence, default=None)
+
+    def _commit(self) -> None:
+        if not self._batch:
+            while self._writing and self._writing[0][0] <= self.now:
+                self._batch.append(heapq.heappop(self._writing)[2:])
+        for transaction, _ in self._batch[self._proposed :]:
+            if self.flow.wait_seconds(self.now):
+                self.held_seconds += STEP_SECONDS
+                return
+            sequence = FIRST_SEQUENCE + len(self._apply_seconds)
+            self.flow.count(self.now, sequence, transaction.size, plain=transaction.plain)
+            seconds = transaction.apply_seconds * self._random.uniform(0.8, 1.2)
+            self._apply_seconds.append(self._apply_seconds[-1] + seconds)
+            self.commits.append(self.now)
+            self._proposed += 1
+        for transaction, repeat in self._batch:
+            if repeat:
+                self.write(transaction)
+        self._batch, self._proposed = [], 0
+
+    def _apply(self, replica: Replica) -> None:
+        if not replica.blocked:
+            done = replica.done_seconds + STEP_SECONDS * replica.speed
+            replica.done_seconds = min(done, self._apply_seconds[-1])
+        positions = replica.positions
+        positions.append((self.now, bisect_right(self._apply_seconds, replica.done_seconds) - 1))
+        while positions[0][0] < self.now - replica.delay:
+            positions.popleft()
+        if self.now >= replica.next_notice:
+            replica.next_notice += 1
+            replica.notice = Follower(
+                applied_sequence=FIRST_SEQUENCE + positions[0][1],
+                blocked=replica.blocked and replica.tells_lock,
+            )
