@@ -11,6 +11,7 @@ from wolfscale.api.models import (
     CloneStatus,
     DatabaseState,
     DatabaseStatus,
+    FailoverStatus,
     HostStatus,
     LockStatus,
     LogStatus,
@@ -39,6 +40,11 @@ def with_member(number: int, **changes: object) -> NodeStatus:
     return node(
         members=tuple(one.model_copy(update=changes) if one.number == number else one for one in HEALTHY)
     )
+
+
+def without_successor(*others: MemberStatus) -> NodeStatus:
+    status = node(members=(HEALTHY[0], *others))
+    return status.model_copy(update={"failover": FailoverStatus(spare_leaders=0)})
 
 
 def down(*numbers: int) -> tuple[MemberStatus, ...]:
@@ -263,6 +269,41 @@ ROWS: list[tuple[str, NodeStatus, Severity, str, str]] = [
         "primary key",
     ),
     (
+        "lag of one long statement",
+        with_member(3, applied=AppliedStatus(sequence=50, lag_groups=1, lag_seconds=45.0)),
+        WARNING,
+        "MariaDB on node-3 is 45 s and 1 transaction behind",
+        "long-running statements",
+    ),
+    (
+        "no successor",
+        without_successor(*HEALTHY[1:]),
+        ERROR,
+        "no other member could take over from node-1",
+        "do not stop node-1",
+    ),
+    (
+        "witnesses only",
+        without_successor(member(2, suffrage="witness"), member(3, suffrage="witness")),
+        ERROR,
+        "no other member could take over from node-1",
+        "start another voter that has a MariaDB",
+    ),
+    (
+        "slow failover",
+        node().model_copy(update={"failover": FailoverStatus(spare_leaders=2, successor="b", seconds=71.0)}),
+        WARNING,
+        "a failover would take about 71 s now: b is the least behind",
+        "long statement",
+    ),
+    (
+        "flow control",
+        node().model_copy(update={"flow_control_share": 0.8}),
+        WARNING,
+        "flow control slows commits, since every follower is behind: they are held 80% of the time",
+        "flow_control_lag_ms",
+    ),
+    (
         "log full",
         node().model_copy(update={"log": LogStatus(problem="no room on /x")}),
         ERROR,
@@ -432,6 +473,12 @@ def test_healthy_cluster_has_no_finding(status: NodeStatus) -> None:
 def test_passing_moments_of_a_healthy_cluster_are_no_finding() -> None:
     assert seen(with_member(1, leader="")) == ()  # what it said before it was elected
     assert seen(with_member(2, applied=AppliedStatus(lag_groups=5000))) == ()  # not asked since its start
+
+
+@pytest.mark.parametrize("suffrages", [(), ("learner", "learner"), ("learner", "witness")])
+def test_single_node_or_cluster_being_founded_has_no_error(suffrages: tuple[str, ...]) -> None:
+    others = (member(number, suffrage=suffrage) for number, suffrage in enumerate(suffrages, 2))
+    assert {finding.severity for finding in seen(without_successor(*others))} == {INFO}
 
 
 def test_worst_comes_first() -> None:

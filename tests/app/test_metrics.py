@@ -79,7 +79,7 @@ def test_histogram_counts_up_to_each_bound(read: Callable[..., dict[str, Family]
 @both_formats
 def test_exactly_one_state_holds(read: Callable[..., dict[str, Family]]) -> None:
     notice = MemberNotice(state=DatabaseState.CLONE_NEEDED, server_version='10.11 "odd"\\n')
-    found = read(*database.database_samples(notice))
+    found = read(*database.database_samples(notice, None))
     states = {
         sample.labels["wolfscale_mariadb_state"]: sample.value for sample in _of(found, "mariadb_state")
     }

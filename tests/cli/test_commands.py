@@ -15,7 +15,14 @@ from rich.console import Console
 from wolfscale.api.client import Access, Diagnosis
 from wolfscale.api.dashboard_models import Finding, Severity
 from wolfscale.api.errors import NodeUnreachableError
-from wolfscale.api.models import CloneStatus, DatabaseState, DatabaseStatus, NodeStatus, RaftRole
+from wolfscale.api.models import (
+    CloneStatus,
+    DatabaseState,
+    DatabaseStatus,
+    FailoverStatus,
+    NodeStatus,
+    RaftRole,
+)
 from wolfscale.cli import main, status
 from wolfscale.cli.exits import CommandError, Exit
 from wolfscale.cli.tables import member_table, node_table
@@ -127,6 +134,29 @@ def test_status_shows_each_member_and_its_verdict(
     assert "takes writes" in out
     assert "silent" in out
     assert "node-1 answers: term 3, leader node-1; it can serve clients" in out
+
+
+@pytest.mark.parametrize(
+    ("failover", "expected"),
+    [
+        (FailoverStatus(spare_leaders=1, successor="b", seconds=4.2), "about 4 s now, to b; 1 more may fail"),
+        (FailoverStatus(spare_leaders=4, successor="b", seconds=0.0), "about 1 s now, to b; 2 more may fail"),
+        (FailoverStatus(spare_leaders=0), "no failover is possible now"),
+        (None, "it can serve clients"),
+    ],
+)
+def test_status_ends_with_what_a_failover_would_take(
+    answering: dict[str, NodeStatus],
+    capsys: pytest.CaptureFixture[str],
+    failover: FailoverStatus | None,
+    expected: str,
+) -> None:
+    five = node(members=tuple(member(number, writable=number == 1) for number in range(1, 6)))
+    answering["http://x:1"] = five.model_copy(update={"failover": failover})
+    assert run("status", "--endpoint", "http://x:1") == 0
+    out = capsys.readouterr().out
+    assert "2 (0.2 s)" in out
+    assert out.rstrip().endswith(expected)
 
 
 def test_status_shows_what_is_wrong_and_what_to_do(

@@ -130,6 +130,7 @@ async def test_counters_move_with_writes_and_reads(cluster: ClusterUnderTest) ->
     assert at_follower["mariadb_state{wolfscale_mariadb_state=replica}"] == 1.0
     assert at_leader["peers_connected"] == len(cluster.numbers) - 1
     assert at_leader["raft_spare_voters"] == 1.0
+    assert at_leader["raft_spare_leaders"] == at_follower["raft_spare_leaders"] == 2.0
     name = f"node-{follower}"
     assert at_leader[f"peer_match_index{{peer={name}}}"] > before[leader][f"peer_match_index{{peer={name}}}"]
 

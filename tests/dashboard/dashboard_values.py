@@ -59,6 +59,7 @@ def history(seconds: int = 600, *, unknown: Sequence[int] = ()) -> History:
             leader_per_second=wave(400, 700, 150),
             sessions=wave(10, 14, 300),
             lag_groups=wave(0, 6, 60),
+            lag_seconds=wave(0, 0.6, 60),
             log_bytes_per_second=wave(200_000, 400_000, 100),
         ),
     )

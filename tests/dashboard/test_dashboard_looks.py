@@ -79,9 +79,9 @@ async def test_page_has_landmarks_headings_and_a_table_that_can_be_read_out(
         assert {"main", "banner", "navigation", "contentinfo", "status"} <= set(roles)
         # The phone's cards are a table to whoever listens.
         assert roles.count("table") == 1
-        assert roles.count("columnheader") == 7
+        assert roles.count("columnheader") == 8
         assert roles.count("rowheader") == 3
-        assert roles.count("cell") == 18
+        assert roles.count("cell") == 21
         levels = await page.evaluate(
             "Array.from(document.querySelectorAll('h1, h2, h3')).filter((one) => one.checkVisibility())"
             ".map((one) => Number(one.tagName[1]))"

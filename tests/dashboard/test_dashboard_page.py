@@ -9,7 +9,7 @@ from page_inspection import foreign_requests
 from page_node import FakeNode
 
 from wolfscale.api.dashboard_models import Event, Finding, Severity
-from wolfscale.api.models import CloneStatus, DatabaseState, DatabaseStatus, RaftRole
+from wolfscale.api.models import CloneStatus, DatabaseState, DatabaseStatus, FailoverStatus, RaftRole
 from wolfscale.testing.chromium import Chromium, Page
 
 pytestmark = pytest.mark.browser
@@ -32,7 +32,7 @@ async def test_healthy_cluster_shows_first_that_it_takes_writes(chromium: Chromi
     async with shown(chromium, node) as page:
         assert await page.text("#verdict-headline") == "The cluster takes writes, node-1 leads"
         facts = (await page.text("#verdict-facts")).replace("\n\n", "\n").splitlines()
-        assert facts[:8] == [
+        assert facts[:10] == [
             "Leader",
             "node-1",
             "Term",
@@ -41,15 +41,33 @@ async def test_healthy_cluster_shows_first_that_it_takes_writes(chromium: Chromi
             "3 of 3",
             "May still fail",
             "1 voter",
+            "A failover now",
+            "about 1 s",
         ]
         assert await page.evaluate("document.title") == "node-1: takes writes – WolfScale"
         rows = [row.split("\t") for row in await page.texts("#members tbody tr")]
         assert [[cell.strip() for cell in row] for row in rows] == [
-            ["node-1 (this node)", "leader, takes writes", "primary", "2", "50", "10", "127.0.0.1:7400"],
-            ["node-2", "follower", "replica", "2", "50", "10", "127.0.0.1:7401"],
-            ["node-3", "follower", "replica", "2", "50", "10", "127.0.0.1:7402"],
+            [
+                "node-1 (this node)",
+                "leader, takes writes",
+                "primary",
+                "2",
+                "0.3 s",
+                "50",
+                "10",
+                "127.0.0.1:7400",
+            ],
+            ["node-2", "follower", "replica", "2", "0.3 s", "50", "10", "127.0.0.1:7401"],
+            ["node-3", "follower", "replica", "2", "0.3 s", "50", "10", "127.0.0.1:7402"],
         ]
         assert (await page.text("#findings")).split() == ["Good", "Nothing", "is", "wrong."]
+
+
+async def test_none_may_fail_while_no_member_could_take_over(chromium: Chromium, node: FakeNode) -> None:
+    node.data = data(healthy_node().model_copy(update={"failover": FailoverStatus(spare_leaders=0)}))
+    async with shown(chromium, node) as page:
+        facts = (await page.text("#verdict-facts")).replace("\n\n", "\n").splitlines()
+        assert facts[5:10] == ["3 of 3", "May still fail", "none", "A failover now", "not possible"]
 
 
 async def test_links_lead_to_the_other_members_pages(chromium: Chromium, node: FakeNode) -> None:
@@ -137,9 +155,9 @@ async def test_members_show_silence_clones_learners_and_witnesses(chromium: Chro
         rows = [[cell.strip() for cell in row.split("\t")] for row in await page.texts("#members tbody tr")]
         assert rows[1][1:4] == ["not heard from (voter)", "replica, when last heard", "–"]
         assert rows[2][1:3] == ["learner", "cloning: receiving 1.5 GiB from node-1"]
-        assert rows[3][1:5] == ["witness", "none", "–", "–"]
+        assert rows[3][1:6] == ["witness", "none", "–", "–", "–"]
         # Who holds what of the log is known by the leader only.
-        assert {len(row) for row in rows} == {6}
+        assert {len(row) for row in rows} == {7}
 
 
 async def test_page_follows_the_data_without_a_reload(chromium: Chromium, node: FakeNode) -> None:

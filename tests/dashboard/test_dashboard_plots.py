@@ -126,7 +126,11 @@ async def test_axes_are_labelled_with_units(chromium: Chromium, node: FakeNode) 
             "Array.from(one.querySelectorAll('text[text-anchor=end]'), (text) => text.textContent))"
         )
         assert labels[:2] == [["0/s", "500/s", "1,000/s", "1,500/s"], ["0 ms", "5 ms", "10 ms", "15 ms"]]
-        assert labels[3:] == [["0", "5", "10", "15"], ["0", "5", "10"], ["0 B/s", "256 KiB/s", "512 KiB/s"]]
+        assert labels[3:] == [
+            ["0", "5", "10", "15"],
+            ["0 s", "1 s", "2 s"],
+            ["0 B/s", "256 KiB/s", "512 KiB/s"],
+        ]
         times = await page.evaluate(
             f"Array.from(document.querySelectorAll('{PLOT} .axes text[text-anchor=middle]'),"
             "(text) => text.textContent)"

@@ -33,6 +33,7 @@ class HistorySeries(Shown):
         leader_per_second: statements that it sent to the leader.
         sessions: clients connected to this node.
         lag_groups: committed transactions that this node's MariaDB had not applied.
+        lag_seconds: how long before the oldest of them had been committed.
         log_bytes_per_second: bytes that this node wrote to its log.
     """
 
@@ -43,6 +44,7 @@ class HistorySeries(Shown):
     leader_per_second: tuple[Value, ...] = ()
     sessions: tuple[Value, ...] = ()
     lag_groups: tuple[Value, ...] = ()
+    lag_seconds: tuple[Value, ...] = ()
     log_bytes_per_second: tuple[Value, ...] = ()
 
 

@@ -100,6 +100,7 @@ def _node(member: MemberStatus, seen_by: NodeStatus) -> ClusterNode:
         writable=member.writable and member.alive,
         state=member.database.state,
         lag_groups=member.applied.lag_groups,
+        lag_seconds=member.applied.lag_seconds,
         mysql_address=member.mysql_address,
         api_url=member.api_url,
         peer_address=member.address,

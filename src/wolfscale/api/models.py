@@ -116,12 +116,15 @@ class AppliedStatus(Shown):
         sequence: GTID sequence of the newest group that it has applied.
         index: log index of that group.
         lag_groups: committed groups that it has not applied yet.
+        lag_seconds: how long ago the oldest of them was committed; 0 without any. None: unknown, as while
+            its MariaDB does not serve or the member is not heard from.
         settled_index: log index up to which its own data survives a power cut.
     """
 
     sequence: int = 0
     index: int = 0
     lag_groups: int = 0
+    lag_seconds: float | None = None
     settled_index: int = 0
 
 
@@ -223,6 +226,21 @@ class ProcessStatus(Shown):
     rss_bytes: int = 0
 
 
+class FailoverStatus(Shown):
+    """What would happen if the leader failed now.
+
+    Attributes:
+        spare_leaders: other voters whose MariaDB could become the primary.
+        successor: the name of the one that is placed best; empty without any.
+        seconds: how long that one would take to accept writes once it is elected, by estimate; None: there
+            is none, or the others are no majority.
+    """
+
+    spare_leaders: int
+    successor: str = ""
+    seconds: float | None = None
+
+
 class NodeStatus(Shown):
     """One node, whole: what `GET /status` answers.
 
@@ -231,6 +249,9 @@ class NodeStatus(Shown):
         leader: as far as this node knows; None during an election.
         members: everyone in the membership, this node included.
         joining: what it is doing, or waits for, to become a member; empty when it is one.
+        failover: what the loss of the leader would cost now; None while no leader is known.
+        flow_control_share: the share of the last ten seconds for which the leader kept commits waiting, so
+            that its followers catch up; from 0 to 1.
     """
 
     id: str
@@ -248,6 +269,8 @@ class NodeStatus(Shown):
     proxy: ProxyStatus | None = None
     process: ProcessStatus
     joining: str = ""
+    failover: FailoverStatus | None = None
+    flow_control_share: float = 0.0
 
 
 class ClusterStatus(Shown):
@@ -284,6 +307,7 @@ class ClusterNode(Shown):
         writable: it takes writes.
         state: what its MariaDB is doing.
         lag_groups: committed transactions that it has not applied yet.
+        lag_seconds: how long ago the oldest of them was committed; 0 without any; None: unknown.
         mysql_address: `host:port` where applications connect; empty when other machines cannot.
         api_url: its HTTP side; empty when other machines cannot reach it.
         peer_address: `host:port` for the other nodes.
@@ -299,6 +323,7 @@ class ClusterNode(Shown):
     writable: bool
     state: DatabaseState
     lag_groups: int
+    lag_seconds: float | None = None
     mysql_address: str
     api_url: str
     peer_address: str

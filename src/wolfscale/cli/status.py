@@ -12,7 +12,8 @@ from rich.text import Text
 from wolfscale.api.client import Access, Diagnosis, fetch_diagnosis, fetch_status
 from wolfscale.api.dashboard_models import Severity
 from wolfscale.api.errors import ApiError
-from wolfscale.api.health import health
+from wolfscale.api.findings.wording import duration
+from wolfscale.api.health import cluster_summary, health, spare_voters
 from wolfscale.api.models import NodeStatus
 from wolfscale.cli.configuration import ConfigOption
 from wolfscale.cli.endpoint import (
@@ -44,7 +45,7 @@ def command(
 ) -> None:
     """Show the cluster's members: role, state, term, log, commit, applied, lag and MariaDB's state.
 
-    Below them it lists what is wrong, if anything, and what to do.
+    Below them it says how long a failover would take, what is wrong, if anything, and what to do.
 
     Exits with 0 when the node that answers can serve clients, 1 when it cannot, 3 when none answers, 4 when
     it wants a token.
@@ -94,7 +95,19 @@ def _summary(status: NodeStatus) -> str:
     answer = health(status)
     leader = f"leader {status.leader.name}" if status.leader else "no leader"
     verdict = "can serve clients" if answer.healthy else f"cannot serve clients: {answer.reason}"
-    return f"{status.name} answers: term {status.term}, {leader}; it {verdict}"
+    return f"{status.name} answers: term {status.term}, {leader}; it {verdict}{_failover(status)}"
+
+
+def _failover(status: NodeStatus) -> str:
+    """A further line about the loss of the leader; none without one, or from a node of an older release."""
+    failover = status.failover
+    if failover is None:
+        return ""
+    if failover.seconds is None:
+        return "\nno failover is possible now"
+    may_fail = min(spare_voters(cluster_summary(status)), failover.spare_leaders)
+    about = duration(failover.seconds) if failover.seconds >= 10 else f"{max(1, failover.seconds):.0f} s"
+    return f"\na failover would take about {about} now, to {failover.successor}; {may_fail} more may fail"
 
 
 async def _watch(endpoint: str, credentials: Access) -> None:

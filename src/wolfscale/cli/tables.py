@@ -7,8 +7,9 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from wolfscale.api.findings.wording import duration
 from wolfscale.api.health import member_role
-from wolfscale.api.models import DatabaseState, DatabaseStatus, MemberStatus, NodeStatus
+from wolfscale.api.models import AppliedStatus, DatabaseState, DatabaseStatus, MemberStatus, NodeStatus
 
 _STATE_STYLES = {
     DatabaseState.PRIMARY: "bold green",
@@ -41,8 +42,9 @@ def _table(title: str | None = None) -> Table:
     table.add_column("node", no_wrap=True)
     table.add_column("role", no_wrap=True)
     table.add_column("state", overflow="fold")
-    for heading in ("term", "log", "commit", "applied", "lag"):
+    for heading in ("term", "log", "commit", "applied"):
         table.add_column(heading, justify="right", no_wrap=True)
+    table.add_column("lag", justify="right", overflow="fold")
     table.add_column("MariaDB", overflow="fold")
     return table
 
@@ -62,7 +64,7 @@ def node_table(nodes: Iterable[tuple[str, NodeStatus | None]], *, title: str | N
             str(status.log.last_index),
             str(status.log.commit_index),
             str(status.applied.sequence),
-            str(status.applied.lag_groups),
+            _lag(status.applied),
             database_text(status.database),
         )
     return table
@@ -84,11 +86,17 @@ def member_table(status: NodeStatus) -> Table:
             str(log) if log else "",
             str(status.log.commit_index) if is_self else "",
             str(member.applied.sequence),
-            str(member.applied.lag_groups),
+            _lag(member.applied),
             database_text(member.database),
             member.address,
         )
     return table
+
+
+def _lag(applied: AppliedStatus) -> str:
+    """The lag in transactions, and in seconds where there is any."""
+    age = f" ({duration(applied.lag_seconds)})" if applied.lag_seconds else ""
+    return f"{applied.lag_groups}{age}"
 
 
 def _member_state(member: MemberStatus) -> Text:

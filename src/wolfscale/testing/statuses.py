@@ -5,6 +5,7 @@ from wolfscale.api.models import (
     CloneStatus,
     DatabaseState,
     DatabaseStatus,
+    FailoverStatus,
     LeaderStatus,
     LogStatus,
     MemberStatus,
@@ -29,7 +30,7 @@ def member(
         alive=alive,
         match_index=90,
         database=DatabaseStatus(state=DatabaseState.PRIMARY if writable else DatabaseState.REPLICA),
-        applied=AppliedStatus(sequence=50, lag_groups=2),
+        applied=AppliedStatus(sequence=50, lag_groups=2, lag_seconds=0.25),
         writable=writable,
     )
 
@@ -63,6 +64,7 @@ def node(
         writable=writable,
         members=members if members is not None else (member(1, writable=True), member(2), member(3)),
         process=ProcessStatus(process_id=1, version="0", uptime_seconds=1.0),
+        failover=FailoverStatus(spare_leaders=2, successor="node-2", seconds=0.1) if leader else None,
     )
 
 

@@ -43,6 +43,11 @@ export function duration(seconds) {
   return `${Math.floor(hours / 24)} d ${hours % 24} h`;
 }
 
+/** 0 s, 0.3 s, 12 s, 3 min. */
+export function lag(seconds) {
+  return seconds < 10 ? `${number(Math.round(seconds * 10) / 10)} s` : duration(seconds);
+}
+
 /** 14:03:22, in the browser's time zone. */
 export function clock(epochSeconds) {
   return CLOCK.format(epochSeconds * 1000);

@@ -1,12 +1,20 @@
 /** The table of members, and the links to their pages. */
 
 import { element, setAttribute, setText, shape, showList } from "./dom.js";
-import { bytes, whole } from "./format.js";
+import { bytes, lag, whole } from "./format.js";
 import { memberLink } from "./summary.js";
 
-const COLUMNS = ["name", "role", "database", "lag", "applied", "missing", "address"];
-const LABELS = { role: "Role", database: "MariaDB", lag: "Lag", applied: "Applied", missing: "Log missing", address: "Peer" };
-const NUMBERS = new Set(["lag", "applied", "missing"]);
+const COLUMNS = ["name", "role", "database", "lag", "behind", "applied", "missing", "address"];
+const LABELS = {
+  role: "Role",
+  database: "MariaDB",
+  lag: "Lag",
+  behind: "Behind",
+  applied: "Applied",
+  missing: "Log missing",
+  address: "Peer",
+};
+const NUMBERS = new Set(["lag", "behind", "applied", "missing"]);
 const UNKNOWN = "–";
 
 /** node-2 comes before node-10. */
@@ -47,6 +55,8 @@ function updateRow(row, member, status) {
   showRole(cell.role, member, roleOf(member, leads, own, status));
   setText(cell.database, member.alive ? databaseText(member.database) : `${member.database.state}, when last heard`);
   setText(cell.lag, applies && member.alive ? whole(member.applied.lag_groups) : UNKNOWN);
+  const seconds = member.applied.lag_seconds;
+  setText(cell.behind, applies && member.alive && seconds !== null ? lag(seconds) : UNKNOWN);
   setText(cell.applied, applies ? whole(member.applied.sequence) : UNKNOWN);
   setText(cell.missing, whole(Math.max(0, status.log.last_index - member.match_index)));
   setText(cell.address, member.address);

@@ -43,10 +43,10 @@ const PLOTS = [
   },
   {
     title: "Lag of this node’s MariaDB",
-    unit: "transactions",
-    series: [{ key: "lag_groups", label: "behind" }],
-    format: whole,
-    axis: { least: 10, integer: true },
+    unit: "seconds",
+    series: [{ key: "lag_seconds", label: "behind" }],
+    format: (value) => `${number(value)} s`,
+    axis: { least: 2 },
   },
   {
     title: "Written to this node’s log",

@@ -11,14 +11,22 @@ export function showVerdict(data) {
   const majority = Math.floor(cluster.voters / 2) + 1;
   const [look, headline] = verdict(cluster, majority);
   present(look, headline, `As ${data.node} sees it.`);
-  const spare = cluster.alive_voters - majority;
+  const { failover } = data.status;
+  const spare = Math.min(cluster.alive_voters - majority, failover?.spare_leaders ?? Infinity);
   showPairs(document.getElementById("verdict-facts"), [
     ["Leader", cluster.leader?.name ?? "none"],
     ["Term", whole(cluster.term)],
     ["Voters alive", `${cluster.alive_voters} of ${cluster.voters}`],
     ["May still fail", spare > 0 ? counted(spare, "voter") : "none"],
+    ["A failover now", failoverText(failover)],
     ["Committed log entries", whole(cluster.commit_index)],
   ]);
+}
+
+function failoverText(failover) {
+  if (!failover) return "–";
+  if (failover.seconds === null) return "not possible";
+  return `about ${duration(Math.max(1, Math.round(failover.seconds)))}`;
 }
 
 function verdict(cluster, majority) {

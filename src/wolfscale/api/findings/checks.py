@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Sequence
 
 from wolfscale.api.dashboard_models import Event, Finding, History, Severity
-from wolfscale.api.findings import cluster, databases, machines
+from wolfscale.api.findings import cluster, databases, failover, machines
 from wolfscale.api.findings.seen import Seen
 from wolfscale.api.health import cluster_summary
 from wolfscale.api.models import NodeStatus
@@ -15,12 +15,15 @@ CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
     machines.log_cannot_be_written,
     databases.outdated_servers,
     databases.not_serving,
+    failover.no_successor,
     cluster.members_cut_apart,
     cluster.members_down,
     cluster.members_unreachable,
     cluster.members_without_leader,
     cluster.no_margin,
     databases.waiting_for_locks,
+    failover.slow_failover,
+    failover.slowed_commits,
     databases.lagging_replicas,
     machines.full_disks,
     machines.unsynced_logs,

@@ -9,6 +9,7 @@ from wolfscale.api.models import DatabaseState, MemberStatus
 from wolfscale.mariadb_versions import series_name
 
 LAG_GROUPS = 1000
+LAG_SECONDS = 10.0
 TREND_SAMPLES = 30
 
 _MEBIBYTE = 1 << 20
@@ -113,19 +114,22 @@ def waiting_for_locks(seen: Seen) -> Iterator[Finding]:
 
 
 def lagging_replicas(seen: Seen) -> Iterator[Finding]:
-    """Replicas that lag far behind."""
+    """Replicas that lag far behind, in transactions or in seconds."""
     for member in seen.alive:
         if member.leader == "" or member.host.log_problem:
             continue  # it does not get the log, or cannot write it
         if not member.applied.sequence:
             continue  # its server has just started, and was not asked yet
-        lag = member.applied.lag_groups
-        if member.database.state is DatabaseState.REPLICA and lag > LAG_GROUPS:
+        lag, seconds = member.applied.lag_groups, member.applied.lag_seconds
+        is_far = lag > LAG_GROUPS or (seconds or 0.0) > LAG_SECONDS
+        if member.database.state is DatabaseState.REPLICA and is_far:
+            age = "" if seconds is None else f"{duration(seconds)} and "
+            count = "1 transaction" if lag == 1 else f"{lag} transactions"
             trend = ""
             if member.id == seen.status.id:
                 trend = _trend(seen.history.series.lag_groups)
             yield warning(
-                f"MariaDB on {member.name} is {lag} transactions behind{trend}",
+                f"MariaDB on {member.name} is {age}{count} behind{trend}",
                 "reads there wait or go to the leader meanwhile; look for long-running statements that hold "
                 "locks, for tables without a primary key, and at the disk",
             )

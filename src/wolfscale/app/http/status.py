@@ -2,7 +2,7 @@
 
 import os
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from wolfscale import __version__
@@ -11,6 +11,7 @@ from wolfscale.api.models import (
     CloneStatus,
     DatabaseState,
     DatabaseStatus,
+    FailoverStatus,
     HostStatus,
     LeaderStatus,
     LockStatus,
@@ -24,8 +25,10 @@ from wolfscale.api.models import (
 from wolfscale.app.node.cluster import FRESH_SECONDS
 from wolfscale.app.node.partitions import Partitions
 from wolfscale.node.node import Node
-from wolfscale.raft.types import Role, Suffrage
+from wolfscale.raft.types import NodeId, Role, Suffrage
+from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import HostNotice, MemberNotice, decode_notice
+from wolfscale.replication.members.ranking import ranked, seconds_to_writable
 
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 _ROLES = {
@@ -78,7 +81,7 @@ class NodeStatusSource:
                     silent_seconds=0.0 if member.id == node.id else _rounded(member.notice_age),
                     match_index=member.match_index or 0,
                     database=_database(said),
-                    applied=_applied(said, newest if not alive or _misses_commits(said) else 0),
+                    applied=_applied(said, newest if not alive or _misses_commits(said) else 0, fresh=alive),
                     writable=said.writable and said.term == seen.term,
                     leader=said.leader,
                     api_url=said.api_url,
@@ -87,6 +90,9 @@ class NodeStatusSource:
                 )
             )
         leader = node.leader
+        leading = next(
+            (notices[NodeId(one.id)] for one in members if one.alive and one.writable), MemberNotice()
+        )
         return NodeStatus(
             id=node.id,
             name=node.name,
@@ -113,7 +119,26 @@ class NodeStatusSource:
                 rss_bytes=_resident_bytes(),
             ),
             joining=node.joining or "",
+            failover=failover_status(leader.id, members, notices) if leader else None,
+            flow_control_share=leading.pace.flow_control_share,
         )
+
+
+def failover_status(
+    leader_id: str, members: Sequence[MemberStatus], notices: Mapping[NodeId, MemberNotice]
+) -> FailoverStatus:
+    """Return who could take over from the leader, and how soon; `notices` has those of all live members."""
+    voters = [member for member in members if member.suffrage != "learner"]
+    left = [member for member in voters if member.alive and member.id != leader_id]
+    able = ranked(
+        Peer(id=one.id, name=one.name, address=one.address, votes=True, notice=notices[NodeId(one.id)])
+        for one in left
+        if one.suffrage == "voter"
+    )
+    if not able:
+        return FailoverStatus(spare_leaders=0)
+    seconds = seconds_to_writable(able[0].notice) if 2 * len(left) > len(voters) else None
+    return FailoverStatus(spare_leaders=len(able), successor=able[0].name, seconds=_rounded(seconds))
 
 
 def _host(host: HostNotice, age: float | None) -> HostStatus:
@@ -172,18 +197,22 @@ def _misses_commits(notice: MemberNotice) -> bool:
     return notice.leader == "" or bool(notice.host.log_problem)
 
 
-def _applied(notice: MemberNotice, committed_elsewhere: int) -> AppliedStatus:
+def _applied(notice: MemberNotice, committed_elsewhere: int, *, fresh: bool = True) -> AppliedStatus:
     """How far a member is.
 
     Args:
         notice: what it says.
         committed_elsewhere: what others have committed, if it does not know; else 0.
+        fresh: it has said so recently.
     """
+    lag_seconds = 0.0 if notice.writable else notice.lag_seconds
+    knows = fresh and committed_elsewhere <= notice.committed_sequence
     committed = max(notice.committed_sequence, committed_elsewhere)
     return AppliedStatus(
         sequence=notice.applied_sequence,
         index=notice.applied_index,
         lag_groups=max(0, committed - notice.applied_sequence),
+        lag_seconds=_rounded(lag_seconds) if knows else None,
         settled_index=notice.settled_index,
     )
 

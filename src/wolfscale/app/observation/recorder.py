@@ -1,6 +1,7 @@
 """Takes one sample a second of how a node does, and keeps its notable events."""
 
 import time
+from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 
 import trio
@@ -20,6 +21,8 @@ from wolfscale.replication.members.notice import Pace, decode_notice
 
 REFUSALS_SECONDS = 10.0
 """How often refused statements are made an event, with their number."""
+FLOW_CONTROL_SAMPLES = 10
+"""Flow control is reported as the mean of so many seconds, since it may hold few commits for long."""
 
 
 class Recorder:
@@ -51,6 +54,8 @@ class Recorder:
         self._events = EventLog()
         self._rates = Rates()
         self._commit_counts: Sequence[int] = tuple(node.statistics.commit_seconds.counts)
+        self._held = Rates()
+        self._held_shares: deque[float] = deque(maxlen=FLOW_CONTROL_SAMPLES)
         self._refused_seen = 0
         self._refused_told_at = float("-inf")
         self._cut_loose_seen = 0
@@ -97,6 +102,7 @@ class Recorder:
                 "commit_p99_ms": pace.commit_p99_ms,
                 "sessions": proxy.sessions if proxy is not None else None,
                 "lag_groups": lag,
+                "lag_seconds": _lag_seconds(lifecycle) if lifecycle is not None else None,
             },
         )
         self._tell_refusals(counters.get("refused_statements", 0), now)
@@ -109,10 +115,13 @@ class Recorder:
         counts = tuple(measured.counts)
         fresh = counts_between(self._commit_counts, counts)
         self._commit_counts = counts
+        held = self._lifecycle.statistics.capture.held_seconds if self._lifecycle is not None else None
+        self._held_shares.append(self._held.since(time.monotonic(), {"held": held})["held"] or 0.0)
         if node.is_leader:
             return Pace(
                 commit_p50_ms=_milliseconds(quantile(measured.bounds, fresh, 0.5)),
                 commit_p99_ms=_milliseconds(quantile(measured.bounds, fresh, 0.99)),
+                flow_control_share=round(min(1.0, sum(self._held_shares) / len(self._held_shares)), 2),
             )
         leader = node.leader
         notice = node.notices.get(leader.id) if leader is not None else None
@@ -163,9 +172,9 @@ class Rates:
 
     def __init__(self) -> None:
         self._at = 0.0
-        self._values: dict[str, int] = {}
+        self._values: dict[str, float] = {}
 
-    def since(self, now: float, values: Mapping[str, int | None]) -> dict[str, float | None]:
+    def since(self, now: float, values: Mapping[str, float | None]) -> dict[str, float | None]:
         """How fast each counter grew since the last call; None for one that was not known then."""
         seconds, self._at = now - self._at, now
         rates: dict[str, float | None] = {}
@@ -182,6 +191,10 @@ class Rates:
 def lag_groups(committed: int, applied: int) -> int | None:
     """How far a server is behind; None while it has not been asked yet, as at the beginning of each role."""
     return max(0, committed - applied) if applied or not committed else None
+
+
+def _lag_seconds(lifecycle: Lifecycle) -> float | None:
+    return 0.0 if lifecycle.writable else lifecycle.notice().lag_seconds
 
 
 def _milliseconds(seconds: float | None) -> float | None:

@@ -17,6 +17,10 @@ APPLIED_INDEX = gauge(
 )
 COMMITTED = gauge("mariadb_committed_sequence", "GTID sequence of the newest transaction known as committed.")
 LAG = gauge("mariadb_lag_groups", "Committed transactions that the server has not applied.")
+LAG_SECONDS = gauge(
+    "mariadb_lag_seconds",
+    "How long ago the oldest transaction was committed that the server has not applied.",
+)
 SETTLED = gauge("mariadb_settled_index", "Log index up to which the server's own data survives a power cut.")
 
 PROMOTIONS = counter("promotions", "Times that the server became primary.")
@@ -34,13 +38,13 @@ FAILURES = counter(
 )
 
 METRICS = (
-    *(UP, STATE, VERSION, WRITABLE, APPLIED, APPLIED_INDEX, COMMITTED, LAG, SETTLED),
+    *(UP, STATE, VERSION, WRITABLE, APPLIED, APPLIED_INDEX, COMMITTED, LAG, LAG_SECONDS, SETTLED),
     *(PROMOTIONS, PROMOTION_SECONDS, DEMOTIONS, RECOVERIES, RECOVERY_SECONDS),
     *(CLONES, CLONE_BYTES, CLONE_SECONDS, CLONES_FAILED, CLONES_GIVEN, FAILURES),
 )
 
 
-def database_samples(notice: MemberNotice) -> Samples:
+def database_samples(notice: MemberNotice, lag_seconds: float | None) -> Samples:
     """How a node's MariaDB is."""
     yield Sample(UP, notice.process_id != 0)
     yield Sample(STATE, {state.value: state is notice.state for state in DatabaseState})
@@ -51,6 +55,8 @@ def database_samples(notice: MemberNotice) -> Samples:
     yield Sample(APPLIED_INDEX, notice.applied_index)
     yield Sample(COMMITTED, notice.committed_sequence)
     yield Sample(LAG, max(0, notice.committed_sequence - notice.applied_sequence))
+    if lag_seconds is not None:
+        yield Sample(LAG_SECONDS, lag_seconds)
     yield Sample(SETTLED, notice.settled_index)
 
 

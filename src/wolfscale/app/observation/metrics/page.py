@@ -43,6 +43,26 @@ ALERTS = (
         "holds.",
     ),
     Alert(
+        name="WolfScaleNoSuccessor",
+        expression=(
+            'max(wolfscale_raft_spare_leaders) < 1 and max(wolfscale_raft_members{suffrage="voter"}) > 1'
+        ),
+        minutes=1,
+        meaning="If the leader fails, writes stop: no other voter has a MariaDB that could take over.",
+    ),
+    Alert(
+        name="WolfScaleSlowFailover",
+        expression="min(wolfscale_failover_seconds) > 30 < +Inf",
+        minutes=5,
+        meaning="Even the best follower is far behind, and a failover would wait for it.",
+    ),
+    Alert(
+        name="WolfScaleFlowControl",
+        expression="rate(wolfscale_flow_control_seconds_total[5m]) > 0.1",
+        minutes=10,
+        meaning="The leader slows commits, since no follower keeps up: check their disks and load.",
+    ),
+    Alert(
         name="WolfScaleElections",
         expression="increase(wolfscale_raft_leader_changes_total[15m]) > 4",
         minutes=0,
@@ -50,9 +70,9 @@ ALERTS = (
     ),
     Alert(
         name="WolfScaleReplicaLags",
-        expression="wolfscale_mariadb_lag_groups > 10000",
+        expression="wolfscale_mariadb_lag_seconds > 30",
         minutes=5,
-        meaning="A replica applies more slowly than the leader commits.",
+        meaning="A replica applies more slowly than the leader commits, or is busy with one long statement.",
     ),
     Alert(
         name="WolfScaleDatabaseNotServing",

@@ -1,5 +1,8 @@
 """Metrics of Raft and of the links between the members."""
 
+import math
+
+from wolfscale.api.models import FailoverStatus
 from wolfscale.app.observation.metrics.metric import Sample, Samples, counter, gauge, histogram, states
 from wolfscale.node.statistics import RaftStatistics
 from wolfscale.node.status import MemberStatus, NodeStatus
@@ -11,6 +14,13 @@ HAS_LEADER = gauge("raft_has_leader", "1 while this node knows who leads.")
 MEMBERS = gauge("raft_members", "Members of the cluster.", "suffrage")
 SPARE = gauge(
     "raft_spare_voters", "Voters that may be lost before nothing can be committed; below 0 nothing can."
+)
+SPARE_LEADERS = gauge(
+    "raft_spare_leaders", "Voters whose MariaDB could take over from the leader's; absent without a leader."
+)
+FAILOVER = gauge(
+    "failover_seconds",
+    "How long the best follower would take to accept writes; +Inf if none could be elected.",
 )
 FIRST = gauge("raft_first_index", "The oldest entry that this node's log still has.")
 LAST = gauge("raft_last_index", "The newest entry of this node's log, committed or not.")
@@ -46,7 +56,8 @@ STREAMS = gauge("peer_port_streams", "Streams that are open at this node's peer 
 TURNED_AWAY = counter("peer_port_refused", "Connections to the peer port that were refused.", "reason")
 
 METRICS = (
-    *(TERM, ROLE, HAS_LEADER, MEMBERS, SPARE, FIRST, LAST, PERSISTED, COMMIT, UNPERSISTED, WRITING),
+    *(TERM, ROLE, HAS_LEADER, MEMBERS, SPARE, SPARE_LEADERS, FAILOVER),
+    *(FIRST, LAST, PERSISTED, COMMIT, UNPERSISTED, WRITING),
     *(ELECTIONS, WON, LEADER_CHANGES, PROPOSALS, PROPOSED_BYTES, COMMIT_SECONDS),
     *(PERSISTS, READYS, DROPPED_TICKS),
     *(CONNECTED, PEER_UP, PEER_SILENT, PEER_MATCH, PEER_LAG, PEER_DROPPED, STREAMS, TURNED_AWAY),
@@ -77,6 +88,12 @@ def raft_samples(status: NodeStatus, counted: RaftStatistics, spare_voters: int)
     yield Sample(PERSISTS, status.persists)
     yield Sample(READYS, status.persisted_readys)
     yield Sample(DROPPED_TICKS, status.dropped_ticks)
+
+
+def failover_samples(failover: FailoverStatus) -> Samples:
+    """What the loss of the leader would cost."""
+    yield Sample(SPARE_LEADERS, failover.spare_leaders)
+    yield Sample(FAILOVER, math.inf if failover.seconds is None else failover.seconds)
 
 
 def peer_samples(status: NodeStatus) -> Samples:

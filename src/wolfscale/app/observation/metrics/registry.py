@@ -12,7 +12,7 @@ from wolfscale.app.observation.metrics.database import database_samples, lifecyc
 from wolfscale.app.observation.metrics.metric import Sample
 from wolfscale.app.observation.metrics.process import IDS, process_samples, request_samples
 from wolfscale.app.observation.metrics.proxy import proxy_samples
-from wolfscale.app.observation.metrics.raft import peer_samples, raft_samples
+from wolfscale.app.observation.metrics.raft import failover_samples, peer_samples, raft_samples
 from wolfscale.app.observation.metrics.replication import capture_samples, feed_samples
 from wolfscale.app.observation.metrics.wal import wal_samples
 from wolfscale.node.node import Node
@@ -47,9 +47,11 @@ def build_registry(
     def samples() -> Iterator[Sample]:
         seen, shown, said = node.status(), status.status(), notice()
         yield from raft_samples(seen, node.statistics, spare_voters(cluster_summary(shown)))
+        if shown.failover is not None:
+            yield from failover_samples(shown.failover)
         yield from peer_samples(seen)
         yield from wal_samples(storage, seen.disk_problem)
-        yield from database_samples(said)
+        yield from database_samples(said, shown.applied.lag_seconds)
         if database is not None:
             lifecycle, feed = database
             yield from lifecycle_samples(lifecycle.statistics)

@@ -14,6 +14,9 @@ RESENT = counter("capture_resent_groups", "Transactions that the primary sent ag
 CONNECTIONS = counter("capture_connections", "Connections to the primary's binlog.")
 ACKS = counter("capture_acknowledgements", "Acknowledgements sent; one serves many transactions.")
 PAUSES = counter("capture_pauses", "Times that capturing waited for this node's disk.")
+HELD = counter(
+    "flow_control_seconds", "Seconds for which the leader kept commits waiting, so that followers catch up."
+)
 ACK_SECONDS = histogram(
     "capture_ack_seconds", "From a transaction's end on the wire to its acknowledgement: what a commit waits."
 )
@@ -28,7 +31,7 @@ FEED_REFUSED = counter(
 )
 
 METRICS = (
-    *(GROUPS, NOT_PLAIN, FRAGMENTS, BYTES, RESENT, CONNECTIONS, ACKS, PAUSES, ACK_SECONDS),
+    *(GROUPS, NOT_PLAIN, FRAGMENTS, BYTES, RESENT, CONNECTIONS, ACKS, PAUSES, HELD, ACK_SECONDS),
     *(FED_GROUPS, FED_NOT_PLAIN, FED_BYTES, FEED_CONNECTED, FEED_CONNECTIONS, FEED_REFUSED),
 )
 
@@ -43,6 +46,7 @@ def capture_samples(counted: CaptureStatistics) -> Samples:
     yield Sample(CONNECTIONS, counted.connections)
     yield Sample(ACKS, counted.acknowledgements)
     yield Sample(PAUSES, counted.pauses)
+    yield Sample(HELD, counted.held_seconds)
     yield Sample(ACK_SECONDS, counted.ack_seconds)
 
 

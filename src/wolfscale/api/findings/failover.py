@@ -1,0 +1,49 @@
+"""Checks of what a failover would cost now, and of flow control, which bounds that. Pure."""
+
+from collections.abc import Iterator
+
+from wolfscale.api.dashboard_models import Finding
+from wolfscale.api.findings.seen import Seen
+from wolfscale.api.findings.wording import duration, error, warning
+
+SLOW_FAILOVER_SECONDS = 10.0
+
+
+def no_successor(seen: Seen) -> Iterator[Finding]:
+    """No other member could take over as leader."""
+    leader, failover = seen.status.leader, seen.status.failover
+    if leader is None or failover is None or failover.spare_leaders:
+        return
+    others = [member for member in seen.status.members if member.id != leader.id]
+    has_had_one = any(member.suffrage == "voter" for member in others)
+    grows = any(member.suffrage == "learner" and member.wants_vote and member.alive for member in others)
+    if not has_had_one and (grows or seen.cluster.voters == 1):
+        return  # a single node, or a cluster that is being founded: `cluster.few_or_even_voters` says so
+    yield error(
+        f"no other member could take over from {leader.name}: if it fails, nothing can be written",
+        "start another voter that has a MariaDB, or let one finish its recovery or clone; do not stop "
+        f"{leader.name} until then",
+    )
+
+
+def slow_failover(seen: Seen) -> Iterator[Finding]:
+    """Even the best follower needs long to catch up."""
+    failover = seen.status.failover
+    if failover is not None and failover.seconds is not None and failover.seconds > SLOW_FAILOVER_SECONDS:
+        yield warning(
+            f"a failover would take about {duration(failover.seconds)} now: {failover.successor} is the "
+            "least behind",
+            "wait if the followers apply a long statement; otherwise look at their disks and load. Do not "
+            "stop the leader until then",
+        )
+
+
+def slowed_commits(seen: Seen) -> Iterator[Finding]:
+    """Flow control keeps commits waiting."""
+    if share := seen.status.flow_control_share:
+        yield warning(
+            f"flow control slows commits, since every follower is behind: they are held {share:.0%} of the "
+            "time",
+            "the followers apply more slowly than clients write: look at their disks and load, or write "
+            "less. flow_control_lag_ms in [cluster] sets the limit",
+        )

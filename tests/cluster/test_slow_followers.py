@@ -1,0 +1,106 @@
+"""Both followers apply more slowly than the leader writes, and then the leader dies."""
+
+import signal
+import threading
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
+
+import pymysql
+import pytest
+import trio
+from cluster_comparing import assert_identical
+from cluster_under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from cluster_writing import assert_nothing_lost, writers_running
+
+from wolfscale.api.client import fetch_diagnosis
+from wolfscale.demo.cluster import Part
+from wolfscale.demo.conditions import Statuses
+from wolfscale.demo.processes import send_signal
+
+pytestmark = pytest.mark.cluster
+
+TABLE = (
+    "CREATE OR REPLACE TABLE demo.churned (id INT PRIMARY KEY, n INT, padding CHAR(200))",
+    "INSERT INTO demo.churned SELECT seq, 0, SHA2(seq, 512) FROM demo.seq_1_to_2000",
+)
+STOPPED_SECONDS, RUNNING_SECONDS = 0.45, 0.05
+
+
+@asynccontextmanager
+async def slowed(cluster: ClusterUnderTest, numbers: Sequence[int]) -> AsyncIterator[None]:
+    """Give these nodes' servers a tenth of the time."""
+    pids = [pid for number in numbers for pid in cluster.mariadb_process_ids(number)]
+
+    async def stop_and_continue() -> None:
+        while True:
+            send_signal(pids, signal.SIGSTOP)
+            try:
+                await trio.sleep(STOPPED_SECONDS)
+            finally:
+                send_signal(pids, signal.SIGCONT)
+            await trio.sleep(RUNNING_SECONDS)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(stop_and_continue)
+        yield
+        nursery.cancel_scope.cancel()
+
+
+@asynccontextmanager
+async def churning(cluster: ClusterUnderTest, leader: int) -> AsyncIterator[None]:
+    """Change all rows of a table again and again, until the block or the leader ends."""
+    stop = threading.Event()
+
+    def churn() -> None:
+        with suppress(pymysql.err.MySQLError), cluster.clients.connect(leader) as connection:
+            while not stop.is_set():
+                connection.query("UPDATE churned SET n = n + 1")
+
+    await cluster.on_writable(TABLE)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(trio.to_thread.run_sync, churn)
+        try:
+            yield
+        finally:
+            stop.set()
+
+
+async def wait_finding(cluster: ClusterUnderTest, number: int, text: str) -> None:
+    with trio.fail_after(PATIENCE):
+        while True:
+            diagnosis = await fetch_diagnosis(cluster.node(number).endpoint)
+            if any(text in finding.what for finding in diagnosis.findings):
+                return
+            await trio.sleep(10 * POLL_SECONDS)
+
+
+async def test_leader_slows_down_until_the_lag_falls_and_its_death_loses_nothing(
+    cluster: ClusterUnderTest,
+) -> None:
+    leader = await cluster.wait_writable()
+    followers = cluster.followers(leader)
+    lags: list[int] = []
+
+    def lag_has_fallen(statuses: Statuses) -> bool:
+        status = statuses[leader]
+        if status is None:
+            return False
+        lags.append(min(one.applied.lag_groups for one in status.members if one.id != status.id))
+        return lags[-1] < 0.8 * max(lags)
+
+    async with writers_running(cluster) as writers:
+        async with churning(cluster, leader), slowed(cluster, followers):
+            await wait_finding(cluster, followers[0], "flow control slows commits")
+            await cluster.wait_for(lag_has_fallen, "the best follower's lag to fall")
+            assert (await cluster.status_of(followers[0])).applied.lag_seconds
+            await writers.wait_acknowledged(10)
+            assert not writers.record.errors
+            cluster.kill(leader, Part.BOTH)
+        await cluster.wait_successor(leader)
+        await writers.wait_acknowledged()
+        cluster.launch(leader)
+        await cluster.wait_serving()
+    await assert_nothing_lost(cluster, writers)
+    await cluster.on_writable(["DROP TABLE demo.churned"])
+    await cluster.wait_level()
+    await assert_identical(cluster)
