@@ -17,12 +17,13 @@ class Changes:
 
     def __init__(self) -> None:
         self._event: trio.Event | None = None  # made by whoever waits
-        self._listeners: tuple[Callable[[], None], ...] = ()
+        self._listeners: dict[object, Callable[[], None]] = {}
 
     def notify(self) -> None:
         """Call the listeners and wake all tasks that wait now."""
-        for listener in self._listeners:
-            listener()
+        if self._listeners:
+            for listener in tuple(self._listeners.values()):
+                listener()
         if self._event is not None:
             self._event.set()
             self._event = None
@@ -33,11 +34,24 @@ class Changes:
 
         It must neither block nor raise.
         """
-        self._listeners += (listener,)
+        key = object()
+        self._listeners[key] = listener
         try:
             yield
         finally:
-            self._listeners = tuple(other for other in self._listeners if other is not listener)
+            del self._listeners[key]
+
+    @contextmanager
+    def move_on_when(self, predicate: Callable[[], bool]) -> Iterator[trio.CancelScope]:
+        """Cancel the block as soon as the predicate holds, as `trio.move_on_after` does after a time."""
+
+        def look() -> None:
+            if predicate():
+                scope.cancel()
+
+        with trio.CancelScope() as scope, self.calling(look):
+            look()
+            yield scope
 
     async def wait(self) -> None:
         """Return after the next notice. A checkpoint; cancelling it leaves nothing behind."""

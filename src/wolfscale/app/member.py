@@ -170,7 +170,7 @@ class _Member:
         )
         numbers = SharedNumbers(memory)
         self._publisher = publisher = ViewPublisher(
-            node, parts.database if parts else None, parts.lifecycle if parts else None, numbers
+            node, parts.database if parts else None, parts.lifecycle if parts else None, numbers, config
         )
         intents = IntentCalls(node, parts.lifecycle if parts else None)
         self._switch_overs = SwitchOvers(node, parts.lifecycle if parts else None, publisher.views)

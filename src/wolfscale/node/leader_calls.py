@@ -1,5 +1,7 @@
 """Calls to the leader, whoever it is by then."""
 
+import enum
+
 import trio
 
 from wolfscale.changes import Changes
@@ -12,8 +14,19 @@ RETRY = 0.05
 """Seconds before whoever is the leader by then is tried, when the last one turned out not to lead."""
 
 
+class AtTermEnd(enum.Enum):
+    """What becomes of a call that the leader has not answered when its term ends."""
+
+    FAIL = enum.auto()
+    """The call fails, and may have run."""
+    REPEAT = enum.auto()
+    """The next leader is called, also after a lost connection: the call changes nothing."""
+    WAIT = enum.auto()
+    """The call goes on: it may itself end the term, or be completed in the next one."""
+
+
 class LeaderCalls:
-    """Finds the leader and calls it; tries again only what certainly has not run.
+    """Finds the leader and calls it; tries again only what certainly has not run, or may run twice.
 
     Args:
         driver: knows the leader.
@@ -30,7 +43,7 @@ class LeaderCalls:
         self._client = client
         self._role_changes = role_changes
 
-    async def call(self, name: str, payload: bytes, *, timeout: float) -> bytes:
+    async def call(self, name: str, payload: bytes, *, timeout: float, at_term_end: AtTermEnd) -> bytes:
         """Call the leader; see `Node.call`."""
         deadline = trio.current_time() + timeout
         reason = "no leader is known"
@@ -44,10 +57,7 @@ class LeaderCalls:
             if address is None or remaining <= 0:
                 raise RpcUnavailable(f"{name}: {reason} (waited {timeout:g} s)")
             try:
-                if self._driver.raft.is_leader:
-                    with trio.fail_after(remaining):
-                        return await self._server.run_here(name, payload)
-                return await self._client.call(address, name, payload, timeout=remaining)
+                return await self._call_once(address, name, payload, remaining, at_term_end)
             except trio.TooSlowError:
                 raise RpcUncertain(
                     f"{name}: not done after {timeout:g} s; whether that call was carried out is unknown"
@@ -58,8 +68,32 @@ class LeaderCalls:
                 reason = str(error)
             except RpcUnavailable as error:
                 reason = str(error)
+            except RpcUncertain as error:
+                if at_term_end is not AtTermEnd.REPEAT:
+                    raise
+                reason = str(error)
             with trio.move_on_after(RETRY):
                 await self._role_changes.wait()
+
+    async def _call_once(
+        self, address: str, name: str, payload: bytes, timeout: float, at_term_end: AtTermEnd
+    ) -> bytes:
+        term = self._driver.raft.term
+
+        def is_over() -> bool:
+            if at_term_end is AtTermEnd.REPEAT and self._leader_address() != address:
+                return True  # if the same leader is heard again, the call takes a connection that works
+            return at_term_end is not AtTermEnd.WAIT and self._driver.raft.term != term
+
+        with self._role_changes.move_on_when(is_over):
+            if self._driver.raft.is_leader:
+                with trio.fail_after(timeout):
+                    return await self._server.run_here(name, payload)
+            return await self._client.call(address, name, payload, timeout=timeout)
+        raise RpcUncertain(
+            f"{name}: the leader ({address}) was lost before it answered; whether that call was carried out "
+            "is unknown"
+        )
 
     def _leader_address(self) -> str | None:
         raft = self._driver.raft

@@ -274,6 +274,11 @@ class Links:
         link = self._links.get(peer)
         return link is not None and (link.outgoing is not None or link.incoming is not None)
 
+    def can_send_to(self, peer: NodeId) -> bool:
+        """Whether the stream to the peer is open."""
+        link = self._links.get(peer)
+        return link is not None and link.outgoing is not None
+
     def status(self) -> tuple[LinkStatus, ...]:
         """Every peer's link, by identity."""
         return tuple(

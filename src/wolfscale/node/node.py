@@ -16,7 +16,7 @@ from wolfscale.node.dialer import Dialer
 from wolfscale.node.driver import Driver
 from wolfscale.node.errors import NodeError, only_error
 from wolfscale.node.identity import Identity, load_or_create_identity, new_identity
-from wolfscale.node.leader_calls import LeaderCalls
+from wolfscale.node.leader_calls import AtTermEnd, LeaderCalls
 from wolfscale.node.links import Links
 from wolfscale.node.listener import Listener
 from wolfscale.node.log import CommittedLog
@@ -343,7 +343,8 @@ class Node:
             RpcUncertain: it was asked and did not answer.
         """
         listener = self.membership.get(id) if self.connected(id) else None
-        await self.call(None, REMOVE, msgspec.msgpack.encode(RemoveRequest(id=id)), timeout=timeout)
+        request = msgspec.msgpack.encode(RemoveRequest(id=id))
+        await self.call(None, REMOVE, request, timeout=timeout, at_term_end=AtTermEnd.WAIT)
         if listener is not None:
             # It would find out by itself, when it has missed the leader for some time.
             with contextlib.suppress(NodeError):
@@ -359,7 +360,15 @@ class Node:
         """Answer calls of a name from other nodes, and from this one."""
         self._rpc_server.handle(name, handler)
 
-    async def call(self, to: str | None, name: str, payload: bytes = b"", *, timeout: float = 5.0) -> bytes:
+    async def call(
+        self,
+        to: str | None,
+        name: str,
+        payload: bytes = b"",
+        *,
+        timeout: float = 5.0,
+        at_term_end: AtTermEnd = AtTermEnd.FAIL,
+    ) -> bytes:
         """Call a node and wait for its answer.
 
         Args:
@@ -368,6 +377,7 @@ class Node:
             name: the call, as registered there.
             payload: goes to the handler.
             timeout: seconds.
+            at_term_end: what becomes of a call to the leader that is unanswered when its term ends.
 
         Raises:
             RpcUnavailable: it did not run.
@@ -375,7 +385,7 @@ class Node:
             RpcFailed: its handler raised.
         """
         if to is None:
-            return await self._leader_calls.call(name, payload, timeout=timeout)
+            return await self._leader_calls.call(name, payload, timeout=timeout, at_term_end=at_term_end)
         return await self._rpc.call(to, name, payload, timeout=timeout)
 
     async def _on_removed(self, _payload: bytes) -> bytes:
@@ -406,6 +416,10 @@ class Node:
     def connected(self, peer: NodeId) -> bool:
         """Whether a stream from or to the peer is open."""
         return peer == self.id or self._links.connected(peer)
+
+    def can_send_to(self, peer: NodeId) -> bool:
+        """Whether this node's own stream to the peer is open."""
+        return peer == self.id or self._links.can_send_to(peer)
 
     def status(self) -> NodeStatus:
         """This node at this moment."""

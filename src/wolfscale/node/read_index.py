@@ -3,7 +3,7 @@
 import trio
 
 from wolfscale.node.errors import RpcUnavailable
-from wolfscale.node.leader_calls import LeaderCalls
+from wolfscale.node.leader_calls import AtTermEnd, LeaderCalls
 from wolfscale.raft.types import Index
 
 READ_INDEX = "node.read_index"
@@ -31,7 +31,9 @@ class ReadIndex:
                         if question is self._next:
                             self._next = _Question()
                         remaining = deadline - trio.current_time()
-                        answer = await self._leader_calls.call(READ_INDEX, b"", timeout=remaining)
+                        answer = await self._leader_calls.call(
+                            READ_INDEX, b"", timeout=remaining, at_term_end=AtTermEnd.REPEAT
+                        )
                         question.answer = Index(int.from_bytes(answer, "big"))
                     return question.answer
         except trio.TooSlowError:

@@ -17,6 +17,7 @@ from wolfscale.node.errors import (
 )
 from wolfscale.node.frames import FrameBuffer, build_frame
 from wolfscale.sender import Sender
+from wolfscale.silent_machines import STALLED_MS, is_silent
 
 log = logs.logger(__name__)
 
@@ -139,6 +140,11 @@ class _Channel:
         self.sender = Sender(stream)
         self.scope = trio.CancelScope()
 
+    def takes_calls(self) -> bool:
+        stream = self.stream
+        stalled = isinstance(stream, trio.SSLStream) and is_silent(stream.transport_stream.socket, STALLED_MS)
+        return not (stalled or self.scope.cancel_called)
+
 
 class RpcClient:
     """Calls other nodes; keeps its streams for a while."""
@@ -204,7 +210,7 @@ class RpcClient:
         arrived = trio.current_time()
         async with self._opening.setdefault(address, trio.Lock()):
             channel = self._channels.get(address)
-            if channel is not None and not channel.scope.cancel_called:
+            if channel is not None and channel.takes_calls():
                 return channel
             self._running(address)
             failed_at, failure = self._failures.pop(address, (0.0, None))

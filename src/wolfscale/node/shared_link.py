@@ -13,9 +13,13 @@ dropped.
 | 1, data | its bytes |
 | 2, room | how many bytes were taken (u32) |
 | 3, close | nothing |
+
+No channel has the number 0. Room for it is sent on an idle link, for the other machine to acknowledge.
 """
 
+import contextlib
 import errno
+import socket
 import struct
 from collections.abc import Callable
 from select import EPOLLIN, EPOLLOUT
@@ -23,13 +27,26 @@ from select import EPOLLIN, EPOLLOUT
 import trio
 
 from wolfscale import logs
+from wolfscale.beat import sleep_a_beat
 from wolfscale.channels import Channel
 from wolfscale.event_loop import EventLoop
 from wolfscale.node.links import RECORD_BYTES, RECORDS
+from wolfscale.silent_machines import end_if_silent, is_idle
 from wolfscale.sockets import NOT_NOW, NonblockingStream
 
 log = logs.logger(__name__)
 
+LOOK_SECONDS = 0.25
+"""Between two looks whether the other machine is silent."""
+IDLE_MS = 400
+"""After so long without a packet the other machine is sent something to acknowledge."""
+MIN_SILENT_SECONDS = 2.0
+"""However short the election timeout is, TCP has so long to repair a loss: a link carries transactions."""
+MARGIN_SECONDS = 1.0
+"""The side that was dialled waits so much longer than the other."""
+
+_THIN_LINEAR_TIMEOUTS = 16
+"""TCP_THIN_LINEAR_TIMEOUTS (linux/tcp.h): the first retransmissions of a few packets do not back off."""
 _OPEN, _DATA, _ROOM, _CLOSE = range(4)
 _HEAD = struct.Struct(">BQH")
 _HEAD_BYTES = _HEAD.size
@@ -95,6 +112,33 @@ class SharedLink:
     def close(self) -> None:
         """Close at once: all channels are broken."""
         self._stream.close(farewell=False)
+
+    async def close_when_silent(self, election_seconds: float) -> None:
+        """Return when the link has ended, and end it if the other machine falls silent.
+
+        The leader's end does so to release locks. The proxy's end does so first, after an election timeout:
+        when a partition heals, no statement is to be sent on a link that the leader has given up, or will
+        give up before TCP's next retransmission. Its outcome would be unknown.
+
+        Args:
+            election_seconds: the cluster's election timeout.
+        """
+        margin = 0.0 if self._on_open is None else MARGIN_SECONDS
+        silent_ms = round((max(election_seconds, MIN_SILENT_SECONDS) + margin) * 1000)
+        with contextlib.suppress(OSError):  # closed already
+            self.plain_socket.setsockopt(socket.IPPROTO_TCP, _THIN_LINEAR_TIMEOUTS, 1)
+
+        async def look() -> None:
+            while True:
+                await sleep_a_beat(LOOK_SECONDS)
+                end_if_silent(self._stream, silent_ms)
+                if not (self._unsent or self._queued) and is_idle(self.plain_socket, IDLE_MS):
+                    self.give_room(0, 0)
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(look)
+            await self.ended.wait()
+            nursery.cancel_scope.cancel()
 
     def _on_closing(self) -> None:
         self._loop.forget(self._descriptor)

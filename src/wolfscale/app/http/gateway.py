@@ -9,7 +9,7 @@ from wolfscale import logs
 from wolfscale.api.gateway import NoLeaderError, NoReplicaError
 from wolfscale.app.http.connection_pool import Pool
 from wolfscale.app.proxies.intent_calls import IntentCalls
-from wolfscale.app.proxies.leader_session import open_leader_session
+from wolfscale.app.proxies.leader_links import LeaderLinks
 from wolfscale.mysql.binlog.gtid import parse_gtid_position
 from wolfscale.mysql.client import DEFAULT_CAPABILITIES, Connection
 from wolfscale.mysql.constants import Capability
@@ -18,6 +18,7 @@ from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerEr
 from wolfscale.node.errors import NodeError, RpcError
 from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
+from wolfscale.proxy.cluster.node_backends import open_in_term
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.rules.summary import StatementSummary, summarize
 from wolfscale.raft.errors import RaftError
@@ -48,6 +49,7 @@ _SESSION = (
 # Writes are bounded by how long they wait for locks; a commit waits for its majority as long as it takes.
 _WRITING = "tx_read_only=0, max_statement_time=0"
 _NO_EPOCH = 0
+_CUT_OFF = "this node is cut off: it has reached no leader for [proxy] write_wait_ms"
 _NOT_READY = frozenset(
     {Errno.ACCESS_DENIED_ERROR, Errno.SERVER_SHUTDOWN, Errno.QUERY_INTERRUPTED, Errno.CONNECTION_KILLED}
 )
@@ -79,7 +81,7 @@ class GatewaySession:
         """Wait until the log holds a group that was written in this session's term."""
         views, term = self._views, self._term
         sequence = max(part.sequence for part in parse_gtid_position(gtid))
-        with trio.move_on_after(self._wait):
+        with trio.move_on_after(self._wait), views.unless_cut_off():
             await views.wait_until(
                 lambda: views.progress.is_committed(sequence, term) or views.current.term != term
             )
@@ -105,7 +107,7 @@ class GatewaySession:
             raise
         finally:
             # A leader that is not told finds out by itself that the session has gone.
-            with trio.CancelScope(shield=True), trio.move_on_after(self._wait):
+            with trio.CancelScope(shield=True), trio.move_on_after(self._wait), self._views.unless_cut_off():
                 try:
                     await self._intents.end(number, term=self._term, finished=finished)
                 except NodeError as error:
@@ -152,20 +154,26 @@ class Gateway:
         self._account = account
         self._node_account = node_account
         self._committed = CommittedSequence(node.log)
+        self._leader_links = LeaderLinks(node.dialer)
         # Apart, so that slow reads never keep writes waiting.
         self._writers = Pool(self._open_leader, account, size=WRITING_CONNECTIONS)
         self._leader_readers = Pool(self._open_leader, account, size=LEADER_READING_CONNECTIONS)
         self._replicas = Pool(self._open_replica, account, size=REPLICA_CONNECTIONS)
 
     async def run(self) -> None:
-        """Close connections that belong to an earlier term, until cancelled."""
+        """Serve the links to the leader, and close connections of earlier terms, until cancelled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._leader_links.run)
+            await self._close_stale()
+
+    async def _close_stale(self) -> None:
         views = self._views
         try:
             while True:
                 view = views.current
                 # What an old leader still answers counts for nothing.
                 for leaders in (self._writers, self._leader_readers):
-                    await leaders.keep_only(view.term, idle=view.writable)
+                    await leaders.keep_only(_NO_EPOCH if view.cut_off else view.term, idle=view.writable)
                 await self._replicas.keep_only(_NO_EPOCH, idle=view.database_ready)
                 await views.changes.wait_until(lambda seen=view: _differs(views.current, seen))  # type: ignore[misc]
         finally:
@@ -205,7 +213,7 @@ class Gateway:
         views = self._views
         reason = "no leader is known"
         while True:
-            with trio.move_on_at(until):
+            with trio.move_on_at(until), views.unless_cut_off():
                 await views.changes.wait_until(lambda: views.current.writable)
                 try:
                     with trio.fail_after(OPEN_SECONDS):
@@ -223,6 +231,8 @@ class Gateway:
                         raise
                     reason = str(error)
                 await trio.sleep(RETRY_SECONDS)
+            if views.current.cut_off:
+                raise NoLeaderError(_CUT_OFF)
             if trio.current_time() >= until:
                 raise NoLeaderError(f"{reason}; waited {self.write_wait_seconds:g} s")
 
@@ -264,7 +274,7 @@ class Gateway:
         """What was committed when a majority confirmed the leader, as soon as this node knows it."""
         node = self._node
         reason = "no majority confirmed a leader"
-        with trio.move_on_after(self.write_wait_seconds):
+        with trio.move_on_after(self.write_wait_seconds), self._views.unless_cut_off():
             while True:
                 try:
                     index = await node.read_index(timeout=self.write_wait_seconds)
@@ -277,6 +287,8 @@ class Gateway:
                     raise NoLeaderError(str(error)) from error
                 await node.log.changes.wait_until(lambda seen=index: node.commit_index >= seen)  # type: ignore[misc]
                 return self._committed.value
+        if self._views.current.cut_off:
+            raise NoLeaderError(_CUT_OFF)
         raise NoLeaderError(f"{reason}; waited {self.write_wait_seconds:g} s")
 
     async def _open_leader(self, term: int) -> Connection:
@@ -284,20 +296,18 @@ class Gateway:
         if view.term != term:
             raise ConnectionLost("the leader has just changed")
         if view.is_leader:
-            stream: trio.abc.Stream = await _open_socket(view)
-        else:
-            stream = await open_leader_session(self._node.dialer, view, b"")
-        return await self._log_in(stream)
+            return await self._log_in(await _open_socket(view), PROXY_HEADER)
+        return await self._log_in(await open_in_term(self._leader_links.open, self._views, PROXY_HEADER), b"")
 
     async def _open_replica(self, _epoch: int) -> Connection:
-        return await self._log_in(await _open_socket(self._views.current))
+        return await self._log_in(await _open_socket(self._views.current), PROXY_HEADER)
 
-    async def _log_in(self, stream: trio.abc.Stream) -> Connection:
+    async def _log_in(self, stream: trio.abc.Stream, proxy_header: bytes) -> Connection:
         connection = await Connection.connect(
             user=self._account.user,
             password=self._account.password,
             stream=stream,
-            proxy_header=PROXY_HEADER,
+            proxy_header=proxy_header,
             capabilities=_CAPABILITIES,
         )
         connection.packets.max_payload_bytes = MAX_PACKET_BYTES
@@ -315,4 +325,7 @@ def _reading(seconds: float) -> str:
 
 
 def _differs(view: View, seen: View) -> bool:
-    return (view.term, view.writable, view.database_ready) != (seen.term, seen.writable, seen.database_ready)
+    return any(
+        getattr(view, name) != getattr(seen, name)
+        for name in ("term", "writable", "database_ready", "cut_off")
+    )

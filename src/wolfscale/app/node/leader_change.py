@@ -7,6 +7,7 @@ import trio
 
 from wolfscale.api.switching import ClusterChangeFailed
 from wolfscale.node.errors import RpcFailed, RpcUnavailable, RpcUncertain
+from wolfscale.node.leader_calls import AtTermEnd
 from wolfscale.node.node import Node
 from wolfscale.node.rpc import UNKNOWN_CALL
 from wolfscale.raft.quorum import majority
@@ -58,7 +59,9 @@ async def ask_leader(
     """
     await _wait_leader(node, failure)
     try:
-        return await node.call(None, name, msgspec.msgpack.encode(call), timeout=timeout)
+        return await node.call(
+            None, name, msgspec.msgpack.encode(call), timeout=timeout, at_term_end=AtTermEnd.WAIT
+        )
     except RpcUnavailable as error:
         raise failure("no_leader", 503, f"there is no leader to ask: {error}") from error
     except RpcFailed as error:

@@ -5,6 +5,7 @@ import trio
 
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.errors import ConnectionLost
+from wolfscale.node.leader_calls import AtTermEnd
 from wolfscale.node.node import Node
 from wolfscale.replication.mariadb.database import Database
 
@@ -57,7 +58,9 @@ class AccountLookup:
             return await self._read(user)
         except ConnectionLost:
             call = msgspec.msgpack.encode(AccountsCall(user=user))
-            answer = await self._node.call(None, LEADERS, call, timeout=LOOK_UP_SECONDS)
+            answer = await self._node.call(
+                None, LEADERS, call, timeout=LOOK_UP_SECONDS, at_term_end=AtTermEnd.REPEAT
+            )
             return msgspec.msgpack.decode(answer, type=list[dict[str, str]])
 
     async def _read(self, user: str) -> list[dict[str, str]]:

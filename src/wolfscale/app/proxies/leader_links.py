@@ -1,5 +1,6 @@
 """The links over which a proxy's sessions reach the leader's MariaDB, many on each."""
 
+import math
 from dataclasses import dataclass, field
 from select import EPOLLIN
 
@@ -12,6 +13,7 @@ from wolfscale.node.errors import NodeError, StreamRefused, Unreachable
 from wolfscale.node.shared_link import SharedLink
 from wolfscale.proxy.cluster.confirmed_socket import ConfirmedChannel
 from wolfscale.proxy.cluster.view import View
+from wolfscale.silent_machines import STALLED_MS, is_silent
 from wolfscale.sockets import NonblockingStream
 
 KIND = "shared-session"
@@ -25,6 +27,7 @@ class _Leader:
     """The leader of one term.
 
     Attributes:
+        election_seconds: the cluster's election timeout.
         shares: false if it takes a stream for each session only: it is older, or runs no proxy.
         dialing: held while a link is opened.
         failure: of the newest attempt that has failed.
@@ -32,6 +35,7 @@ class _Leader:
 
     address: str
     term: int
+    election_seconds: float = 0.0
     shares: bool = True
     dialing: trio.Lock = field(default_factory=trio.Lock)
     failure: NodeError | None = None
@@ -45,11 +49,15 @@ class LeaderLinks:
         self._loop = EventLoop()
         self._leader = _Leader(address="", term=0)
         self._links: list[SharedLink] = []
+        self._opened, self._unwatched = trio.open_memory_channel[tuple[SharedLink, float]](math.inf)
 
     async def run(self) -> None:
         """Serve them until cancelled; then close all."""
         try:
-            await self._loop.run()
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._loop.run)
+                async for link, election_seconds in self._unwatched:
+                    nursery.start_soon(link.close_when_silent, election_seconds)
         finally:
             for link in self._links:
                 link.close()
@@ -80,15 +88,16 @@ class LeaderLinks:
         if (view.leader_address, view.term) != (self._leader.address, self._leader.term):
             for link in self._links:
                 link.retire()
-            self._leader = _Leader(address=view.leader_address, term=view.term)
+            self._leader = _Leader(
+                address=view.leader_address, term=view.term, election_seconds=view.election_seconds
+            )
         return self._leader
 
     def _link_with_room(self, leader: _Leader) -> SharedLink | None:
         if leader is not self._leader:
             raise Unreachable(leader.address, _TERM_ENDED)
-        return next(
-            (link for link in self._links if link.takes_channels and len(link.channels) < SESSIONS), None
-        )
+        with_room = (link for link in self._links if link.takes_channels and len(link.channels) < SESSIONS)
+        return next((link for link in with_room if not is_silent(link.plain_socket, STALLED_MS)), None)
 
     async def _dial(self, leader: _Leader) -> SharedLink:
         """Open a link; those who need one at the same time share the attempt, and its failure."""
@@ -108,6 +117,7 @@ class LeaderLinks:
                 raise Unreachable(leader.address, _TERM_ENDED)
             link = SharedLink(self._loop, stream)
             self._links = [*(other for other in self._links if not other.ended.is_set()), link]
+            self._opened.send_nowait((link, leader.election_seconds))
             return link
 
 

@@ -69,7 +69,7 @@ class PeerSessions:
         async with trio.open_nursery() as nursery:
             link = SharedLink(self._loop, stream, lambda *opened: nursery.start_soon(serve_one, *opened))
             try:
-                await link.ended.wait()
+                await link.close_when_silent(self._views.current.election_seconds)
             finally:
                 link.close()
 

@@ -10,9 +10,13 @@ from contextlib import ExitStack, contextmanager
 import msgspec
 import trio
 
+from wolfscale.app.node.leader_change import missing_for_majority
 from wolfscale.app.proxies.local_reads import LocalReads
+from wolfscale.beat import sleep_a_beat
 from wolfscale.changes import Changes
+from wolfscale.config import Config
 from wolfscale.node.node import Node
+from wolfscale.proxy.cluster.isolation import Contact, Isolation
 from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
 from wolfscale.proxy.cluster.view import View, Views
@@ -22,12 +26,20 @@ from wolfscale.replication.log.positions import CommittedSequence
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.members.notice import decode_notice
 
+LOOK_SECONDS = 0.5
+"""Between two looks whether the node is cut off."""
+
 
 class ViewPublisher:
     """Keeps one `Views` up to date; every proxy of this node is pushed the same one."""
 
     def __init__(
-        self, node: Node, database: Database | None, lifecycle: Lifecycle | None, numbers: SharedNumbers
+        self,
+        node: Node,
+        database: Database | None,
+        lifecycle: Lifecycle | None,
+        numbers: SharedNumbers,
+        config: Config,
     ) -> None:
         """Prepare.
 
@@ -36,6 +48,7 @@ class ViewPublisher:
             database: the MariaDB beside it; None on a witness.
             lifecycle: likewise.
             numbers: the memory that the node's own proxies share.
+            config: has the election timeout, and how long statements wait for a leader.
         """
         self._progress = Progress(numbers)
         self.views = Views(progress=self._progress)
@@ -50,12 +63,15 @@ class ViewPublisher:
         self._database = database
         self._lifecycle = lifecycle
         self._committed = CommittedSequence(node.log)
+        self._election_seconds = config.cluster.election_timeout_ms / 1000
+        self._isolation = Isolation(config.proxy.write_wait_ms / 1000)
+        self._isolation_changes = Changes()
         self._followers = 0
         """Proxies elsewhere that follow this node."""
 
     async def run(self) -> None:
         """Update until cancelled: after each change of what a view is made of, and never without one."""
-        sources, moving = [self._node.changes], [self._node.log.changes]
+        sources, moving = [self._node.changes, self._isolation_changes], [self._node.log.changes]
         if self._lifecycle is not None:
             sources.append(self._lifecycle.changes)
             moving.append(self._lifecycle.applied_changes)
@@ -65,6 +81,10 @@ class ViewPublisher:
             async with trio.open_nursery() as nursery:
                 for changes in sources:
                     nursery.start_soon(self._follow, changes)
+                while True:
+                    await sleep_a_beat(LOOK_SECONDS)
+                    if self._is_cut_off() != self.views.current.cut_off:
+                        self._isolation_changes.notify()
 
     def is_used(self) -> bool:
         """Whether clients may read at this node, its own or those of a proxy elsewhere."""
@@ -140,6 +160,8 @@ class ViewPublisher:
             writable=writable,
             ending=ending,
             peers=tuple(member.address for member in node.membership.members),
+            cut_off=self._is_cut_off(),
+            election_seconds=self._election_seconds,
         )
         if database is None or lifecycle is None:
             return view
@@ -151,6 +173,16 @@ class ViewPublisher:
             node_account=database.account.user,
             readable=lifecycle.serving and member is not None and member.suffrage is Suffrage.VOTER,
         )
+
+    def _is_cut_off(self) -> bool:
+        node = self._node
+        if (leader := node.leader) is not None:
+            contact = Contact.LEADER if node.can_send_to(leader.id) else Contact.LEADER_HEARD
+        else:
+            contact = (
+                Contact.MINORITY if missing_for_majority(node, node.membership.voters()) else Contact.MAJORITY
+            )
+        return self._isolation.note(contact, trio.current_time())
 
     def _leadership(self) -> tuple[bool, bool]:
         """Whether the leader has announced itself writable in the present term, and that this will end."""

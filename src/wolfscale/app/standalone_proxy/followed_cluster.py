@@ -5,6 +5,7 @@ of them (`session_backends`), chosen by the rules of `proxy.cluster.reader_choic
 """
 
 import functools
+import math
 import random
 from collections.abc import Container, Sequence
 from typing import Any, Protocol
@@ -14,9 +15,11 @@ import trio
 
 from wolfscale import logs
 from wolfscale.app.proxies.leader_links import LeaderLinks
+from wolfscale.app.standalone_proxy.followed_control import FollowedControl
 from wolfscale.node.dialer import Dialer
 from wolfscale.node.errors import NodeError, StreamRefused
 from wolfscale.proxy.cluster.control_stream import ControlClient, Handler
+from wolfscale.proxy.cluster.isolation import Contact, Isolation
 from wolfscale.proxy.cluster.kill_calls import Killed
 from wolfscale.proxy.cluster.reader_choice import (
     Candidate,
@@ -96,10 +99,17 @@ class FollowedCluster:
         peers: addresses of nodes; all members are followed as soon as one of these tells them.
         limits: how far a server may be behind and be read from.
         quiet: nodes that cannot be followed are no news to whoever needs the leader only.
+        write_wait_seconds: after so many without a leader the views say `cut_off`.
     """
 
     def __init__(
-        self, dialer: Dialer, peers: Sequence[str], limits: Limits | None = None, *, quiet: bool = False
+        self,
+        dialer: Dialer,
+        peers: Sequence[str],
+        limits: Limits | None = None,
+        *,
+        quiet: bool = False,
+        write_wait_seconds: float = math.inf,
     ) -> None:
         self.views = Views()
         """Who leads, as of the node that knows it best."""
@@ -110,6 +120,7 @@ class FollowedCluster:
         self._peers = tuple(peers)
         self._limits = limits or Limits()
         self._quiet = quiet
+        self._isolation = Isolation(write_wait_seconds)
         self._nodes: dict[str, FollowedNode] = {}
         """By their ids."""
         self._left: set[FollowedNode] = set()
@@ -162,7 +173,7 @@ class FollowedCluster:
         Raises: what has ended it, within an exception group.
         """
         stream = await self.dialer.open_stream(address, "watch")
-        control = ControlClient(stream)
+        control = FollowedControl(stream, self.views, lambda: self.control)
         node = FollowedNode(address, control)
         control.handler = functools.partial(self._answer, node)
         async with stream, trio.open_nursery() as nursery:
@@ -233,6 +244,8 @@ class FollowedCluster:
             self.views.place = asked.control.views.place
             base = msgspec.structs.replace(best, committed_sequence=committed(best, views))
             found = readers(base, self._candidates(base), self._limits)
+        contact = Contact.LEADER if best is not None and best.leader is not None else Contact.MINORITY
+        base = msgspec.structs.replace(base, cut_off=self._isolation.note(contact, trio.current_time()))
         changed, self._readers = found != self._readers, found
         # All at once: whoever is woken by one of them finds the others up to date.
         if (view := leader_view(base, alone=not found)) != self.views.current or changed:

@@ -54,7 +54,12 @@ async def _run(config: Config, listen: str, peers: tuple[str, ...]) -> int:
     )
     # A read waits so long before the leader answers it: after that another follower is the better one.
     seconds = max(DELAY_SECONDS, bounds.replica_seconds)
-    cluster = FollowedCluster(dialer, peers, Limits(transactions=bounds.max_lag, seconds=seconds))
+    cluster = FollowedCluster(
+        dialer,
+        peers,
+        Limits(transactions=bounds.max_lag, seconds=seconds),
+        write_wait_seconds=bounds.leader_seconds,
+    )
     tls = tls_options(config, node=NAME, listen=listen)
     if tls is not None:
         prepare(tls, secret, None)

@@ -15,6 +15,7 @@ from wolfscale.app.standalone_proxy.followed_cluster import FollowedCluster, Fol
 from wolfscale.mysql.binlog.log_request import LogRequest
 from wolfscale.node.errors import NodeError
 from wolfscale.proxy.cluster.control_stream import ControlClient
+from wolfscale.proxy.cluster.node_backends import open_in_term
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.sockets import NonblockingStream
 
@@ -142,4 +143,4 @@ class SessionBackends:
 
     async def open_leader(self, proxy_header: bytes) -> trio.abc.Stream:
         """A stream to the leader's MariaDB, which gets the PROXY header first."""
-        return await self._cluster.leader_links.open(self._cluster.views.current, proxy_header)
+        return await open_in_term(self._cluster.leader_links.open, self._cluster.views, proxy_header)

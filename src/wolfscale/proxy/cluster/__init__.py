@@ -3,6 +3,7 @@
 | module | what it has |
 |---|---|
 | `view` | `View`: what the cluster looks like now |
+| `isolation` | when no leader has been in reach for so long that nobody waits for one (pure) |
 | `backends`, `node_backends` | `Backends`: the servers of a session; those of a proxy beside a node |
 | `node_link`, `control_stream` | `NodeLink`: what a node is asked; the stream over which it is |
 | `consistency` | what a local read must have seen |

@@ -33,6 +33,10 @@ MAX_FRAME_BYTES = 1 << 24
 REQUEST_TIMEOUT_S = 10.0
 MAX_REQUESTS = 4096
 """Requests that one worker may have under way; the node reads no further until one is answered."""
+_NEED_A_LEADER = frozenset(
+    {"read_position", "is_written", "groups_written", "spread_settings", "intent_begin", "intent_end"}
+)
+"""Requests that a node which is cut off does not let wait."""
 
 _LENGTH = struct.Struct(">I")
 
@@ -381,9 +385,14 @@ async def serve_control(
             else:
                 await views.changes.wait()
 
+    async def handle(name: str, arguments: dict[str, Any]) -> Any:
+        with views.unless_cut_off() if name in _NEED_A_LEADER else contextlib.nullcontext():
+            return await handler(name, arguments)
+        raise WolfScaleError("it has reached no leader for [proxy] write_wait_ms")
+
     async def answer(request: ControlRequest, borrower: object) -> None:
         try:
-            await _answer(frames, handler, request)
+            await _answer(frames, handle, request)
         finally:
             limit.release_on_behalf_of(borrower)
 

@@ -33,6 +33,17 @@ async def open_local_socket(view: View, proxy_header: bytes) -> trio.abc.Stream:
     return stream
 
 
+async def open_in_term(open_leader: StreamOpener, views: Views, proxy_header: bytes) -> trio.abc.Stream:
+    """Open a stream to the leader's MariaDB, unless its term ends first.
+
+    Raises:
+        OSError: it has ended, or the leader cannot be reached.
+    """
+    with views.while_term_lasts():
+        return await open_leader(views.current, proxy_header)
+    raise OSError("the leader has just changed")
+
+
 @dataclass(slots=True)
 class ControlledBackends:
     """`Backends` by what the node pushes over the control stream.
@@ -77,4 +88,4 @@ class ControlledBackends:
 
     async def open_leader(self, proxy_header: bytes) -> trio.abc.Stream:
         """A stream to the leader's MariaDB."""
-        return await self.leader(self.views.current, proxy_header)
+        return await open_in_term(self.leader, self.views, proxy_header)

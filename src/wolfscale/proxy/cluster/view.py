@@ -1,8 +1,10 @@
 """The view of the cluster that a proxy has: pushed by its node, newest wins."""
 
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 
 import msgspec
+import trio
 
 from wolfscale.changes import Changes
 from wolfscale.proxy.cluster.progress import Progress
@@ -34,6 +36,8 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
             one there; `node` is empty while that is none but the leader.
         crowded: then also, whether it has so many more of the sessions than another that the next one that
             reads shall choose anew.
+        cut_off: no leader has been in reach for as long as a statement waits for one, so none waits any more.
+        election_seconds: the node's election timeout; the default one where an older node does not tell.
     """
 
     node: str = ""
@@ -54,6 +58,8 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     readable: bool = False
     elsewhere: bool = False
     crowded: bool = False
+    cut_off: bool = False
+    election_seconds: float = 2.0
 
 
 class Views:
@@ -77,6 +83,7 @@ class Views:
 
     __slots__ = (
         "_comes_with_views",
+        "_leader_changes",
         "changes",
         "current",
         "missed_at_log_in",
@@ -100,6 +107,8 @@ class Views:
         self.missed_at_log_in = 0
         self.on_waits_for_server: Callable[[], None] = lambda: None
         self._comes_with_views = progress is None
+        self._leader_changes = Changes()
+        """Notified with a new view only: `changes` may be with each commit."""
         self.update(view or View())
 
     def update(self, view: View) -> None:
@@ -109,7 +118,17 @@ class Views:
             self.progress.note(
                 term=view.term, committed=view.committed_sequence, applied=view.applied_sequence
             )
+        self._leader_changes.notify()
         self.changes.notify()
+
+    def while_term_lasts(self) -> AbstractContextManager[trio.CancelScope]:
+        """Cancel the block when the present term ends: its leader may never answer."""
+        term = self.current.term
+        return self._leader_changes.move_on_when(lambda: self.current.term != term)
+
+    def unless_cut_off(self) -> AbstractContextManager[trio.CancelScope]:
+        """Cancel the block, which waits for a leader or for its word, as soon as the view is `cut_off`."""
+        return self._leader_changes.move_on_when(lambda: self.current.cut_off)
 
     def whole(self) -> View:
         """The newest view with the numbers of this moment."""

@@ -182,7 +182,7 @@ class Connections:
 
         Raises:
             ReplicaAvailable: one can now.
-            NoLeader: none became writable within the bound.
+            NoLeader: none became writable within the bound, or none has been in reach for so long.
             LeaderFull: its MariaDB had no room for another connection all the time.
             TransactionLost: the leader changed under an open transaction.
             SessionLost: it took with it what cannot be restored.
@@ -227,11 +227,16 @@ class Connections:
                 if read is not None:
                     await read.until_writable()
                 views = self.backends.views
-                await views.changes.wait_until(lambda seen=views: seen.current.writable)  # type: ignore[misc]
+                await views.changes.wait_until(
+                    lambda seen=views: seen.current.writable or seen.current.cut_off  # type: ignore[misc]
+                )
                 view = views.current
-                if self.writer is not None and self.writer.term == view.term and not self.writer.closed:
+                if view.cut_off:
+                    failure, full = "this node is cut off", False
+                    break
+                if self.writer is not None and self.writer.term == view.term and self.writer.is_alive():
                     return self.writer
-                # While this waited, the leader changed: what lived on the old one's connection is gone.
+                # While this waited, the leader changed or the connection broke: what lived on it is gone.
                 if self.writer is not None:
                     await self._give_up_writer(rollback=rollback)
                 try:

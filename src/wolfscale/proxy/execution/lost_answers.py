@@ -141,16 +141,16 @@ class LostAnswers:
         return groups[0]
 
     async def _is_over(self, term: int) -> bool:
-        """Wait until the leader of a term is replaced; false if it is there still, or again.
+        """Wait until the leader of a term is replaced; false if it is there still, again, or out of reach.
 
-        Then only this connection was lost, and what ran on it may commit at any time.
+        Then perhaps only this connection was lost, and what ran on it may commit at any time.
         """
         views = self._backends.views
-        with trio.move_on_after(self._bounds.outcome_seconds):
+        with trio.move_on_after(self._bounds.outcome_seconds), views.unless_cut_off():
             await views.changes.wait_until(lambda: views.current.term != term or not views.current.writable)
         if views.current.term == term and views.current.writable:
             return False
-        with trio.move_on_after(self._bounds.leader_seconds):
+        with trio.move_on_after(self._bounds.leader_seconds), views.unless_cut_off():
             await views.changes.wait_until(lambda: views.current.term != term or views.current.writable)
         return views.current.term != term
 

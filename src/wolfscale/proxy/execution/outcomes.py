@@ -270,7 +270,7 @@ class Outcomes:
 
     async def _wait_committed(self, sequence: int, term: int, *, sent: bool) -> None:
         views = self._backends.views
-        with self._connections.waits.named(WAITS_FOR_MAJORITY):
+        with self._connections.waits.named(WAITS_FOR_MAJORITY), views.unless_cut_off():
             await views.wait_until(
                 lambda: views.progress.is_committed(sequence, term) or views.current.term != term
             )

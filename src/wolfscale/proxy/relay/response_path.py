@@ -286,11 +286,12 @@ class ResponsePath:
         return self._done(writer)
 
     def release(self) -> Verdict:
-        """Decide again about a response that is held: DONE, HOLD, or HAND_OVER since its term has ended."""
+        """Decide again about a response that is held: DONE, HOLD, or HAND_OVER if no commit is to come."""
         writer = self.connection
         assert writer is not None
         verdict = self._conclude(writer)
-        if verdict is HOLD and writer.term != self._views.current.term:
+        view = self._views.current
+        if verdict is HOLD and (writer.term != view.term or view.cut_off):
             return HAND_OVER
         return verdict
 
