@@ -51,6 +51,9 @@ class FakeLog:
     def find(self, gtid: Gtid) -> int | None:
         return next((group.index for group in self._known() if group.gtid == gtid), None)
 
+    def holds(self, sequence: int) -> bool:
+        return any(group.gtid.sequence == sequence for group in self.groups)
+
     def oldest_sequence(self) -> int | None:
         return self._known()[0].gtid.sequence if self._known() else None
 
@@ -330,3 +333,70 @@ def test_decision_about_a_primary_is_the_truth_or_a_clone(
         doubtful = any(n in not_plain for n in unsettled)
         hidden = plain[-1:] == [] or START.offset >= (plain[-1] * 100)
         assert doubtful or committed > captured or hidden
+
+
+def _without_majority(*not_plain: int, committed: int) -> FakeLog:
+    """The log has 12 groups, and knows so many to be committed."""
+    return replace(_log(*not_plain), complete=False, committed=committed * 2)
+
+
+def test_primary_of_this_process_whose_binlog_showed_all_needs_no_majority() -> None:
+    recovery = replace(_recovered(last=9, last_sequence=12), own_tenure=True)
+    assert decide(recovery, PRIMARY, _without_majority(committed=10)) == _stands_at(9)
+
+
+def test_primary_of_this_process_with_a_waiting_definition_is_cloned() -> None:
+    recovery = replace(_recovered(last=9, last_sequence=12, first_not_plain="0-7-11"), own_tenure=True)
+    assert isinstance(decide(recovery, PRIMARY, _without_majority(11, committed=10)), CloneNeeded)
+
+
+WAITING: dict[str, tuple[Recovery, NodeRecord, int, Gtid | None]] = {
+    "a replica": (Recovery(replicated=_gtid(9)), REPLICA, 0, _gtid(9)),
+    "a server stopped in order": (Recovery(clean_stop=CleanStop(gtid="0-7-8")), REPLICA, 0, _gtid(8)),
+    "a primary at the settled record": (_recovered(last=8, last_sequence=12), PRIMARY, 0, _gtid(8)),
+    "a primary beyond the settled record": (_recovered(last=9, last_sequence=12), PRIMARY, 0, None),
+    "a primary whose binlog has lost groups": (_recovered(last=8, last_sequence=11), PRIMARY, 0, None),
+    "the same of this process": (
+        replace(_recovered(last=9, last_sequence=11), own_tenure=True), PRIMARY, 10, None,
+    ),
+    "a primary of this process that committed without a majority": (
+        replace(_recovered(last=11, last_sequence=12), own_tenure=True), PRIMARY, 10, None,
+    ),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("name", WAITING)
+def test_data_that_waits_for_the_log_is_read_only_if_known_to_be_committed(name: str) -> None:
+    recovery, record, committed, readable = WAITING[name]
+    outcome = decide(recovery, record, _without_majority(committed=committed))
+    assert isinstance(outcome, LogBehind)
+    assert outcome.committed == readable
+
+
+@given(
+    sequences=st.lists(st.integers(4, 12), min_size=3, max_size=3).map(sorted),
+    in_engine=st.integers(4, 12),
+    seen_in_binlog=st.integers(0, 12),
+    not_plain=st.sets(st.integers(5, 12), max_size=1),
+)
+def test_decision_without_a_majority_is_the_one_that_any_majority_would_bring(
+    sequences: list[int], in_engine: int, seen_in_binlog: int, not_plain: set[int]
+) -> None:
+    settled, committed, proposed = sequences
+    in_binlog = range(settled + 1, min(seen_in_binlog, proposed) + 1)
+    recovery = _recovered(
+        last=in_engine,
+        replicated=3,
+        groups=len(in_binlog),
+        last_sequence=max(in_binlog, default=0),
+        first_not_plain=next((str(_gtid(n)) for n in in_binlog if n in not_plain), ""),
+    )
+    record = _primary(settled=_settled(settled))
+    alone = replace(_log(*not_plain, last=proposed), complete=False, committed=committed * 2)
+    outcome = decide(replace(recovery, own_tenure=True), record, alone)
+    if isinstance(outcome, Position):
+        assert in_engine <= committed
+    if not isinstance(outcome, LogBehind):
+        for kept in range(committed, proposed + 1):
+            later = decide(recovery, record, _log(*not_plain, last=kept))
+            assert later == outcome if isinstance(outcome, Position) else isinstance(later, CloneNeeded)

@@ -51,6 +51,7 @@ class Condition:
             self.committed,
             lambda: self.applied_sequence if self.state is DatabaseState.REPLICA else None,
         )
+        self._unconfirmed_sequence: int | None = None
         self._context = context
         self._versions = versions
         self._clone_need = clone_need
@@ -61,6 +62,12 @@ class Condition:
             self.failure = ""
         if (state, reason) != (self.state, self.reason):
             self.state, self.reason = state, reason
+            self.publish()
+
+    def serve_unconfirmed(self, sequence: int | None) -> None:
+        """Let clients read, while recovery waits for the log, data at this GTID sequence; None: no longer."""
+        if sequence != self._unconfirmed_sequence:
+            self._unconfirmed_sequence = sequence
             self.publish()
 
     def need_clone(self, needed: CloneNeeded) -> None:
@@ -94,6 +101,8 @@ class Condition:
     @property
     def serving(self) -> bool:
         """Whether clients may use this MariaDB, if only for reads."""
+        if self._unconfirmed_sequence is not None:
+            return True
         return self.reported_state in {*SERVING, DatabaseState.PROMOTING}
 
     @property
@@ -101,6 +110,8 @@ class Condition:
         """The GTID sequence that this MariaDB has applied; a primary has what was committed."""
         if self.state is DatabaseState.PRIMARY:
             return self.committed.value
+        if self._unconfirmed_sequence is not None:
+            return self._unconfirmed_sequence
         if self._clone_need.needed is not None:
             return self._clone_need.worth.sequence
         return self.tracker.applied_sequence if self.tracker else 0

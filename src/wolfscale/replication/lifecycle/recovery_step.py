@@ -1,19 +1,22 @@
 """The step that starts a server: recovers its data, and makes it a replica."""
 
 from collections.abc import Callable
+from dataclasses import replace
 
 import trio
 
 from wolfscale import logs
+from wolfscale.mariadb_versions import series_of
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
-from wolfscale.replication.lifecycle.replica import Replica
+from wolfscale.replication.lifecycle.replica import Replica, watch_process
+from wolfscale.replication.lifecycle.replica_health import watch_answers
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.boot import create_data, recover, settle_recovery
 from wolfscale.replication.recovery.decision import CloneNeeded, LogBehind, Position, Recovery, decide
 from wolfscale.replication.recovery.log_evidence import CommittedLog
 from wolfscale.replication.recovery.node_record import DataState
-from wolfscale.replication.recovery.system_tables import upgrade_tables, used_by_newer
+from wolfscale.replication.recovery.system_tables import tables_version, upgrade_tables, used_by_newer
 
 log = logs.logger("wolfscale.replication.lifecycle")
 
@@ -39,6 +42,7 @@ class RecoveryStep:
         self._condition = condition
         self._replica = replica
         self._founds = founds
+        self._inherited_tenure = context.records.current.tenure
 
     async def run(self) -> None:
         """Take the step.
@@ -59,7 +63,8 @@ class RecoveryStep:
         recovery = await recover(database, records, number=context.cluster.number)
         context.settings.on_start()
         context.emptied_tables.on_start()
-        outcome = await self._decide(recovery)
+        own_tenure = records.current.tenure != self._inherited_tenure
+        outcome = await self._decide(replace(recovery, own_tenure=own_tenure))
         if isinstance(outcome, CloneNeeded):
             await database.kill()
             condition.need_clone(outcome)
@@ -75,14 +80,39 @@ class RecoveryStep:
 
     async def _decide(self, recovery: Recovery) -> Position | CloneNeeded:
         """Compare what recovery has found with the log, as soon as that says enough."""
-        context, complete = self._context, False
-        while True:
-            evidence = CommittedLog(context.cluster.log, complete=complete)
-            outcome = decide(recovery, context.records.current, evidence)
-            if not isinstance(outcome, LogBehind):
-                return outcome
-            self._condition.become(DatabaseState.RECOVERING, outcome.detail)
-            complete = await self._wait_for_more_log()
+        database = self._context.database
+        outcome = self._compare(recovery, complete=False)
+        if not isinstance(outcome, LogBehind):
+            return outcome
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(watch_process, database)
+                nursery.start_soon(watch_answers, database)
+                while isinstance(outcome, LogBehind):
+                    self._condition.become(DatabaseState.RECOVERING, outcome.detail)
+                    outcome = self._compare(recovery, complete=await self._wait_for_more_log())
+                    if isinstance(outcome, LogBehind):
+                        await self._offer_reads(outcome)
+                nursery.cancel_scope.cancel()
+        finally:
+            self._condition.serve_unconfirmed(None)
+        return outcome
+
+    def _compare(self, recovery: Recovery, *, complete: bool) -> Position | CloneNeeded | LogBehind:
+        context = self._context
+        return decide(recovery, context.records.current, CommittedLog(context.cluster.log, complete=complete))
+
+    async def _offer_reads(self, behind: LogBehind) -> None:
+        """Let clients read data that is known to be committed, unless a leader has newer data for them."""
+        context = self._context
+        if behind.committed is None or any(peer.notice.writable for peer in context.cluster.peers()):
+            self._condition.serve_unconfirmed(None)
+            return
+        database = context.database
+        tables = await trio.to_thread.run_sync(tables_version, database.data_directory)
+        if series_of(tables) == series_of(database.version):
+            await context.settings.apply()
+            self._condition.serve_unconfirmed(behind.committed.sequence)
 
     async def _wait_for_more_log(self) -> bool:
         """Wait until the log grows, or the leader confirms that this node has all of it."""

@@ -70,9 +70,12 @@ class LogBehind:
 
     Attributes:
         detail: what is waited for.
+        committed: where the data stands, if all of it is known to be committed, so that it may be read
+            meanwhile; None: that is not known.
     """
 
     detail: str
+    committed: Gtid | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -89,6 +92,8 @@ class Recovery:
         clean_stop: the server had been stopped in good order, and where.
         marker_term: term of the marker row in the data, which is the first that a primary commits; None when
             nobody asked.
+        own_tenure: the server was primary under this very process of the node, so no power cut has come
+            since.
     """
 
     data: DataState = DataState.PRESENT
@@ -98,6 +103,7 @@ class Recovery:
     boot_group: Gtid | None = None
     clean_stop: CleanStop | None = None
     marker_term: int | None = None
+    own_tenure: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -118,7 +124,7 @@ class LogGroup:
 
 
 class LogEvidence(Protocol):
-    """What the decision asks of the committed part of the log."""
+    """What the decision asks of the log; of its committed part, but for `holds`."""
 
     @property
     def first_index(self) -> int:
@@ -130,6 +136,9 @@ class LogEvidence(Protocol):
 
     def find(self, gtid: Gtid) -> int | None:
         """Return the index of the committed group with exactly this GTID."""
+
+    def holds(self, sequence: int) -> bool:
+        """Whether a group with this sequence number is here, committed or not."""
 
     def oldest_sequence(self) -> int | None:
         """Return the sequence number of the first committed group that is kept."""
@@ -208,7 +217,13 @@ def _decide(recovery: Recovery, record: NodeRecord, log: LogEvidence) -> Outcome
         return committed
     if record.tenure is not None and not log.complete:
         # A group that is no plain transaction may stand in the part that is not known to be committed yet.
-        return LogBehind(detail=f"the whole log of term {record.tenure.term} must be known")
+        # The binlog, which showed none, rules that out if it was whole. A power cut can take the same groups
+        # from the binlog and from this node's log, while other nodes have them.
+        shown = latest(guess, _parse(record.tenure.start))
+        all_shown = not log.holds(max(recovery.tail.last_sequence, shown.sequence if shown else 0) + 1)
+        if not (all_shown and recovery.own_tenure):
+            detail = f"the whole log of term {record.tenure.term} must be known"
+            return LogBehind(detail=detail, committed=guess if all_shown else None)
     return _locate(guess, log)
 
 
@@ -281,9 +296,11 @@ def _engine_position(
         if plain is not None and _key(plain.end) > _key(last):
             return _contradiction(last, record)
         return None
-    detail = f"InnoDB committed a group that ends at {last.file}:{last.offset}, which the log does not hold"
+    found = f"InnoDB committed a group that ends at {last.file}:{last.offset}"
     if not log.complete:
-        return LogBehind(detail=detail)
+        # Not to be read: KILL and a shutdown have InnoDB commit what no majority has stored.
+        return LogBehind(detail=f"{found}, which a majority has yet to confirm")
+    detail = f"{found}, which the log does not hold"
     # InnoDB commits in the binlog's order, so it has what the log holds of before.
     before = [group.gtid for group in groups if _key(group.end) < _key(last)]
     return CloneNeeded(reason=CloneReason.DIVERGED, detail=detail, position=before[-1] if before else None)
@@ -310,7 +327,9 @@ def _locate(gtid: Gtid | None, log: LogEvidence) -> Outcome:
     oldest, newest = log.oldest_sequence(), log.newest_sequence()
     if not log.complete and (newest is None or newest < gtid.sequence):
         known = f"is confirmed up to sequence {newest}" if newest is not None else "is not confirmed yet"
-        return LogBehind(detail=f"the data stands at {gtid}, and the log here {known}")
+        # A node forgets the commit index when it stops. But a replica is only given what is committed, and
+        # only that is settled.
+        return LogBehind(detail=f"the data stands at {gtid}, and the log here {known}", committed=gtid)
     if log.first_index > 1 and (oldest is None or gtid.sequence < oldest):
         return CloneNeeded(
             reason=CloneReason.TOO_FAR_BEHIND,

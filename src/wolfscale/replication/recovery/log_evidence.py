@@ -43,6 +43,10 @@ class CommittedLog:
         [entry] = self._log.read(index, index, READ_BYTES)
         return index if decode_fragment(entry.data).gtid == gtid else None
 
+    def holds(self, sequence: int) -> bool:
+        """Whether a group with this sequence number is here, committed or not."""
+        return self._log.find_sequence(sequence) is not None
+
     def oldest_sequence(self) -> int | None:
         """Return the sequence number of the first committed group that is kept."""
         for _, fragment in self._groups(self._log.first_index):

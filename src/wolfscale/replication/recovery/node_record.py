@@ -101,12 +101,14 @@ class TailEvidence(msgspec.Struct, frozen=True, kw_only=True):
         first_not_plain: GTID of the first that is no plain transaction; empty: none is.
         own_change: GTID of the first under a reserved server id that may change data; empty: none.
         half_changed: a table without transactions that a statement may have been changing; empty: none.
+        last_sequence: GTID sequence of the last whole group; 0: there is none, or an old version scanned it.
     """
 
     groups: int = 0
     first_not_plain: str = ""
     own_change: str = ""
     half_changed: str = ""
+    last_sequence: int = 0
 
 
 class NodeRecord(msgspec.Struct, frozen=True, kw_only=True):

@@ -42,7 +42,7 @@ def scan_tail(directory: Path, record: NodeRecord) -> TailEvidence:
     )
     settled = record.settled.binlog
     settled_sequence = int(record.settled.gtid.rpartition("-")[2]) if record.settled.gtid else 0
-    groups = 0
+    groups = last_sequence = 0
     first_not_plain = own_change = ""
     for path in files:
         start = 0
@@ -62,6 +62,8 @@ def scan_tail(directory: Path, record: NodeRecord) -> TailEvidence:
                     own_change = str(group.gtid)
                 continue
             groups += 1
+            if group is not scan.incomplete:
+                last_sequence = group.gtid.sequence
             if not group.plain and not first_not_plain:
                 first_not_plain = str(group.gtid)
     return TailEvidence(
@@ -69,6 +71,7 @@ def scan_tail(directory: Path, record: NodeRecord) -> TailEvidence:
         first_not_plain=first_not_plain,
         own_change=own_change,
         half_changed=_half_changed(directory, record),
+        last_sequence=last_sequence,
     )
 
 
