@@ -1,6 +1,6 @@
 import pytest
 
-from wolfscale.api.health import WantedRole, cluster_nodes, cluster_summary, health
+from wolfscale.api.health import RecentPast, WantedRole, cluster_nodes, cluster_summary, health
 from wolfscale.api.models import DatabaseState, DatabaseStatus, NodeStatus, RaftRole
 from wolfscale.testing.statuses import follower, member, node
 
@@ -33,7 +33,7 @@ def test_health_as_leader_needs_leadership_and_writability() -> None:
     assert health(node(), WantedRole.LEADER).healthy
     assert health(follower(), WantedRole.LEADER).reason == "the leader is node-1"
     unready = node(state=DatabaseState.REPLICA, writable=False)
-    assert health(unready).healthy
+    assert health(unready, past=RecentPast(had_writes=frozenset({unready.id}))).healthy
     assert "does not take writes yet" in health(unready, WantedRole.LEADER).reason
 
 

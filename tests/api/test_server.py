@@ -11,7 +11,7 @@ import trio
 from wolfscale.api.client import ask, fetch_cluster, fetch_diagnosis, fetch_status
 from wolfscale.api.dashboard_models import Severity
 from wolfscale.api.errors import ApiBindError, NodeAnswerError, NodeUnreachableError
-from wolfscale.api.models import NodeStatus
+from wolfscale.api.models import DatabaseState, NodeStatus
 from wolfscale.api.server import bind_http, serve_http
 from wolfscale.api.services import Services
 from wolfscale.testing.statuses import follower, node
@@ -64,7 +64,7 @@ async def test_health_is_200_or_503() -> None:
         assert (answer.status, answer.body["reason"]) == (503, "the leader is node-1")
         assert (await ask(endpoint, "/health?role=replica")).status == 200
         assert (await ask(endpoint, "/health?role=king")).status == 422
-        source.shown = node(leader=None)
+        source.shown = node(state=DatabaseState.STOPPED, writable=False)
         assert (await ask(endpoint, "/health")).status == 503
 
 

@@ -21,7 +21,7 @@ class Node(BaseHTTPRequestHandler):
     answer: ClassVar[tuple[int, object]] = (200, {})
 
     def do_GET(self) -> None:
-        status, body = self.answer if self.path == "/health" else (404, {})
+        status, body = self.answer if self.path == "/health?role=member" else (404, {})
         self.send_response(status)
         self.end_headers()
         self.wfile.write(json.dumps(body).encode())

@@ -1,8 +1,10 @@
 """From a node's status to an answer for load balancers, and to the cluster's summary. Pure."""
 
+from dataclasses import dataclass
 from enum import StrEnum
 
 from wolfscale.api.models import (
+    AppliedStatus,
     ClusterNode,
     ClusterNodes,
     ClusterStatus,
@@ -14,8 +16,14 @@ from wolfscale.api.models import (
     RaftRole,
 )
 
-_SERVING = frozenset({DatabaseState.REPLICA, DatabaseState.PRIMARY})
+MAX_LAG_SECONDS = 10.0
+"""A replica that lags by more serves no fresh reads."""
+
+_CHANGING_ROLE = frozenset({DatabaseState.PROMOTING, DatabaseState.DEMOTING})
+_RUNNING = frozenset({DatabaseState.REPLICA, DatabaseState.PRIMARY, *_CHANGING_ROLE})
 _NO_VOTE = frozenset({RaftRole.LEARNER, RaftRole.WITNESS, RaftRole.JOINING})
+_NO_LEADER = "this node knows no leader"
+_LEADS_UNREADY = "this node leads, and its MariaDB does not take writes yet"
 
 
 class WantedRole(StrEnum):
@@ -24,23 +32,96 @@ class WantedRole(StrEnum):
     ANY = "any"
     LEADER = "leader"
     REPLICA = "replica"
+    MEMBER = "member"
+    """A node that follows a leader and whose MariaDB runs, whatever clients would get there."""
 
 
-def health(status: NodeStatus, wanted: WantedRole = WantedRole.ANY) -> HealthStatus:
-    """Say whether this node can serve clients, or serve them in the wanted role."""
-    reason = _why_not(status) or _why_not_as(status, wanted)
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RecentPast:
+    """What the last seconds add to a status, so that an answer does not change with each of them.
+
+    Attributes:
+        had_writes: ids of the members through which clients could write a moment ago. Their statements wait
+            for the next leader, so a change of leader is no reason to send them elsewhere.
+        catching_up: ids of those that lagged too far, and have not made up enough of it yet.
+    """
+
+    had_writes: frozenset[str] = frozenset()
+    catching_up: frozenset[str] = frozenset()
+
+
+def health(
+    status: NodeStatus, wanted: WantedRole = WantedRole.ANY, past: RecentPast = RecentPast()
+) -> HealthStatus:
+    """Say whether a client gets writes and fresh reads at this node, and that in the wanted role."""
+    reason = _why_not(status, wanted, past) or _why_not_as(status, wanted)
     return HealthStatus(
         healthy=not reason, reason=reason, name=status.name, role=status.role, writable=status.writable
     )
 
 
-def _why_not(status: NodeStatus) -> str:
+def _why_not(status: NodeStatus, wanted: WantedRole, past: RecentPast) -> str:
     if status.role in _NO_VOTE:
         waits = f": {status.joining}" if status.joining else ""
         return f"this node is {_described(status.role)}{waits}"
+    had_writes = status.id in past.had_writes
+    if not had_writes and status.leader is None:
+        return _NO_LEADER
+    reason = _why_no_database(status.database)
+    if reason or wanted is WantedRole.MEMBER:
+        return reason
+    if not had_writes and (reason := _why_no_writes(status)):
+        return reason
+    if wanted is WantedRole.REPLICA and not _has_fresh_follower(status, past):
+        # All of them apply the same long statement: a pool of followers alone would be left with none.
+        return ""
+    return _why_stale(status.id, status.applied, past)
+
+
+def _why_no_writes(status: NodeStatus) -> str:
     if status.leader is None:
-        return "this node knows no leader"
-    return _why_no_database(status.database)
+        return _NO_LEADER
+    if status.log.problem:
+        return f"this node cannot write its log: {status.log.problem}"
+    if status.role is RaftRole.LEADER:
+        state = status.database.state.value
+        return "" if status.writable else f"{_LEADS_UNREADY} (state {state!r})"
+    name, leader = status.leader.name, _member(status, status.leader.id)
+    if leader is not None and leader.unreachable:
+        return f"this node cannot reach the leader {name}: {leader.unreachable}"
+    if leader is None or not leader.alive:
+        return f"this node has not heard from the leader {name} lately"
+    return "" if leader.writable else f"the leader {name} does not take writes yet"
+
+
+def why_no_writes_through(member: MemberStatus, seen_by: NodeStatus) -> str:
+    """Why a member's clients cannot write at this moment, as far as a node knows; empty when they can."""
+    if member.id == seen_by.id:
+        return _why_no_writes(seen_by)
+    if member.leader == "":
+        return "it knows no leader"
+    if member.host.log_problem:
+        return f"it cannot write its log: {member.host.log_problem}"
+    leader = _member(seen_by, member.leader)
+    if leader is not None and leader.alive and not leader.writable:
+        return f"its leader {leader.name} does not take writes yet"
+    return ""
+
+
+def _member(status: NodeStatus, id: str | None) -> MemberStatus | None:
+    return next((member for member in status.members if member.id == id), None)
+
+
+def _why_stale(id: str, applied: AppliedStatus, past: RecentPast) -> str:
+    lag = applied.lag_seconds or 0.0
+    return f"MariaDB is {lag:.0f} s behind" if lag > MAX_LAG_SECONDS or id in past.catching_up else ""
+
+
+def _has_fresh_follower(status: NodeStatus, past: RecentPast) -> bool:
+    return any(
+        member_role(member, status) is RaftRole.FOLLOWER and not _why_not_member(member, status, past)
+        for member in status.members
+    )
 
 
 def _described(role: RaftRole) -> str:
@@ -48,7 +129,7 @@ def _described(role: RaftRole) -> str:
 
 
 def _why_no_database(database: DatabaseStatus) -> str:
-    if database.state in _SERVING:
+    if database.state in _RUNNING:
         return ""
     detail = f": {database.reason}" if database.reason else ""
     return f"MariaDB is in state {database.state.value!r}{detail}"
@@ -59,7 +140,7 @@ def _why_not_as(status: NodeStatus, wanted: WantedRole) -> str:
         return (
             f"the leader is {status.leader.name if status.leader else 'unknown'}"
             if (status.role is not RaftRole.LEADER)
-            else "this node leads, and its MariaDB does not take writes yet"
+            else _LEADS_UNREADY
         )
     if wanted is WantedRole.REPLICA and status.role is RaftRole.LEADER:
         return "this node leads"
@@ -81,19 +162,19 @@ def cluster_summary(status: NodeStatus) -> ClusterStatus:
     )
 
 
-def cluster_nodes(status: NodeStatus) -> ClusterNodes:
+def cluster_nodes(status: NodeStatus, past: RecentPast = RecentPast()) -> ClusterNodes:
     """The members as this node sees them."""
-    return ClusterNodes(seen_by=status.name, nodes=tuple(_node(member, status) for member in status.members))
+    nodes = tuple(_node(member, status, past) for member in status.members)
+    return ClusterNodes(seen_by=status.name, nodes=nodes)
 
 
-def _node(member: MemberStatus, seen_by: NodeStatus) -> ClusterNode:
-    role = member_role(member, seen_by)
-    reason = _why_not_member(member, role, seen_by)
+def _node(member: MemberStatus, seen_by: NodeStatus, past: RecentPast) -> ClusterNode:
+    reason = _why_not_member(member, seen_by, past)
     return ClusterNode(
         id=member.id,
         name=member.name,
         number=member.number,
-        role=role,
+        role=member_role(member, seen_by),
         alive=member.alive,
         healthy=not reason,
         reason=reason,
@@ -122,14 +203,18 @@ def member_role(member: MemberStatus, seen_by: NodeStatus) -> RaftRole:
 _ROLE_BY_SUFFRAGE = {"learner": RaftRole.LEARNER, "witness": RaftRole.WITNESS}
 
 
-def _why_not_member(member: MemberStatus, role: RaftRole, seen_by: NodeStatus) -> str:
+def _why_not_member(member: MemberStatus, seen_by: NodeStatus, past: RecentPast) -> str:
     if member.id == seen_by.id:
-        return _why_not(seen_by)
+        return _why_not(seen_by, WantedRole.ANY, past)
     if not member.alive:
         return f"{seen_by.name} has not heard from it lately"
-    if role in _NO_VOTE:
+    if (role := member_role(member, seen_by)) in _NO_VOTE:
         return f"it is {_described(role)}"
-    return _why_no_database(member.database)
+    return (
+        _why_no_database(member.database)
+        or ("" if member.id in past.had_writes else why_no_writes_through(member, seen_by))
+        or _why_stale(member.id, member.applied, past)
+    )
 
 
 def spare_voters(cluster: ClusterStatus) -> int:

@@ -7,6 +7,7 @@ from prometheus_client import CollectorRegistry
 
 from wolfscale.api.dashboard_models import Event, History
 from wolfscale.api.gateway import SqlGateway
+from wolfscale.api.health_watch import HealthWatch
 from wolfscale.api.models import NodeStatus
 from wolfscale.api.removal import MemberRemover
 from wolfscale.api.requests import RequestCounts
@@ -59,6 +60,7 @@ class Services:
 
     Attributes:
         status: the node as it sees itself.
+        health: remembers its last seconds.
         ids: new ids; None where there is nobody to give them.
         history: the last minutes, for the dashboard.
         metrics: what is counted, for Prometheus.
@@ -69,6 +71,7 @@ class Services:
     """
 
     status: StatusSource
+    health: HealthWatch = field(default_factory=HealthWatch)
     ids: IdSource | None = None
     history: HistorySource = field(default_factory=NoHistory)
     metrics: CollectorRegistry = field(default_factory=CollectorRegistry)

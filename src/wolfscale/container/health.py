@@ -1,7 +1,8 @@
 """The image's health check: asks the node beside it `GET /health`; a program of its own.
 
 It imports the standard library only: it starts every few seconds, and a whole `wolfscale status` would cost
-more than an idle node.
+more than an idle node. It leaves lag out of account: some orchestrators kill what is unhealthy, and a replica
+that is killed in a long ALTER TABLE needs a clone.
 """
 
 import http.client
@@ -47,7 +48,7 @@ def _ask(known: dict[str, object]) -> tuple[int, dict[str, object]]:
     else:
         connection = http.client.HTTPConnection(host, port, timeout=TIMEOUT_SECONDS)
     try:
-        connection.request("GET", "/health")
+        connection.request("GET", "/health?role=member")
         response = connection.getresponse()
         answer = json.loads(response.read())
         return response.status, answer if isinstance(answer, dict) else {}

@@ -32,17 +32,19 @@ def router(services: Services) -> APIRouter:
     @routes.get("/cluster/nodes")
     async def nodes() -> ClusterNodes:
         """The members: where each can be reached, what it does, and whether it can serve."""
-        return cluster_nodes(source.status())
+        now = source.status()
+        return cluster_nodes(now, services.health.look(now))
 
     @routes.get("/health", response_model_exclude_none=True, responses=_UNHEALTHY)
     async def node_health(
         request: Request, response: Response, role: WantedRole = WantedRole.ANY
     ) -> HealthStatus:
-        """200 when this node can serve (in the wanted role), 503 with the reason when not.
+        """200 when a client gets writes and fresh reads here (in the wanted role), else 503 and why.
 
         Needs no token; without one it says no more than that and why.
         """
-        answer = health(source.status(), role)
+        now = source.status()
+        answer = health(now, role, services.health.look(now))
         if not answer.healthy:
             response.status_code = 503
         if getattr(request.state, "scope", Scope.NOTHING) is Scope.NOTHING:
