@@ -90,7 +90,7 @@ def fast_path_to(server: Server, classifier: Classifier) -> FastPath:
         journal=SettingsJournal(),
         consistency=consistency,
         connections=SimpleNamespace(reader=server, writer=server if server.leader else None),
-        bounds=SimpleNamespace(max_lag=0, lags=lambda _view: False),
+        bounds=SimpleNamespace(limits_lag=False, lags=lambda _view: False),
         user_variable_reads=SimpleNamespace(is_active=False),
         outcomes=outcomes,
         earlier=EarlierAnswers(cast(Any, server), cast(Any, None), facts),

@@ -54,6 +54,7 @@ from wolfscale.node.options import NodeOptions
 from wolfscale.node.storage import RaftStorage
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers, shared_memory
+from wolfscale.proxy.cluster.staleness import Staleness
 from wolfscale.raft.types import Suffrage
 from wolfscale.replication.lifecycle.leader_choice import PUBLISH_SECONDS
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
@@ -177,6 +178,7 @@ class _Member:
         self._removals = Removals(node, self._switch_overs)
         self._api_account = api_account(secret)
         logs.hide(self._api_account.password)
+        self._staleness = Staleness(config.proxy.max_staleness_seconds if parts is not None else 0)
         self._gateway = Gateway(
             node=node,
             views=publisher.views,
@@ -187,6 +189,7 @@ class _Member:
             node_account=config.database.user,
             write_wait_seconds=config.proxy.write_wait_ms / 1000,
             read_wait_seconds=config.proxy.read_wait_ms / 1000,
+            staleness=self._staleness,
         )
         if parts is not None:
             node.before_reading = parts.lifecycle.wait_visible
@@ -259,6 +262,7 @@ class _Member:
                 members=self._removals,
             )
             nursery.start_soon(self._gateway.run)
+            nursery.start_soon(self._staleness.run, self._gateway.confirmed_sequence)
             await nursery.start(self._serve_http, services, http)
         else:
             self._http_ended.set()

@@ -8,6 +8,7 @@ from wolfscale.proxy.backend.upload import CommandTooLong, EndlessCommand
 from wolfscale.proxy.errors import (
     BackendUnavailable,
     CutInTwo,
+    DataTooOld,
     LeaderFull,
     NoLeader,
     OutcomeUnknown,
@@ -75,6 +76,11 @@ PROXY: Final = (
         NoLeader(0),
         "no leader took writes for `write_wait_ms`, or it was not ready; nothing was carried out",
         "try again. If it stays, check with `wolfscale status` whether a majority of the nodes is up",
+    ),
+    Row(
+        DataTooOld(0),
+        "the node's data may be older than `max_staleness_seconds`, and no leader took the read",
+        "connect to another node: [consistency.md](consistency.md#how-old-a-read-can-be)",
     ),
     Row(
         ProxyStopping(),

@@ -360,6 +360,13 @@ class ProxyConfig(Section):
         description="By how many transactions the local server may lag and still serve reads; beyond that "
         "they run on the leader. 0: any number.",
     )
+    max_staleness_seconds: int = Field(
+        default=0,
+        ge=0,
+        le=86_400,
+        description="How old the data may be that a read gets, over MySQL or HTTP. Beyond that reads run on "
+        "the leader, or fail without one; see docs/consistency.md. 0: any age.",
+    )
     tls: bool = Field(
         default=True,
         description="Whether clients are offered TLS: with `tls_cert`, or with a certificate that the "

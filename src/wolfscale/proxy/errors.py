@@ -134,6 +134,19 @@ class NoLeader(ProxyError):
         )
 
 
+class DataTooOld(ProxyError):
+    """The server for reads may be staler than is allowed, and no leader took the read (1290, HY000)."""
+
+    def __init__(self, max_seconds: float) -> None:
+        super().__init__(
+            Errno.OPTION_PREVENTS_STATEMENT,
+            "HY000",
+            f"The data here may be more than {max_seconds:g} s old (max_staleness_seconds) and no leader can "
+            "be reached, so the statement was not executed; connect to another node, or see `wolfscale "
+            "status`, then try again",
+        )
+
+
 class LeaderFull(ProxyError):
     """The leader's MariaDB has had no room for another connection; nothing was executed (1040, HY014)."""
 

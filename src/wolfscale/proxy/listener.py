@@ -126,6 +126,7 @@ class Listener:
             self._start = nursery.start_soon
             nursery.start_soon(worker.engine.run)
             nursery.start_soon(worker.idle_sessions.run)
+            nursery.start_soon(worker.bounds.staleness.run, self._confirmed_sequence)
             if self._reuse_connections:
                 nursery.start_soon(worker.spare_connections.run)
             if self._server_connections:
@@ -139,6 +140,10 @@ class Listener:
                     session.leave()
                 await trio.sleep(DRAIN_LOOK_SECONDS)
             nursery.cancel_scope.cancel()
+
+    async def _confirmed_sequence(self) -> int:
+        # A proxy without a node asks now one, now another.
+        return await self._backends.node.read_position()
 
     def drain(self) -> None:
         """Take no more clients, and end each session as soon as nothing of it is under way."""

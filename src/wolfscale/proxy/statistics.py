@@ -21,7 +21,7 @@ class Statistics:
         misjudged_reads: taken for plain reads, refused by the local MariaDB (1290, 1792), run on the leader.
         local_failures: reads that the local MariaDB could not serve, run on the leader.
         stale_reads: reads that gave up waiting for the local MariaDB and went to the leader.
-        lagging_reads: reads that went to the leader since the local MariaDB was too far behind (max_lag).
+        lagging_reads: reads that went to the leader since the local MariaDB was too far behind, or too stale.
         leader_connections: opened ever.
         released_connections: closed while their sessions were idle, since the worker's held too many.
         reused_connections: left by sessions that had ended, and taken over by others.

@@ -19,6 +19,7 @@ from wolfscale.node.errors import NodeError, RpcError
 from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.node_backends import open_in_term
+from wolfscale.proxy.cluster.staleness import Staleness
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.rules.summary import StatementSummary, summarize
 from wolfscale.raft.errors import RaftError
@@ -129,6 +130,7 @@ class Gateway:
         node_account: the name of the node's own account.
         write_wait_seconds: how long a request waits for a leader.
         read_wait_seconds: how long a read waits for this node's server.
+        staleness: how old that server's data may be for a read.
     """
 
     def __init__(
@@ -143,10 +145,12 @@ class Gateway:
         node_account: str,
         write_wait_seconds: float,
         read_wait_seconds: float,
+        staleness: Staleness,
     ) -> None:
         self.default_database = default_database
         self.write_wait_seconds = write_wait_seconds
         self.read_wait_seconds = read_wait_seconds
+        self._staleness = staleness
         self._node = node
         self._views = views
         self._acknowledged = acknowledged
@@ -195,7 +199,12 @@ class Gateway:
         async with pool.slot(until) as slot:
             if not slot:
                 raise NoLeaderError("too many requests at once")
-            connection = await self._leader_connection(pool, until, setup, database)
+            try:
+                connection = await self._leader_connection(pool, until, setup, database)
+            except NoLeaderError as error:
+                if read_only_seconds is None or not (too_old := self._why_too_old()):
+                    raise
+                raise NoLeaderError(f"{error}; {too_old}, so ask another node") from error
             session = GatewaySession(
                 connection,
                 term=pool.epoch_of(connection),
@@ -206,6 +215,13 @@ class Gateway:
             )
             async with pool.using(connection):
                 yield session
+
+    def _why_too_old(self) -> str:
+        """Why this node's data is too old to be read; empty when it is not."""
+        staleness = self._staleness
+        if not staleness.is_exceeded(self._views.progress.applied_sequence):
+            return ""
+        return f"the data here may be more than {staleness.max_seconds:g} s old (max_staleness_seconds)"
 
     async def _leader_connection(
         self, pool: Pool, until: float, setup: str, database: str | None
@@ -246,6 +262,8 @@ class Gateway:
                 raise NoReplicaError("too many requests at once")
             if not self._views.current.database_ready:
                 raise NoReplicaError("the MariaDB beside this node does not serve now")
+            if too_old := self._why_too_old():
+                raise NoReplicaError(too_old)
             try:
                 setup = _SESSION + _reading(read_only_seconds)
                 with trio.fail_after(OPEN_SECONDS):

@@ -30,6 +30,7 @@ from wolfscale.proxy.cluster.control_stream import ControlClient
 from wolfscale.proxy.cluster.node_backends import ControlledBackends, open_local_socket
 from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
+from wolfscale.proxy.cluster.staleness import Staleness
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.listener import Listener
@@ -93,6 +94,7 @@ async def _run(options: WorkerOptions) -> None:
                     leader_seconds=options.write_wait,
                     consistency=Level(options.consistency),
                     max_lag=options.max_lag,
+                    staleness=Staleness(options.max_staleness),
                 ),
                 max_sessions=options.max_connections,
                 server_connections=options.server_connections,

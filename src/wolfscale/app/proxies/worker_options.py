@@ -28,6 +28,7 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
         read_wait: seconds that a read waits for the local MariaDB.
         consistency: how much reads must have seen, unless a session chooses otherwise.
         max_lag: transactions that the local MariaDB may be behind and still serve reads; 0: any number.
+        max_staleness: seconds that its data may be old, likewise.
         tls: what clients are offered; None: no TLS.
         log_format: what log lines look like.
         log_level: events below it are dropped.
@@ -52,6 +53,7 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
     log_format: LogFormat
     log_level: int
     reuse_connections: bool = True
+    max_staleness: int = 0
 
 
 def encoded(options: WorkerOptions) -> bytes:

@@ -248,6 +248,7 @@ class Workers:
             read_wait=proxy.read_wait_ms / 1000,
             consistency=proxy.consistency,
             max_lag=proxy.max_lag,
+            max_staleness=proxy.max_staleness_seconds,
             tls=self._tls,
             log_format=logs.current_format(),
             log_level=logs.current_level(),

@@ -22,6 +22,7 @@ from wolfscale.config import Config, find_secret
 from wolfscale.proxy.cluster.bounds import DRAIN_SECONDS, Bounds
 from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.reader_choice import DELAY_SECONDS, Limits
+from wolfscale.proxy.cluster.staleness import Staleness
 from wolfscale.proxy.listener import Listener
 
 log = logs.logger("wolfscale.app.standalone")
@@ -51,6 +52,7 @@ async def _run(config: Config, listen: str, peers: tuple[str, ...]) -> int:
         leader_seconds=config.proxy.write_wait_ms / 1000,
         consistency=Level(config.proxy.consistency),
         max_lag=config.proxy.max_lag,
+        staleness=Staleness(config.proxy.max_staleness_seconds),
     )
     # A read waits so long before the leader answers it: after that another follower is the better one.
     seconds = max(DELAY_SECONDS, bounds.replica_seconds)

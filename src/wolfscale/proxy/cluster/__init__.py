@@ -15,4 +15,5 @@
 | `standing_marks` | the intent marks that sessions have had the leader's node make |
 | `follow_requests` | has the node know at once what its MariaDB has applied, while somebody waits for that |
 | `bounds` | how long sessions wait |
+| `staleness` | whether a server's data is older than reads may be |
 """

@@ -1,9 +1,10 @@
 """How long sessions wait, and how old what they read may be."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.progress import Progress
+from wolfscale.proxy.cluster.staleness import Staleness
 
 DRAIN_SECONDS = 5.0
 """For statements and transactions that are under way when a proxy is told to stop."""
@@ -24,6 +25,7 @@ class Bounds:
         outcome_seconds: after the leader's connection broke, for the leader to be seen to be gone.
         consistency: how much a session's reads must have seen, until it chooses otherwise.
         max_lag: transactions that the local MariaDB may be behind and still serve reads; 0: any number.
+        staleness: how old its data may be.
     """
 
     leader_seconds: float = 30.0
@@ -35,7 +37,14 @@ class Bounds:
     outcome_seconds: float = 5.0
     consistency: Level = Level.NODE
     max_lag: int = 0
+    staleness: Staleness = field(default_factory=Staleness)
+
+    @property
+    def limits_lag(self) -> bool:
+        """Whether `lags` can ever be true."""
+        return self.max_lag > 0 or self.staleness.max_seconds > 0
 
     def lags(self, progress: Progress) -> bool:
         """Whether the local MariaDB is too far behind to serve reads."""
-        return 0 < self.max_lag < progress.committed_sequence - progress.applied_sequence
+        applied = progress.applied_sequence
+        return 0 < self.max_lag < progress.committed_sequence - applied or self.staleness.is_exceeded(applied)

@@ -4,6 +4,7 @@ from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.cluster.consistency import Level
+from wolfscale.proxy.errors import DataTooOld, NoLeader
 from wolfscale.proxy.execution.read_only_transactions import LocalTransactions
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.waiting_read import ReadAwaitingLeader, ReplicaAvailable
@@ -77,6 +78,11 @@ class Executor:
                 await self._runner.run_on_leader(statement, request, sql, waiting)
             except ReplicaAvailable:
                 continue
+            except NoLeader as error:
+                staleness, views = self._runner.bounds.staleness, self._runner.views
+                if staleness.is_exceeded(views.progress.applied_sequence):
+                    raise DataTooOld(staleness.max_seconds) from error
+                raise
             return
 
     async def _ask_local(self, statement: Statement, request: Request, sql: bytes) -> bool:

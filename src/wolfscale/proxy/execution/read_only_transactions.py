@@ -109,10 +109,12 @@ class LocalTransactions:
 
     async def _may_see(self) -> bool:
         """Whether the local MariaDB has applied what a read that begins now must see."""
-        freshness = self._runner.freshness
-        if self._runner.consistency.now is Level.STRONG:
-            await freshness.confirm()
-        return await freshness.wait_applied()
+        runner = self._runner
+        if runner.consistency.now is Level.STRONG:
+            await runner.freshness.confirm()
+        if not await runner.freshness.wait_applied():
+            return False
+        return not runner.bounds.staleness.is_exceeded(runner.views.progress.applied_sequence)
 
     async def _move_to_leader(self) -> None:
         """Begin anew on the leader what has not read anything here."""

@@ -70,7 +70,7 @@ class FastPath(ResponsePath):
         self._prepared = prepared
         self._classifier = classifier
         self._destinations = Destinations(runner, classifier)
-        self._may_lag = runner.bounds.max_lag > 0
+        self._may_lag = runner.bounds.limits_lag
         self._postponing = Postponing(runner, client_capabilities)
 
     def look_again(self) -> None:

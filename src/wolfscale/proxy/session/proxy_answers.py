@@ -175,6 +175,8 @@ class ProxyAnswers:
             return "leader", f"{reason}, and this node leads"
         if not view.database_ready:
             return "leader", f"{reason}, but this node's MariaDB does not serve"
+        if self._bounds.staleness.is_exceeded(view.applied_sequence):
+            return "leader", f"{reason}, but the data of {here} may be too old (max_staleness_seconds)"
         if self._bounds.lags(self._backends.views.progress):
             lag = view.committed_sequence - view.applied_sequence
             return "leader", f"{reason}, but this node's MariaDB is {lag} transactions behind (max_lag)"
