@@ -1,8 +1,7 @@
 """`python -m bench`: everything side by side in one run; writes its sections of docs/performance.md.
 
 python -m bench [--rounds 3] [--seconds 8] [--threads 1,16,64] [--minutes 5] [--dry-run]
-    [--only commits|ceiling|large|everyday|disks|throughput|outages|relay|levels|connections|footprint
-    |catch-up]
+    [--only SECTION]
 """
 
 import argparse
@@ -17,7 +16,19 @@ from pathlib import Path
 
 import trio
 
-from bench import catch_up, ceiling, commits, connections, disks, everyday, footprint, large, levels, relay
+from bench import (
+    catch_up,
+    ceiling,
+    commits,
+    connections,
+    disks,
+    everyday,
+    footprint,
+    large,
+    levels,
+    relay,
+    round_trips,
+)
 from bench.connections import BASE
 from bench.outages import longest_gap
 from bench.report import made_by, write_sections
@@ -30,7 +41,7 @@ from wolfscale.demo.plan import ClusterPlan, Settings
 
 SECTIONS = (
     *("commits", "ceiling", "large", "everyday", "disks", "throughput", "outages", "relay", "levels"),
-    *("connections", "footprint", "catch-up"),
+    *("connections", "round-trips", "footprint", "catch-up"),
 )
 SCRIPTS = ("oltp_point_select", "oltp_write_only", "oltp_insert")
 PEER_PACKAGES = ("sysbench", "galera-4", "rsync", "haproxy", "gcc", "libc6-dev")
@@ -84,6 +95,8 @@ def main() -> None:
             sections.append(levels.section(trio.run(reading, directory, rounds, seconds), rounds, seconds))
         if only in (None, "connections"):
             sections.append(connections.section(trio.run(connecting, directory, rounds), rounds))
+        if only in (None, "round-trips"):
+            sections.append(round_trips.section(trio.run(round_trips.round_trips, directory, rounds), rounds))
         if only in (None, "footprint"):
             taken = trio.run(enduring, directory, arguments.minutes)
             sections.append(footprint.section(*taken, arguments.minutes))

@@ -63,6 +63,11 @@ class Channel:
         self._mask = 0
         self._changes = Changes()
 
+    @property
+    def is_unanswered(self) -> bool:
+        """Whether it is open and nothing has come on it yet."""
+        return self._end is None and not self._pieces and not self._taken
+
     # As a socket
 
     def recv(self, size: int) -> bytes:

@@ -9,7 +9,7 @@ import trio
 from node_cluster import SECRET, cluster
 
 from wolfscale.app.proxies import leader_links
-from wolfscale.app.proxies.leader_links import KIND, LeaderLinks
+from wolfscale.app.proxies.leader_links import KIND, LOGIN_KIND, MAX_PIPELINED, LeaderLinks
 from wolfscale.node import Dialer
 from wolfscale.node.shared_link import SharedLink
 from wolfscale.proxy.cluster.confirmed_socket import confirmed, heads_of
@@ -21,12 +21,12 @@ def view_of(address):
 
 
 @asynccontextmanager
-async def leader(directory, *, shares=True):
-    """Greets each session with its header, but for `silent`; gives our links, a view, and its links."""
+async def leader(directory, *, kind=LOGIN_KIND):
+    """Greets each session with its header, if any but `silent`; gives our links, a view, and its links."""
     links = []
 
     def greet(header, stream):
-        if header != b"silent":
+        if header not in (b"silent", b""):
             stream.socket.send(confirmed(header, 7))
 
     async def serve_shared(_kind, _header, stream):
@@ -36,7 +36,7 @@ async def leader(directory, *, shares=True):
     async def serve_one(_kind, header, stream):
         greet(header, stream)
 
-    kind, handler = (KIND, serve_shared) if shares else ("confirmed-session", serve_one)
+    handler = serve_shared if kind in (KIND, LOGIN_KIND) else serve_one
     async with cluster(directory) as nodes, trio.open_nursery() as nursery:
         one = await nodes.start(
             "node-1", bootstrap=True, prepare=lambda node: node.handle_stream(kind, handler)
@@ -101,9 +101,24 @@ async def test_link_that_was_lost_or_does_not_answer_is_replaced(tmp_path, monke
         await greeted(ours, view, b"third")
 
 
-async def test_older_leader_gets_a_stream_for_each_session(tmp_path):
-    async with leader(tmp_path, shares=False) as (ours, view, _):
+async def test_only_few_statements_go_to_a_leader_that_answers_no_login(tmp_path, monkeypatch):
+    async with leader(tmp_path) as (ours, view, links):
+        streams = [await ours.request_login(view, b"request", True) for _ in range(MAX_PIPELINED)]
+        while len(links[0].channels) < MAX_PIPELINED:
+            await trio.sleep(0.001)
+        links[0].channels[1].send(confirmed(b"response", 0))
+        assert await streams[0].receive_some() == b"response"
+        monkeypatch.setattr(leader_links, "OPEN_TIMEOUT", 0.01)
+        assert await ours.request_login(view, b"request", True)
+        with pytest.raises(OSError, match="no answer"):
+            await ours.request_login(view, b"request", True)
+
+
+@pytest.mark.parametrize("kind", [KIND, "confirmed-session"])
+async def test_older_leader_gets_no_request_for_a_login(tmp_path, kind):
+    async with leader(tmp_path, kind=kind) as (ours, view, _):
         for header in (b"one", b"two"):
+            assert await ours.request_login(view, b"request", True) is None
             await (await greeted(ours, view, header)).aclose()
 
 

@@ -83,6 +83,7 @@ class Dying:
 async def dying(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[tuple[Cluster, Dying]]:
     async with cluster(pair) as proxy:
         proxy.log_tells = True
+        proxy.link = None
         leader = Dying(proxy)
         monkeypatch.setattr(proxy, "open_leader", leader.open_leader)
         async with leader.running():

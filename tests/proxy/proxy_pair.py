@@ -14,6 +14,8 @@ import pymysql
 import pytest
 import trio
 
+from wolfscale.app.proxies.session_relay import log_in_and_relay
+from wolfscale.event_loop import EventLoop
 from wolfscale.mariadb_versions import Version, parse_version
 from wolfscale.mysql.binlog.events import thread_of_group
 from wolfscale.mysql.binlog.files import MAGIC, scan_file
@@ -25,8 +27,10 @@ from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import literal
 from wolfscale.mysql.results import parse_ok
+from wolfscale.node.shared_link import SharedLink
 from wolfscale.proxy.cluster.accounts import Account, parse_accounts
 from wolfscale.proxy.cluster.bounds import Bounds
+from wolfscale.proxy.cluster.confirmed_socket import ConfirmedChannel
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.processes import NodeProcesses, Processes, merged
 from wolfscale.proxy.cluster.view import View, Views
@@ -220,6 +224,9 @@ class Cluster:
         self.hold_commits = False
         self.hold_applied = False
         self.leader_streams: list[NonblockingStream] = []
+        """The proxy's ends of its connections to the leader."""
+        self.link: SharedLink | None = None
+        """To the leader's node; None: that is of a release which takes no requests for logins."""
 
     def change(self, **fields: Any) -> None:
         self.views.update(msgspec.structs.replace(self.views.current, **fields))
@@ -244,6 +251,33 @@ class Cluster:
 
     async def open_local(self, proxy_header: bytes) -> trio.abc.Stream:
         return await self._open(self.local.socket_path, proxy_header)
+
+    async def request_login(self, request: bytes, *, pipelined: bool) -> trio.abc.Stream | None:
+        if self.link is None:
+            return None
+        stream = self.link.open(b"", ConfirmedChannel)
+        self.leader_streams.append(stream)
+        await stream.send_all(request)
+        return stream
+
+    def link_to_leader(self, nursery: trio.Nursery, *ends: socket.socket) -> None:
+        """Serve requests for logins as the leader's node does, between two connected sockets."""
+        loop, views = EventLoop(), _LeadersViews(self.views)
+
+        def open_server(_view: View, proxy_header: bytes) -> Any:
+            return self._open(self.pair.primary.socket_path, proxy_header)
+
+        def serve(_header: bytes, stream: NonblockingStream) -> None:
+            nursery.start_soon(log_in_and_relay, loop, stream, views, open_server)
+
+        ours, theirs = map(NonblockingStream, ends or socket.socketpair())
+        self.link, served = SharedLink(loop, ours), SharedLink(loop, theirs, serve)
+
+        async def run(link: SharedLink) -> None:
+            with contextlib.closing(link), contextlib.closing(served):
+                await loop.run()
+
+        nursery.start_soon(run, self.link)
 
     async def open_leader(self, proxy_header: bytes) -> trio.abc.Stream:
         stream = await self._open(self.pair.primary.socket_path, proxy_header)
@@ -294,6 +328,8 @@ class Cluster:
         """As a node tells it, by the primary's own binlog; before 11.5 any connection's groups are meant."""
         if not self.log_tells:
             return None
+        if not thread_id:
+            return None if any(group.sequence > after for group, _ in self._logged()) else []
         return [
             group
             for group, thread in self._logged()
@@ -409,6 +445,17 @@ class Cluster:
         return pymysql.connect(**(defaults | options))
 
 
+class _LeadersViews:
+    """A proxy's views as the leader's node has them."""
+
+    def __init__(self, views: Views) -> None:
+        self._views, self.changes, self.progress = views, views.changes, views.progress
+
+    @property
+    def current(self) -> View:
+        return msgspec.structs.replace(self._views.current, is_leader=True)
+
+
 class _Position:
     """A server's GTID position, over restarts of it."""
 
@@ -458,6 +505,7 @@ async def cluster(
     stand_in.address = listening.getsockname()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(stand_in.watch)
+        stand_in.link_to_leader(nursery)
         await nursery.start(stand_in.listener.serve, [listening])
         yield stand_in
         nursery.cancel_scope.cancel()

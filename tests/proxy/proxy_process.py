@@ -51,6 +51,9 @@ class OneServer:
 
     open_leader = open_local
 
+    async def request_login(self, request: bytes, *, pipelined: bool) -> None:
+        return None
+
     async def open_log(self, request: LogRequest) -> trio.abc.Stream:
         raise OSError("no node has a log here")
 

@@ -766,15 +766,15 @@ async def test_nobody_waits_for_an_old_leader_to_let_him_in(
 ) -> None:
     bounds = Bounds(leader_seconds=3600, open_seconds=3600)
     async with cluster(servers, bounds=bounds) as proxy, raw_client(proxy) as client:
-        frozen, opened = trio.Event(), proxy.open_leader
+        frozen, request = trio.Event(), proxy.request_login
 
-        async def open_leader(proxy_header: bytes) -> trio.abc.Stream:
+        async def request_login(*arguments: Any, **options: Any) -> trio.abc.Stream | None:
             if proxy.views.current.term == 1:
                 frozen.set()
                 await trio.sleep_forever()
-            return await opened(proxy_header)
+            return await request(*arguments, **options)
 
-        monkeypatch.setattr(proxy, "open_leader", open_leader)
+        monkeypatch.setattr(proxy, "request_login", request_login)
         await client.send(b"\x03UPDATE t SET v = 'one' WHERE id = 1")
         with trio.fail_after(60):
             await frozen.wait()
@@ -788,24 +788,24 @@ async def test_session_whose_turn_to_connect_comes_late_is_served(
 ) -> None:
     bounds = Bounds(open_seconds=1, leader_seconds=1)
     async with cluster(servers, bounds=bounds) as proxy, raw_client(proxy) as client:
-        opened = proxy.open_leader
+        request = proxy.request_login
 
-        async def open_leader(proxy_header: bytes) -> trio.abc.Stream:
+        async def request_login(*arguments: Any, **options: Any) -> trio.abc.Stream | None:
             await trio.sleep(1.1)
-            return await opened(proxy_header)
+            return await request(*arguments, **options)
 
-        monkeypatch.setattr(proxy, "open_leader", open_leader)
+        monkeypatch.setattr(proxy, "request_login", request_login)
         assert (await client.query("UPDATE t SET v = 'one' WHERE id = 1"))[0][0] == 0
 
 
 async def test_leader_that_this_node_alone_does_not_reach_is_not_called_missing(
     servers: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def open_leader(_proxy_header: bytes) -> trio.abc.Stream:
+    async def request_login(_request: bytes, **_options: Any) -> trio.abc.Stream:
         raise OSError("no answer within 5 s")
 
     async with cluster(servers, bounds=Bounds(leader_seconds=0.1)) as proxy, raw_client(proxy) as client:
-        monkeypatch.setattr(proxy, "open_leader", open_leader)
+        monkeypatch.setattr(proxy, "request_login", request_login)
         error = parse_error((await client.query("UPDATE t SET v = 'one' WHERE id = 1"))[0])
         assert error.errno == Errno.OPTION_PREVENTS_STATEMENT
         assert (
@@ -940,6 +940,7 @@ async def test_statement_on_its_way_to_a_lost_machine_is_answered_without_a_new_
             far_ends.append(far)
             return NonblockingStream(near)
 
+        proxy.link = None
         monkeypatch.setattr(proxy, "open_leader", open_over_network)
         connection = await proxy.run(proxy.connect)
         await proxy.run(rows, connection, "UPDATE t SET v = 'one' WHERE id = 1")

@@ -70,7 +70,7 @@ async def _until_left(proxy: Cluster) -> None:
     """The last session's connection is there for the next one."""
     spares = proxy.listener._worker.spare_connections
     with trio.fail_after(60):
-        while not any(local for (_, local), found in spares._spare.items() if found):
+        while not any(spares._spare.values()):
             await trio.sleep(0.01)
 
 

@@ -2,6 +2,7 @@
 
 import functools
 import random
+import select
 from time import monotonic
 
 import pytest
@@ -193,6 +194,7 @@ async def test_transaction_begins_on_another_connection_if_the_first_has_ended(s
                 "SELECT id FROM information_schema.processlist WHERE user = 'app' AND command = 'Sleep'"
             )
             servers.primary.execute(f"KILL CONNECTION {session}")
+            await proxy.leader_streams[-1].socket.wait(select.EPOLLIN)  # the leader's node has passed that on
             await proxy.run(cursor.execute, "INSERT INTO t (v) VALUES ('undone')")
             await proxy.run(cursor.execute, "ROLLBACK")
         await proxy.run(connection.close)

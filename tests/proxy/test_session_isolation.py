@@ -278,9 +278,9 @@ async def test_connection_is_pooled_only_after_what_is_known_to_be_reset(
     assert await _compare(servers, [step], "first", "first", leads=True) == is_reused
 
 
-def _threads(servers: Pair) -> set[tuple[int, str]]:
+def _threads(proxy: Cluster) -> set[tuple[int, str]]:
     who = f"SELECT ID, USER FROM information_schema.PROCESSLIST WHERE USER IN {ACCOUNTS}"
-    return {tuple(row) for server in (servers.primary, servers.replica) for row in server.execute(who)}
+    return {tuple(row) for row in proxy.local.execute(who)}
 
 
 @pytest.mark.parametrize("leads", [False, True], ids=["follower", "leader"])
@@ -290,14 +290,14 @@ async def test_connection_never_serves_another_account(servers: Pair, leads: boo
         for account in ACCOUNTS:
             await _visit(proxy, account, [who])
         assert proxy.listener.statistics.reused_connections == 0
-        before = _threads(servers)
+        before = _threads(proxy)
         for account in ACCOUNTS:
             assert await _visit(proxy, account, [who]) == [[(f"{account}@%",)]]
-        assert _threads(servers) <= before
-        assert proxy.listener.statistics.reused_connections == (3 if leads else 6)
+        # Only connections to the server beside the node are pooled.
+        assert _threads(proxy) == before
+        assert proxy.listener.statistics.reused_connections == 3
 
 
-@pytest.mark.parametrize("leads", [False, True], ids=["follower", "leader"])
 @pytest.mark.parametrize(
     ("statements", "change", "undo"),
     [
@@ -308,11 +308,11 @@ async def test_connection_never_serves_another_account(servers: Pair, leads: boo
     ids=["another host matches", "packet limit", "write timeout"],
 )
 async def test_connection_that_a_login_cannot_make_like_a_new_one_is_closed(
-    servers: Pair, statements: list[Step], change: str, undo: str, leads: bool
+    servers: Pair, statements: list[Step], change: str, undo: str
 ) -> None:
     write = "SELECT 1 FOR UPDATE"
     first = [write, *_statements(servers, statements)]
-    async with cluster(servers, leads=leads) as proxy:
+    async with cluster(servers, leads=True) as proxy:
         await _visit(proxy, "first", first, database=None)
         [before] = [row["Leader_id"] for row in await proxy.sessions()]
         servers.change(change)
@@ -335,7 +335,7 @@ async def test_role_that_was_revoked_is_gone_at_the_next_login(
         servers.change(f"REVOKE payroll FROM {account}@'%'")
         try:
             assert await _visit(proxy, account, both) == [1142, 1142]
-            assert proxy.listener.statistics.reused_connections == (1 if leads else 2)
+            assert proxy.listener.statistics.reused_connections == 1
         finally:
             servers.change(f"GRANT payroll TO {account}@'%'")
 

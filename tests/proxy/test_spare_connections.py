@@ -1,4 +1,4 @@
-"""A session that begins takes over the leader's connection of one that has ended, not its state."""
+"""A session that begins takes over the connection of one that has ended, not its state."""
 
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -12,7 +12,9 @@ from raw_client import MODERN_CLIENT, OLD_CLIENT, RawClient, raw_client
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.results import parse_error
+from wolfscale.proxy.backend import spare_connections
 from wolfscale.proxy.cluster.processes import SPARE
+from wolfscale.proxy.login import recent_accounts
 
 servers = shared_servers
 pytestmark = pytest.mark.mariadb
@@ -21,7 +23,9 @@ STATE = "SELECT @a, @@time_zone, LAST_INSERT_ID(), DATABASE(), @@sql_mode, @@aut
 
 
 @pytest.fixture(autouse=True)
-def _nothing_left(servers: Pair) -> Iterator[None]:
+def _nothing_left(servers: Pair, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    monkeypatch.setattr(recent_accounts, "KEPT_SECONDS", 600.0)
+    monkeypatch.setattr(spare_connections, "LOCAL_SECONDS", 600.0)
     yield
     servers.primary.execute("DELETE FROM demo.t WHERE id > 3", "DROP USER IF EXISTS other@'%'")
     servers.catch_up()
@@ -59,7 +63,7 @@ def _write(proxy: Cluster, **options: Any) -> tuple[Any, ...]:
 
 
 async def test_session_begins_anew_on_a_spare_connection(servers: Pair) -> None:
-    async with cluster(servers) as proxy:
+    async with cluster(servers, leads=True) as proxy:
         first = await proxy.run(_write, proxy)
         id = await _spare(proxy)
         assert await proxy.run(_write, proxy) == first
@@ -67,7 +71,7 @@ async def test_session_begins_anew_on_a_spare_connection(servers: Pair) -> None:
         without_schema = await proxy.run(lambda: _write(proxy, database=None))
         assert without_schema == (*first[:3], None, *first[4:])
         assert await _spare(proxy) == id
-        assert proxy.listener.statistics.leader_connections == 3
+        assert proxy.listener.statistics.reused_connections == 2
 
 
 async def test_options_of_a_log_in_hold_on_a_spare_connection(servers: Pair) -> None:
@@ -81,7 +85,7 @@ async def test_options_of_a_log_in_hold_on_a_spare_connection(servers: Pair) -> 
 
     servers.primary.execute("SET GLOBAL interactive_timeout = 777, sql_mode = ''")
     try:
-        async with cluster(servers) as proxy:
+        async with cluster(servers, leads=True) as proxy:
             for _ in range(2):
                 assert await proxy.run(client, proxy) == [(1, "IGNORE_SPACE", 777)]
                 await _spare(proxy)
@@ -94,7 +98,7 @@ async def test_next_session_has_the_privileges_of_now(servers: Pair) -> None:
         with proxy.connect(user="other") as connection:
             rows(connection, "UPDATE t SET v = v")
 
-    async with cluster(servers) as proxy:
+    async with cluster(servers, leads=True) as proxy:
         create = f"CREATE OR REPLACE USER other@'%' IDENTIFIED BY '{PASSWORD}'"
         servers.primary.execute(create, "GRANT ALL ON demo.* TO other@'%'")
         servers.catch_up()
@@ -117,7 +121,7 @@ async def test_what_was_set_before_the_first_write_holds_on_a_spare_connection(s
             [state] = rows(connection, "SELECT @@character_set_client, @@time_zone, @a, @b, DATABASE()")
             return tuple(state)
 
-    async with cluster(servers) as proxy:
+    async with cluster(servers, leads=True) as proxy:
         ids = set()
         for number in range(1, 5):
             assert await proxy.run(write, number) == ("latin1", f"+0{number}:00", number, "ü", "demo")
@@ -137,7 +141,7 @@ async def test_option_to_send_several_statements_ends_with_its_session(
         return client.tracker.error is None
 
     at_first = bool(capabilities & Capability.MULTI_STATEMENTS)
-    async with cluster(servers) as proxy:
+    async with cluster(servers, leads=True) as proxy:
         async with raw_client(proxy, capabilities) as client:
             assert await takes_several(client) is at_first
             await client.command(bytes((Command.SET_OPTION, at_first, 0)))
@@ -156,7 +160,7 @@ async def test_option_to_send_several_statements_ends_with_its_session(
 
 
 async def test_unknown_option_costs_nothing_but_its_error(servers: Pair) -> None:
-    async with cluster(servers) as proxy, raw_client(proxy) as client:
+    async with cluster(servers, leads=True) as proxy, raw_client(proxy) as client:
         (error,) = await client.command(bytes((Command.SET_OPTION, 9, 0)))
         assert parse_error(error).errno == Errno.UNKNOWN_COM_ERROR
         await client.query(SEVERAL)
@@ -168,7 +172,7 @@ async def test_connection_with_something_left_on_it_is_closed(servers: Pair) -> 
         with proxy.connect() as connection:
             assert rows(connection, "SELECT GET_LOCK('left', 0)") == [(1,)]
 
-    async with cluster(servers) as proxy:
+    async with cluster(servers, leads=True) as proxy:
         await proxy.run(leave_lock)
         await _until(proxy, lambda ids: not ids)
 
@@ -179,14 +183,14 @@ async def test_no_list_shows_spare_connections(servers: Pair) -> None:
             shown = len(rows(connection, "SHOW WOLFSCALE SESSIONS"))
             return shown, sum(row[1] == "app" for row in rows(connection, "SHOW PROCESSLIST"))
 
-    async with cluster(servers) as proxy:
+    async with cluster(servers, leads=True) as proxy:
         await proxy.run(_write, proxy)
         await _spare(proxy)
         assert await proxy.run(listed) == (1, 1)
 
 
 async def test_spare_connections_are_closed_with_a_change_of_leader(servers: Pair) -> None:
-    async with cluster(servers) as proxy:
+    async with cluster(servers, leads=True) as proxy:
         await proxy.run(_write, proxy)
         id = await _spare(proxy)
         proxy.change(term=2)

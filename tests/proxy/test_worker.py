@@ -42,7 +42,11 @@ async def test_worker_serves_what_its_control_stream_tells_and_ends_with_it(
         assert view.writable
         return await node.open_leader(proxy_header)
 
+    async def request_login(*_arguments: object) -> None:
+        return None
+
     monkeypatch.setattr(worker.LeaderLinks, "open", open_leader)
+    monkeypatch.setattr(worker.LeaderLinks, "request_login", request_login)
     listening = socket.create_server(("127.0.0.1", 0))
     node.address = listening.getsockname()
     proxy_end, node_end = socket.socketpair()

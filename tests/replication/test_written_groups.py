@@ -42,6 +42,17 @@ async def test_groups_of_a_connection_are_found_between_all_others() -> None:
     ]
 
 
+async def test_any_group_of_its_term_may_be_that_of_an_unknown_connection() -> None:
+    log = MemoryLog()
+    append_group(log, 1, thread=30)
+    append_group(log, 2, thread=31)
+    begin_term(log, 8)
+    append_group(log, 3, term=8, thread=31)
+    log.commit()
+    assert await ask(log, thread=0, after=1) is None
+    assert await ask(log, thread=0, after=2) == []
+
+
 async def test_nothing_is_said_before_the_term_is_over() -> None:
     log = MemoryLog()
     append_group(log, 1, thread=30)

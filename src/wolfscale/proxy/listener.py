@@ -89,7 +89,8 @@ class Listener:
         self._max_sessions = max_sessions
         self._admission = Admission(max_sessions=max_sessions, max_log_ins=max_log_ins)
         self._server_connections = server_connections
-        self._reuse_connections = reuse_connections
+        # A proxy without a node has no server beside it.
+        self._reuse_connections = reuse_connections and of_session is None
         self._worker = Worker(
             bounds=bounds or Bounds(),
             statistics=self.statistics,
@@ -98,7 +99,7 @@ class Listener:
             engine=Engine(backends.views),
             idle_sessions=IdleSessions(),
             held_connections=HeldConnections(self._share_of_connections),
-            spare_connections=SpareConnections(keeps_local=of_session is None),
+            spare_connections=SpareConnections(),
             sequences=Sequences(),
         )
         self._sessions: dict[int, Session] = {}

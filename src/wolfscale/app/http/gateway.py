@@ -315,7 +315,8 @@ class Gateway:
             raise ConnectionLost("the leader has just changed")
         if view.is_leader:
             return await self._log_in(await _open_socket(view), PROXY_HEADER)
-        return await self._log_in(await open_in_term(self._leader_links.open, self._views, PROXY_HEADER), b"")
+        stream = await open_in_term(self._views, lambda newest: self._leader_links.open(newest, PROXY_HEADER))
+        return await self._log_in(stream, b"")
 
     async def _open_replica(self, _epoch: int) -> Connection:
         return await self._log_in(await _open_socket(self._views.current), PROXY_HEADER)

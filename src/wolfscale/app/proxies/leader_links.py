@@ -7,6 +7,7 @@ from select import EPOLLIN
 import trio
 
 from wolfscale.app.proxies.leader_session import open_leader_session
+from wolfscale.channels import Channel
 from wolfscale.event_loop import EventLoop
 from wolfscale.node.dialer import OPEN_TIMEOUT, Dialer
 from wolfscale.node.errors import NodeError, StreamRefused, Unreachable
@@ -17,6 +18,14 @@ from wolfscale.silent_machines import STALLED_MS, is_silent
 from wolfscale.sockets import NonblockingStream
 
 KIND = "shared-session"
+LOGIN_KIND = "login-session"
+"""The same link, on which a channel without a header begins with a request for a login (`remote_login`)."""
+MAX_PIPELINED = 8
+"""So many logins may be unanswered with a statement behind them; further ones wait for their response.
+
+The outcome of such a statement may stay unknown if the leader has fallen silent, while one that has waited
+runs on the next leader.
+"""
 SESSIONS = 100
 """On one link. Each is served by one of the leader's workers, so that many sessions are spread over all."""
 _TERM_ENDED = "its term has ended"
@@ -28,6 +37,8 @@ class _Leader:
 
     Attributes:
         election_seconds: the cluster's election timeout.
+        logs_in: false if it takes no requests for logins: it is older, or runs no proxy.
+        pipelined: the channels whose response to such a request nobody has waited for.
         shares: false if it takes a stream for each session only: it is older, or runs no proxy.
         dialing: held while a link is opened.
         failure: of the newest attempt that has failed.
@@ -36,6 +47,8 @@ class _Leader:
     address: str
     term: int
     election_seconds: float = 0.0
+    logs_in: bool = True
+    pipelined: list[Channel] = field(default_factory=list)
     shares: bool = True
     dialing: trio.Lock = field(default_factory=trio.Lock)
     failure: NodeError | None = None
@@ -74,12 +87,37 @@ class LeaderLinks:
                 # Until MariaDB has greeted: thousands that logged in together would all take too long.
                 async with self._dialer.turn(leader.address, "channel"):
                     link = self._link_with_room(leader) or await self._dial(leader)
-                    return await _open_channel(link, leader.address, proxy_header)
+                    return await _answered(link, leader.address, link.open(proxy_header, ConfirmedChannel))
             except StreamRefused:
                 leader.shares = False
             except NodeError as error:
                 raise OSError(str(error)) from error
         return await open_leader_session(self._dialer, view, proxy_header)
+
+    async def request_login(self, view: View, request: bytes, pipelined: bool) -> trio.abc.Stream | None:
+        """Ask the leader's node to log in to its MariaDB; see `Backends.request_login`."""
+        leader = self._leader_of(view)
+        if leader is None:
+            raise OSError("no leader takes writes now")
+        if not leader.logs_in:
+            return None
+        try:
+            async with self._dialer.turn(leader.address, "channel"):
+                link = self._link_with_room(leader) or await self._dial(leader)
+                if not leader.logs_in:
+                    return None
+                stream = link.open(b"", ConfirmedChannel)
+                assert isinstance(stream.socket, Channel)
+                leader.pipelined = [channel for channel in leader.pipelined if channel.is_unanswered]
+                if pipelined := pipelined and len(leader.pipelined) < MAX_PIPELINED:
+                    leader.pipelined.append(stream.socket)
+                await _send(stream, request)
+                return stream if pipelined else await _answered(link, leader.address, stream)
+        except StreamRefused:
+            leader.shares = False
+            return None
+        except NodeError as error:
+            raise OSError(str(error)) from error
 
     def _leader_of(self, view: View) -> _Leader | None:
         """Each term has links of its own: one from before may lead to a machine that has been lost since."""
@@ -108,7 +146,7 @@ class LeaderLinks:
             if leader.failure is not None and leader.failure is not known:
                 raise leader.failure
             try:
-                stream = await self._dialer.open_nonblocking_stream(leader.address, KIND)
+                stream = await self._open_link(leader)
             except NodeError as error:
                 leader.failure = error
                 raise
@@ -120,9 +158,27 @@ class LeaderLinks:
             self._opened.send_nowait((link, leader.election_seconds))
             return link
 
+    async def _open_link(self, leader: _Leader) -> NonblockingStream:
+        if leader.logs_in:
+            try:
+                return await self._dialer.open_nonblocking_stream(leader.address, LOGIN_KIND)
+            except StreamRefused:
+                leader.logs_in = False
+        return await self._dialer.open_nonblocking_stream(leader.address, KIND)
 
-async def _open_channel(link: SharedLink, address: str, proxy_header: bytes) -> NonblockingStream:
-    stream = link.open(proxy_header, ConfirmedChannel)
+
+async def _send(stream: NonblockingStream, data: bytes) -> None:
+    try:
+        await stream.send_all(data)
+    except BaseException as error:
+        stream.close()
+        if isinstance(error, trio.BrokenResourceError):
+            raise OSError("the link to the leader broke") from error
+        raise
+
+
+async def _answered(link: SharedLink, address: str, stream: NonblockingStream) -> NonblockingStream:
+    """Return a new channel's stream when something has come on it."""
     assert isinstance(stream.socket, ConfirmedChannel)
     try:
         with trio.move_on_after(OPEN_TIMEOUT):

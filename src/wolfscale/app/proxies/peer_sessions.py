@@ -11,11 +11,12 @@ from collections.abc import Callable
 import trio
 
 from wolfscale import logs
-from wolfscale.app.proxies.session_relay import relay_session
+from wolfscale.app.proxies.session_relay import log_in_and_relay, relay_session
 from wolfscale.changes import Changes
 from wolfscale.event_loop import EventLoop
 from wolfscale.node.reception import Reception
 from wolfscale.node.shared_link import SharedLink
+from wolfscale.proxy.cluster.node_backends import open_local_socket
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.sockets import NonblockingStream
 
@@ -60,7 +61,7 @@ class PeerSessions:
 
         async def serve_one(header: bytes, channel: NonblockingStream) -> None:
             try:
-                await self.serve_confirmed(kind, header, channel)
+                await (self.serve_confirmed(kind, header, channel) if header else self._log_in(channel))
             except trio.BrokenResourceError as error:
                 log.debug("a stream ended", kind=kind, reason=str(error))
             finally:
@@ -77,6 +78,13 @@ class PeerSessions:
         """On this node's, which the proxy keeps to reads as one beside it does."""
         if await self._is(lambda view: view.database_ready):
             await self._relay(header, stream)
+
+    async def _log_in(self, stream: NonblockingStream) -> None:
+        self._count(1)
+        try:
+            await log_in_and_relay(self._loop, stream, self._views, open_local_socket)
+        finally:
+            self._count(-1)
 
     async def _is(self, predicate: Callable[[View], bool]) -> bool:
         with trio.move_on_after(NEWS_SECONDS) as waiting:

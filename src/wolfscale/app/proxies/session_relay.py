@@ -1,17 +1,23 @@
 """The leader's end of a follower's client session: bytes between a peer stream and MariaDB's socket.
 
-A follower's proxy opens a channel whose header is the PROXY protocol header that MariaDB shall read first; an
-older one, a stream of kind `confirmed-session` or `session`. Nothing is parsed here; a session that ends on
-either side ends on both.
+A follower's proxy opens a channel on which it has this node log in (`remote_login`), or one whose header is
+the PROXY protocol header that MariaDB shall read first; an older one, a stream of kind `confirmed-session` or
+`session`. Nothing of MariaDB's is parsed here; a session that ends on either side ends on both.
 """
 
+import contextlib
 from collections.abc import Callable
 from select import EPOLLIN, EPOLLOUT
 
 import trio
 
 from wolfscale.event_loop import EventLoop
+from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError
+from wolfscale.mysql.transport import PacketStream
+from wolfscale.proxy.backend.remote_login import serve_login
 from wolfscale.proxy.cluster.confirmed_socket import confirmed
+from wolfscale.proxy.cluster.node_backends import StreamOpener
+from wolfscale.proxy.cluster.view import Views
 from wolfscale.sockets import NOT_NOW, NonblockingStream, open_unix_stream
 
 CHUNK_BYTES = 64 * 1024
@@ -40,19 +46,43 @@ async def relay_session(
     """
     async with stream, await open_unix_stream(socket_path) as database:
         await database.send_all(proxy_header)
-        session = _Session(loop, stream, database, committed)
-        try:
-            await session.ended.wait()
-        finally:
-            session.leave()
+        await _Session(loop, stream, database, committed).run()
+
+
+async def log_in_and_relay(
+    loop: EventLoop, stream: NonblockingStream, views: Views, open_server: StreamOpener
+) -> None:
+    """Log in as a peer's stream requests, then connect it with that connection until either side ends.
+
+    Args:
+        loop: as for `relay_session`.
+        stream: the peer's end; closed on return.
+        views: tell whether this node leads, and what is committed.
+        open_server: opens a `NonblockingStream` to MariaDB.
+    """
+    async with stream:
+        with contextlib.suppress(ConnectionLost, RemoteProtocolError):
+            peer = PacketStream(stream, receive_bytes=CHUNK_BYTES)
+            response, connection = await serve_login(peer, views, open_server)
+            if connection is None:
+                await peer.send_raw(confirmed(response, 0))
+                return
+            database, progress, term = connection.packets.stream, views.progress, connection.term
+            assert isinstance(database, NonblockingStream)
+            async with database:
+                await peer.send_raw(confirmed(response, 0))
+                if statement := peer.take_buffered():
+                    await connection.packets.send_raw(statement)
+                await _Session(loop, stream, database, lambda: progress.committed_in(term)).run()
 
 
 class _End:
     """One socket of a session, and what it has no room for yet."""
 
-    __slots__ = ("committed", "descriptor", "mask", "other", "socket", "unsent")
+    __slots__ = ("committed", "descriptor", "is_database", "mask", "other", "socket", "unsent")
 
-    def __init__(self, stream: NonblockingStream) -> None:
+    def __init__(self, stream: NonblockingStream, *, is_database: bool) -> None:
+        self.is_database = is_database
         self.socket = stream.socket
         self.descriptor = stream.descriptor
         self.unsent = b""
@@ -62,7 +92,7 @@ class _End:
 
 
 class _Session:
-    """Its two sockets, in the loop until `leave`."""
+    """Its two sockets, in the loop until `run` returns."""
 
     def __init__(
         self,
@@ -73,13 +103,20 @@ class _Session:
     ) -> None:
         self.ended = trio.Event()
         self._loop = loop
-        self._ends = first, second = [_End(peer), _End(database)]
+        self._ends = first, second = [_End(peer, is_database=False), _End(database, is_database=True)]
         first.committed = committed
         first.other, second.other = second, first
         self._watch(first)
         self._watch(second)
 
-    def leave(self) -> None:
+    async def run(self) -> None:
+        """Relay until either side ends."""
+        try:
+            await self.ended.wait()
+        finally:
+            self._leave()
+
+    def _leave(self) -> None:
         """Watch neither any more; to be called before they are closed."""
         for end in self._ends:
             self._loop.forget(end.descriptor)
@@ -119,7 +156,7 @@ class _Session:
             self._watch(other)
 
     def _end(self) -> None:
-        self.leave()
+        self._leave()
         self.ended.set()
 
 
@@ -131,3 +168,8 @@ def _send(end: _End) -> None:
             end.unsent = end.unsent[end.socket.send(end.unsent) :]
     except NOT_NOW:
         pass
+    except OSError:
+        if not end.is_database:
+            raise
+        # MariaDB has said why it closes, as for a packet that is too large: the session ends behind that.
+        end.unsent = b""

@@ -12,7 +12,7 @@ import trio
 
 from wolfscale import logs
 from wolfscale.app.proxies.client_tls import client_tls
-from wolfscale.app.proxies.leader_links import KIND, LeaderLinks
+from wolfscale.app.proxies.leader_links import KIND, LOGIN_KIND, LeaderLinks
 from wolfscale.app.proxies.leader_session import open_log
 from wolfscale.app.proxies.peer_sessions import PeerSessions, serve_passed_on
 from wolfscale.app.proxies.priority import stay_ahead
@@ -88,7 +88,7 @@ async def _run(options: WorkerOptions) -> None:
             await nursery.start(control.run)
             nursery.start_soon(leader_links.run)
             listener = Listener(
-                ControlledBackends(control, open_leader, open_own_log),
+                ControlledBackends(control, open_leader, open_own_log, leader_links.request_login),
                 bounds=Bounds(
                     replica_seconds=options.read_wait,
                     leader_seconds=options.write_wait,
@@ -152,6 +152,7 @@ async def _serve_peers(peers: socket.socket, credentials: Credentials, control: 
     reception = Reception(credentials)
     reception.handle("confirmed-session", sessions.serve_confirmed)
     reception.handle(KIND, sessions.serve_shared)
+    reception.handle(LOGIN_KIND, sessions.serve_shared)
     reception.handle("read-session", sessions.serve_reading)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(loop.run)

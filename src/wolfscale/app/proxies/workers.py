@@ -297,7 +297,7 @@ class Workers:
                 return await is_written(
                     self._log, term=int(arguments["term"]), sequence=int(arguments["sequence"])
                 )
-            case "groups_written":
+            case "groups_written" | "groups_written_by_unknown":
                 return await groups_written(
                     self._log,
                     term=int(arguments["term"]),

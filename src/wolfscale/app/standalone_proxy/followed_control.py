@@ -13,7 +13,9 @@ from wolfscale.proxy.cluster.control_stream import ControlClient
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy.errors import ControlLost
 
-_REPEATED = frozenset({"accounts", "groups_written", "ids", "is_written", "read_position"})
+_REPEATED = frozenset(
+    {"accounts", "groups_written", "groups_written_by_unknown", "ids", "is_written", "read_position"}
+)
 """Any node can answer these, and it does no harm if two do."""
 _OF_ONE_TERM = frozenset({"intent_begin", "intent_end", "spread_settings"})
 """Only the leader that they name can carry these out."""

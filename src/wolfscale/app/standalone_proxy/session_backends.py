@@ -141,6 +141,14 @@ class SessionBackends:
             raise OSError("no node of the cluster is there now")
         return await open_log(self._cluster.dialer, address, msgspec.msgpack.encode(request))
 
+    async def request_login(self, request: bytes, *, pipelined: bool) -> trio.abc.Stream | None:
+        """Ask the leader's node to log in to its MariaDB."""
+        links = self._cluster.leader_links
+        return await open_in_term(
+            self._cluster.views, lambda view: links.request_login(view, request, pipelined)
+        )
+
     async def open_leader(self, proxy_header: bytes) -> trio.abc.Stream:
         """A stream to the leader's MariaDB, which gets the PROXY header first."""
-        return await open_in_term(self._cluster.leader_links.open, self._cluster.views, proxy_header)
+        links = self._cluster.leader_links
+        return await open_in_term(self._cluster.views, lambda view: links.open(view, proxy_header))

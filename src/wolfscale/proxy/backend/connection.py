@@ -55,7 +55,7 @@ class BackendConnection:
         packets: the stream.
         tracker: follows its responses; `tracker.status` is the newest status.
         capabilities: those that hold on it.
-        connection_id: the server's id of it.
+        connection_id: the server's id of it; 0 while its login is pending on the leader's node.
         term: the term in which it was opened.
         leader: whether it is the leader's, so that it takes writes.
         applied_settings: the number of the newest entry of the session's journal that it has been told.
@@ -126,6 +126,11 @@ class BackendConnection:
     def committed_sequence(self) -> int:
         """The newest GTID sequence that the leader has said is committed, with its answers; 0: none."""
         return self._heads.committed_sequence if self._heads is not None else 0
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether the leader's node has yet to respond to its login; see `remote_login`."""
+        return not self.connection_id
 
     @property
     def in_transaction(self) -> bool:

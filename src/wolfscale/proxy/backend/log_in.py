@@ -2,7 +2,6 @@
 
 import contextlib
 import functools
-from collections.abc import Sequence
 
 import trio
 
@@ -87,14 +86,13 @@ async def log_in(
 
 
 async def log_in_again(
-    spare: Spare, credentials: Credentials, settings: Sequence[bytes] = (), *, database: bytes = b""
+    spare: Spare, credentials: Credentials, *, database: bytes = b""
 ) -> tuple[BackendConnection, bytes]:
     """Log in on a pooled connection.
 
     Args:
         spare: fits the client.
         credentials: the client's.
-        settings: commands that its session begins with.
         database: its default schema, in the client's character set; empty: none.
 
     Returns:
@@ -121,7 +119,7 @@ async def log_in_again(
         if database:
             # Not with COM_CHANGE_USER, after whose failure the server sleeps for a second.
             packets.queue(bytes((Command.INIT_DB,)) + database, sequence=0)
-        settings = (*_of_log_in(credentials.response.capabilities), *settings)
+        settings = _of_log_in(credentials.response.capabilities)
         await again.setup(settings, log_in=read_login, identity=spare.identity)
     except BaseException:
         await packets.aclose_forcefully()

@@ -1,8 +1,8 @@
-"""The pool of connections to MariaDB whose sessions have ended.
+"""The pool of connections to the MariaDB beside the node whose sessions have ended.
 
-A new connection costs a thread of the server's and the wait for its greeting, a round trip where the server
-is another node's. So an ended session's connection is reset and kept for some seconds. It serves only the
-same account from the same address, which logs in on it again (`wolfscale.mysql.session_reset`).
+A new connection costs a thread of the server's and the wait for its greeting. So an ended session's
+connection is reset and kept for some seconds. It serves only the same account from the same address, which
+logs in on it again (`wolfscale.mysql.session_reset`).
 """
 
 import math
@@ -26,18 +26,13 @@ from wolfscale.sockets import NonblockingStream
 
 MOST = 64
 """Of one worker."""
-KEPT_SECONDS = 10.0
-"""To another node's server."""
 LOCAL_SECONDS = 2.0
-"""To the one beside the node, where a new one costs less."""
+"""How long a connection is kept."""
 MOST_LOCAL = 16
-"""To that one, from one address."""
+"""From one address."""
 STEP_SECONDS = 1.0
 """Between two looks for those that nobody has taken."""
 RESET_SECONDS = 1.0
-
-_Key = tuple[bytes, bool]
-"""The client's address, and whether the server is the one beside the node."""
 
 
 class Spare(msgspec.Struct, frozen=True):
@@ -55,40 +50,35 @@ class Spare(msgspec.Struct, frozen=True):
     identity: bytes
     until: float
 
-    def fits(self, response: HandshakeResponse, *, tls: bool) -> bool:
+    def fits(self, response: HandshakeResponse) -> bool:
         """Tell whether a client has the same user name, and the options that no login can change."""
         last = self.credentials.response
         # Whether a log-in names a schema: COM_CHANGE_USER has room for one in any case.
         different = (last.capabilities ^ response.capabilities) & ~Capability.CONNECT_WITH_DB
-        return last.user == response.user and not different and self.credentials.tls == tls
+        return last.user == response.user and not different
 
 
 class SpareConnections:
     """Those of one worker.
 
-    Args:
-        keeps_local: all its sessions have the same server beside their node.
-
     Attributes:
         taken: how many have been taken over.
     """
 
-    def __init__(self, *, keeps_local: bool = False) -> None:
+    def __init__(self) -> None:
         self.taken = 0
-        self._keeps_local = keeps_local
-        self._spare: dict[_Key, deque[Spare]] = defaultdict(deque)
+        self._spare: dict[bytes, deque[Spare]] = defaultdict(deque)
         self._count = 0
         self._runs = False
 
-    async def keep(self, connection: BackendConnection, credentials: Credentials, *, local: bool) -> bool:
+    async def keep(self, connection: BackendConnection, credentials: Credentials) -> bool:
         """Reset a connection on which nothing is under way, and keep it; false: the caller must close it.
 
         Args:
             connection: the session's.
-            credentials: its client's.
-            local: the server is the one beside the node. Under TLS a connection to it is not worth keeping.
+            credentials: its client's. Under TLS a connection is not worth keeping.
         """
-        key = _host(credentials.proxy_header), local
+        key = _host(credentials.proxy_header)
         if not self._make_room(connection, credentials, key):
             return False
         # Counted while it is being reset, so that the bound holds.
@@ -103,52 +93,39 @@ class SpareConnections:
             self._count -= 1
         if ended is None or ended.is_restricted or not self._runs:
             return False
-        until = time.monotonic() + (LOCAL_SECONDS if local else KEPT_SECONDS)
+        until = time.monotonic() + LOCAL_SECONDS
         self._spare[key].append(Spare(connection, credentials, ended.identity, until))
         self._count += 1
         return True
 
-    def _make_room(self, connection: BackendConnection, credentials: Credentials, key: _Key) -> bool:
+    def _make_room(self, connection: BackendConnection, credentials: Credentials, key: bytes) -> bool:
         """Whether one can be kept; where there are too many, in place of one that its like cannot use."""
-        _, local = key
         if not self._runs or connection.closed or not connection.tracker.done:
             return False
-        if not isinstance(connection.packets.stream, NonblockingStream):
-            return False
-        if local and (not self._keeps_local or credentials.tls):
+        if not isinstance(connection.packets.stream, NonblockingStream) or credentials.tls:
             return False
         spares = self._spare.get(key, deque())
-        if self._count < MOST and not (local and len(spares) >= MOST_LOCAL):
+        if self._count < MOST and len(spares) < MOST_LOCAL:
             return True
-        if not spares or spares[0].fits(credentials.response, tls=credentials.tls):
+        if not spares or spares[0].fits(credentials.response):
             return False
         self._count -= 1
         spares.popleft().connection.close()
         return True
 
-    def take(self, credentials: Credentials, term: int) -> Spare | None:
-        """A connection to the leader of this term on which the client can log in; None: there is none."""
-        key = _host(credentials.proxy_header), False
-        return self._take(key, credentials.response, term=term, leader=True, tls=credentials.tls)
-
     def has_local(self, proxy_header: bytes) -> bool:
         """Whether `take_local` may find one."""
-        return bool(self._spare.get((_host(proxy_header), True)))
+        return bool(self._spare.get(_host(proxy_header)))
 
     def take_local(self, proxy_header: bytes, response: HandshakeResponse, view: View) -> Spare | None:
         """Take a connection to the server beside the node for a client that logs in; None: there is none."""
-        leads = view.is_leader and view.writable
-        return self._take((_host(proxy_header), True), response, term=view.term, leader=leads, tls=False)
-
-    def _take(
-        self, key: _Key, response: HandshakeResponse, *, term: int, leader: bool, tls: bool
-    ) -> Spare | None:
+        key, leads = _host(proxy_header), view.is_leader and view.writable
         found, gone = None, []
         # The newest, so that the others can go when fewer are needed.
         for spare in reversed(self._spare.get(key, ())):
-            if spare.connection.term != term or not spare.connection.is_alive():
+            if spare.connection.term != view.term or not spare.connection.is_alive():
                 gone.append(spare)
-            elif spare.connection.leader is leader and spare.fits(response, tls=tls):
+            elif spare.connection.leader is leads and spare.fits(response):
                 found = spare
                 break
         self.taken += found is not None

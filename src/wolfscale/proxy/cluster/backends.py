@@ -61,6 +61,21 @@ class Backends(Protocol):
         """
         ...
 
+    async def request_login(self, request: bytes, *, pipelined: bool) -> trio.abc.Stream | None:
+        """Ask the leader's node to log in to its MariaDB; the stream brings its response and the connection.
+
+        Args:
+            request: see `remote_login`.
+            pipelined: the caller would rather send a statement than wait for the response.
+
+        Returns:
+            None if that node takes no such request, as in older releases: see `open_leader`.
+
+        Raises:
+            OSError: the leader cannot be reached.
+        """
+        ...
+
     async def open_leader(self, proxy_header: bytes) -> trio.abc.Stream:
         """A stream to the leader's MariaDB, which gets the PROXY header first.
 

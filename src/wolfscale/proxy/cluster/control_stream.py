@@ -34,7 +34,15 @@ REQUEST_TIMEOUT_S = 10.0
 MAX_REQUESTS = 4096
 """Requests that one worker may have under way; the node reads no further until one is answered."""
 _NEED_A_LEADER = frozenset(
-    {"read_position", "is_written", "groups_written", "spread_settings", "intent_begin", "intent_end"}
+    {
+        "read_position",
+        "is_written",
+        "groups_written",
+        "groups_written_by_unknown",
+        "spread_settings",
+        "intent_begin",
+        "intent_end",
+    }
 )
 """Requests that a node which is cut off does not let wait."""
 
@@ -325,9 +333,9 @@ class ControlClient:
         self, *, term: int, thread_id: int, after: int, definition: bool
     ) -> Sequence[WrittenGroup] | None:
         """What one connection to a former leader's MariaDB has committed; see `NodeLink.groups_written`."""
-        groups = await self.request(
-            "groups_written", term=term, thread_id=thread_id, after=after, definition=definition
-        )
+        # An older node would find that connection 0 has written nothing; it refuses the other name.
+        name = "groups_written" if thread_id else "groups_written_by_unknown"
+        groups = await self.request(name, term=term, thread_id=thread_id, after=after, definition=definition)
         return msgspec.convert(groups, list[WrittenGroup] | None)
 
     async def take_ids(self, count: int) -> list[int]:

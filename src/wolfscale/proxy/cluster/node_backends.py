@@ -6,6 +6,7 @@ node's knowledge.
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from typing import TypeVar
 
 import msgspec
 import trio
@@ -15,8 +16,11 @@ from wolfscale.proxy.cluster.control_stream import ControlClient
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.sockets import open_unix_stream
 
+_StreamT = TypeVar("_StreamT")
 StreamOpener = Callable[[View, bytes], Awaitable[trio.abc.Stream]]
 """Opens a stream to a server, given the newest view and a PROXY header that the server must get first."""
+LoginRequester = Callable[[View, bytes, bool], Awaitable[trio.abc.Stream | None]]
+"""Does what `Backends.request_login` says, given the newest view."""
 
 
 async def open_local_socket(view: View, proxy_header: bytes) -> trio.abc.Stream:
@@ -33,14 +37,14 @@ async def open_local_socket(view: View, proxy_header: bytes) -> trio.abc.Stream:
     return stream
 
 
-async def open_in_term(open_leader: StreamOpener, views: Views, proxy_header: bytes) -> trio.abc.Stream:
-    """Open a stream to the leader's MariaDB, unless its term ends first.
+async def open_in_term(views: Views, open_stream: Callable[[View], Awaitable[_StreamT]]) -> _StreamT:
+    """Open a stream to the leader of the newest view, unless its term ends first.
 
     Raises:
         OSError: it has ended, or the leader cannot be reached.
     """
     with views.while_term_lasts():
-        return await open_leader(views.current, proxy_header)
+        return await open_stream(views.current)
     raise OSError("the leader has just changed")
 
 
@@ -53,11 +57,13 @@ class ControlledBackends:
         local: opens the MariaDB beside the node.
         leader: opens the leader's through a peer link.
         log: opens the node's log, asked for with an encoded `LogRequest`.
+        login: asks the leader's node for a login.
     """
 
     node: ControlClient
     leader: StreamOpener
     log: StreamOpener
+    login: LoginRequester
     local: StreamOpener = open_local_socket
 
     @property
@@ -86,6 +92,10 @@ class ControlledBackends:
         """The committed log of the node."""
         return await self.log(self.views.current, msgspec.msgpack.encode(request))
 
+    async def request_login(self, request: bytes, *, pipelined: bool) -> trio.abc.Stream | None:
+        """Ask the leader's node to log in to its MariaDB."""
+        return await open_in_term(self.views, lambda view: self.login(view, request, pipelined))
+
     async def open_leader(self, proxy_header: bytes) -> trio.abc.Stream:
         """A stream to the leader's MariaDB."""
-        return await open_in_term(self.leader, self.views, proxy_header)
+        return await open_in_term(self.views, lambda view: self.leader(view, proxy_header))

@@ -133,7 +133,7 @@ class NodeLink(Protocol):
 
         Args:
             term: that leader's.
-            thread_id: MariaDB's id of the connection.
+            thread_id: MariaDB's id of the connection; 0: it is not known, so any group may be its own.
             after: a committed GTID sequence; only what follows it counts.
             definition: it can only have written a definition (DDL).
 

@@ -173,12 +173,15 @@ class Connections:
                 return None
         return None
 
-    async def leader(self, *, rollback: bool = False, read: LeaderWait | None = None) -> BackendConnection:
+    async def leader(
+        self, *, rollback: bool = False, read: LeaderWait | None = None, pipelined: bool = False
+    ) -> BackendConnection:
         """The leader's connection, up to date with the session's state.
 
         Args:
             rollback: the statement is a ROLLBACK, which is what the loss of a transaction comes to.
             read: how to wait for a leader with a read that another server may answer.
+            pipelined: see `LeaderOpening.open_in`.
 
         Raises:
             ReplicaAvailable: one can now.
@@ -205,7 +208,7 @@ class Connections:
             raise LogInNotRepeatable
         try:
             with self.waits.interruptible("Waiting for a leader"):
-                return await self._open_leader(rollback=rollback, read=read)
+                return await self._open_leader(rollback=rollback, read=read, pipelined=pipelined)
         except ServerError as error:
             if error.errno not in LOG_IN_REFUSED:
                 raise
@@ -219,7 +222,9 @@ class Connections:
         with self.waits.interruptible("Waiting for a leader"), trio.move_on_after(patience):
             await views.changes.wait_until(lambda: not views.current.ending)
 
-    async def _open_leader(self, *, rollback: bool, read: LeaderWait | None = None) -> BackendConnection:
+    async def _open_leader(
+        self, *, rollback: bool, read: LeaderWait | None, pipelined: bool
+    ) -> BackendConnection:
         failure, full = "", False
         until = trio.current_time() + self._bounds.leader_seconds if read is None else read.until
         with trio.move_on_at(until) as scope:
@@ -240,7 +245,9 @@ class Connections:
                 if self.writer is not None:
                     await self._give_up_writer(rollback=rollback)
                 try:
-                    self.writer = await self._opening.open_in(view, self.credentials, None if read else scope)
+                    self.writer = await self._opening.open_in(
+                        view, self.credentials, None if read else scope, pipelined=pipelined
+                    )
                     self._statistics.leader_connections += 1
                     return self.writer
                 except (OSError, trio.TooSlowError, ConnectionLost, RemoteProtocolError) as error:
@@ -412,20 +419,19 @@ class Connections:
         """
         self._opening.last_insert_id = last_insert_id or self._opening.last_insert_id
         held = (self.writer is not None) + (self.reader is not None)
-        await self.aclose(spare=True, local=False)
+        await self.aclose()
         self.writer = self.reader = None
         self._statistics.released_connections += held
 
-    async def aclose(self, *, spare: bool = False, local: bool = True) -> None:
+    async def aclose(self, *, spare: bool = False) -> None:
         """Close both, politely if they live.
 
         Args:
             spare: other sessions may have them, if nothing lives on them.
-            local: also one to the server beside the node.
         """
         spare = spare and self.reusable
         for connection in (self.writer, self.reader):
             if connection is not None and not (
-                spare and await self._opening.leave(connection, self.credentials, local=local)
+                spare and await self._opening.leave(connection, self.credentials)
             ):
                 await connection.quit()

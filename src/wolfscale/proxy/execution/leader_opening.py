@@ -7,17 +7,29 @@ from collections.abc import Iterator
 import trio
 
 from wolfscale.mysql.constants import Command
-from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
+from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
-from wolfscale.proxy.backend.log_in import log_in, log_in_again
+from wolfscale.proxy.backend.log_in import log_in
+from wolfscale.proxy.backend.remote_login import LoginRefused, finish_login, login_request, pending_connection
+from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.backend.spare_connections import SpareConnections
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.bounds import Bounds
 from wolfscale.proxy.cluster.view import View
 from wolfscale.proxy.execution.telling import tell_settings
+from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.state.routing import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
+
+LOGGING_IN = "Logging in to the leader"
+"""A command waits for this when it was sent behind its connection's login."""
+
+
+def may_follow_login(statement: Statement, request: Request) -> bool:
+    """Tell whether a command needs nothing of its connection before it is sent, and can be sent again."""
+    is_text = request.command in (Command.QUERY, Command.STMT_PREPARE)
+    return is_text and not request.once and statement.relayable and statement.tables is None
 
 
 class LeaderOpening:
@@ -52,19 +64,12 @@ class LeaderOpening:
         given, gtid = connection.given_insert_id
         self.given_insert_id = given if gtid == connection.last_gtid else 0
 
-    async def leave(self, connection: BackendConnection, credentials: Credentials, *, local: bool) -> bool:
-        """Leave one of the session's connections to other sessions if nothing lives on it; say whether.
-
-        Args:
-            connection: the one.
-            credentials: the client's.
-            local: also if it is one to the server beside the node.
-        """
-        is_local = not connection.leader or self._backends.views.current.is_leader
+    async def leave(self, connection: BackendConnection, credentials: Credentials) -> bool:
+        """Pool a connection to the server beside the node if nothing lives on it; say whether."""
         return (
-            (local or not is_local)
+            (not connection.leader or self._backends.views.current.is_leader)
             and self._is_free(connection, credentials)
-            and await self._spare_connections.keep(connection, credentials, local=is_local)
+            and await self._spare_connections.keep(connection, credentials)
         )
 
     def _is_free(self, connection: BackendConnection, credentials: Credentials) -> bool:
@@ -83,7 +88,7 @@ class LeaderOpening:
             self._scope.cancel()
 
     async def open_in(
-        self, view: View, credentials: Credentials, patience: trio.CancelScope | None
+        self, view: View, credentials: Credentials, patience: trio.CancelScope | None, *, pipelined: bool
     ) -> BackendConnection:
         """Open a connection to the leader of this view, and tell it what the former one had.
 
@@ -92,26 +97,40 @@ class LeaderOpening:
             credentials: the client's.
             patience: bounds the wait for a leader, but not the wait for this session's turn while other
                 sessions reach it; None: what bounds the caller holds for that too.
+            pipelined: the caller has a statement for `finish_login`, so the connection may be a pending one.
 
         Raises:
             ConnectionLost, OSError, RemoteProtocolError, trio.TooSlowError: it is gone or leads no more.
             ServerError: it refuses the session's user or settings.
         """
         with _suspended(None if view.is_leader else patience):
-            return await self._open(view, credentials)
+            return await self._open(view, credentials, self._settings(view) if pipelined else None)
 
-    async def _open(self, view: View, credentials: Credentials) -> BackendConnection:
+    def _settings(self, view: View) -> list[bytes] | None:
+        """List the commands that restore the session; None if they cannot go with the login."""
+        journal, facts = self._journal, self._facts
+        # A leader that hands over may refuse; for the rest the responses have to be seen.
+        if view.ending or self.last_insert_id or self.given_insert_id or facts.profiles:
+            return None
+        if journal.pending_in_utf8(0, leader=True):
+            return None
+        return [*journal.pending(0, leader=True), *(facts.begin_to_repeat or facts.next_transaction)]
+
+    async def _open(
+        self, view: View, credentials: Credentials, settings: list[bytes] | None
+    ) -> BackendConnection:
         with trio.fail_after(self._bounds.open_seconds) as self._scope:
             if view.is_leader:
                 stream = await self._backends.open_local(credentials.proxy_header)
                 writer = await log_in(stream, credentials, leader=True, term=view.term)
             else:
-                writer = await self._take_spare(view, credentials) or await self._open_elsewhere(
-                    view, credentials, self._scope
-                )
+                writer = await self._open_elsewhere(view, credentials, settings, self._scope)
         if self._backends.views.current.term != view.term:
             await writer.quit()
             raise ConnectionLost("the leader changed meanwhile")
+        if writer.is_pending:
+            writer.applied_settings = self._journal.last_number
+            return writer
         try:
             if self.last_insert_id:
                 await writer.run((b"%cSET last_insert_id=%d" % (Command.QUERY, self.last_insert_id),))
@@ -128,27 +147,23 @@ class LeaderOpening:
         return writer
 
     async def _open_elsewhere(
-        self, view: View, credentials: Credentials, bound: trio.CancelScope
+        self, view: View, credentials: Credentials, settings: list[bytes] | None, bound: trio.CancelScope
     ) -> BackendConnection:
         # That has a bound of its own, from when it is this session's turn.
         bound.deadline = math.inf
-        stream = await self._backends.open_leader(credentials.proxy_header)
+        request = login_request(credentials, view.term, settings)
+        requested = await self._backends.request_login(request, pipelined=settings is not None)
+        stream = requested or await self._backends.open_leader(credentials.proxy_header)
         bound.deadline = trio.current_time() + self._bounds.open_seconds
-        return await log_in(stream, credentials, leader=True, term=view.term)
-
-    async def _take_spare(self, view: View, credentials: Credentials) -> BackendConnection | None:
-        spare = self._spare_connections.take(credentials, view.term)
-        if spare is not None:
-            # Whoever is refused on it is told why on one of its own.
-            journal = self._journal
-            known, settings = journal.last_number, journal.pending(0, leader=True)
-            if journal.pending_in_utf8(0, leader=True) or self._facts.profiles:
-                known, settings = 0, []  # `tell_settings` knows how
-            with contextlib.suppress(ConnectionLost, ServerError, RemoteProtocolError):
-                writer, _ = await log_in_again(spare, credentials, settings)
-                writer.applied_settings = known
-                return writer
-        return None
+        if requested is None:
+            return await log_in(stream, credentials, leader=True, term=view.term)
+        writer = pending_connection(stream, credentials, view.term)
+        if settings is None:
+            try:
+                await finish_login(writer)
+            except LoginRefused as refused:
+                raise refused.error or refused from None
+        return writer
 
 
 @contextlib.contextmanager

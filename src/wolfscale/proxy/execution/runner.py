@@ -18,6 +18,7 @@ from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerEr
 from wolfscale.mysql.prepared_commands import opens_cursor
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.backend.remote_login import LoginRefused, finish_login
 from wolfscale.proxy.backend.requests import CommandCutShort, NotCarriedOut, Request, TextRequest
 from wolfscale.proxy.backend.response import PartlySent, Rewriter, relay_response
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
@@ -32,6 +33,7 @@ from wolfscale.proxy.execution.earlier_answers import EarlierAnswers
 from wolfscale.proxy.execution.freshness import Freshness
 from wolfscale.proxy.execution.intent_mark import IntentMark, LeaderReplaced
 from wolfscale.proxy.execution.keeping import Keeping
+from wolfscale.proxy.execution.leader_opening import LOGGING_IN, may_follow_login
 from wolfscale.proxy.execution.lost_answers import LostAnswers
 from wolfscale.proxy.execution.outcomes import Outcomes
 from wolfscale.proxy.execution.second_runs import may_write_twice, reading_only
@@ -238,11 +240,15 @@ class Runner:
             statement = replace(statement, may_write=True)
         retry_until = trio.current_time() + self.bounds.leader_seconds
         runs_again, self.runs_again = self.runs_again, False
+        pipelined = read is None and not runs_again and may_follow_login(statement, request)
         while True:
             if self.views.current.ending and self._begins_transaction(statement):
                 await self.connections.wait_for_successor()
             term = self.views.current.term
-            writer = await self.connections.leader(rollback=statement.rollback, read=read)
+            writer = await self.connections.leader(
+                rollback=statement.rollback, read=read, pipelined=pipelined
+            )
+            pipelined = False  # a second attempt goes step by step, and so learns what was refused
             try:
                 if writer.applied_settings != self.journal.last_number:
                     await self.connections.bring_up_to_date(writer)
@@ -272,7 +278,7 @@ class Runner:
                         sql,
                         may_decline=not self.facts.dies_with_connection,
                     )
-            except LeaderReplaced:
+            except (LeaderReplaced, LoginRefused):
                 continue
             except (ConnectionLost, RemoteProtocolError) as error:
                 writer.closed = True
@@ -345,17 +351,21 @@ class Runner:
     ) -> bool:
         """Send a command and relay its response; false when it was declined and another must run it."""
         tracker, command = connection.tracker, request.command
-        self.last = connection
         connection.may_have_run_programs |= statement.kind in RUNS_PROGRAMS
         self.connections.reusable &= is_reusable_after(statement)
         connection.committed_before = self.views.progress.committed_sequence
         connection.used = monotonic()
-        if request.once:
+        if connection.is_pending:
+            with self.connections.waits.named(LOGGING_IN):
+                await finish_login(connection, payload)
+            all_sent = True
+        elif request.once:
             self.connections.passing_on = True
             with self.connections.receiving():
                 all_sent = await request.send(connection, payload)
         else:
             all_sent = await request.send(connection, payload)
+        self.last = connection
         with_cursor = opens_cursor(payload)
         tracker.begin(command, opens_cursor=with_cursor)
         rewriter = None

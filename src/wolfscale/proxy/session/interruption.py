@@ -14,6 +14,7 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.execution.connections import Connections
+from wolfscale.proxy.execution.leader_opening import LOGGING_IN
 from wolfscale.proxy.execution.waits import RECEIVING
 
 COMMIT_SECONDS = 5.0
@@ -55,11 +56,14 @@ class Interruption:
         if waits.interrupt():
             return True
         with trio.move_on_after(COMMIT_SECONDS):
-            # The leader runs it when its client has sent all of it.
-            while waits.state == RECEIVING:
-                await trio.sleep(_POLL_SECONDS)
+            # The leader runs it when its client has sent all of it, and names its connection after the login.
+            await self._until_past(RECEIVING, LOGGING_IN)
             return await self._interrupt_until_heard()
         return False
+
+    async def _until_past(self, *states: str) -> None:
+        while self._connections.waits.state in states:
+            await trio.sleep(_POLL_SECONDS)
 
     async def _interrupt_until_heard(self) -> bool:
         # MariaDB forgets a KILL QUERY that comes before it has read the command.
@@ -73,6 +77,10 @@ class Interruption:
 
     async def end(self) -> bool:
         """End the session; false: its statement has not ended within the bound, and it goes on."""
+        with trio.move_on_after(COMMIT_SECONDS) as waiting:
+            await self._until_past(LOGGING_IN)
+        if waiting.cancelled_caught:
+            return False
         self._connections.killed = True
         if self._connections.waits.end():
             with trio.move_on_after(LAST_WORD_SECONDS):

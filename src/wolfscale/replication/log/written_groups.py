@@ -32,7 +32,7 @@ async def groups_written(
     Args:
         log: of any member.
         term: the primary's, which is the server id in its GTIDs.
-        thread_id: the connection's id there.
+        thread_id: the connection's id there; 0: it is not known, so any group may be its own.
         after: a committed GTID sequence; only what follows it counts.
         definition: it can only have written a definition (DDL), which names its connection in any version.
 
@@ -51,7 +51,7 @@ async def groups_written(
             if group.gtid.server_id != term:
                 continue
             writer = thread_of_group(next(reader.bodies(group)))
-            if writer is None and not (definition and group.plain):
+            if not thread_id or (writer is None and not (definition and group.plain)):
                 return None
             if writer == thread_id and not is_uncommitted_alter(next(reader.bodies(group))):
                 bodies = group.bodies or ()

@@ -91,15 +91,6 @@ async def used_tables(query: Query, connection_id: int) -> list[tuple[str, str]]
     return [(row[5] or "", row[6] or "") for row in await _held(query, condition)]
 
 
-async def commit_blockers(query: Query) -> list[LockHolder]:
-    """Return the sessions that let nobody commit, whether anybody wants to or not.
-
-    Raises:
-        ServerError, ConnectionLost: the server did not answer.
-    """
-    return await _holders(query, f"{_BACKUP} AND l.lock_mode REGEXP 'FTWRL|_COMMIT'")
-
-
 def waits_for_session(state: str | None) -> bool:
     """Whether a session's state in the process list means that it waits for another one's lock."""
     return _WAITS_FOR_SESSION.match(state or "") is not None

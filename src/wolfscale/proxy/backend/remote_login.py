@@ -1,0 +1,247 @@
+"""A login at another node's MariaDB server, which that node runs on the proxy's behalf.
+
+The proxy sends a `LoginRequest` and may send the session's first statement right behind it. The leader's node
+logs in over its unix socket and restores the session's settings. Only then does it relay anything to MariaDB,
+so after a refusal the statement has reached no server.
+
+The request and the response are one packet each, in MessagePack. Nodes of different releases exchange them:
+fields keep their names, and new ones need defaults.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import TypeVar
+
+import msgspec
+import trio
+
+from wolfscale.mariadb_versions import OLDEST, parse_version
+from wolfscale.mysql.constants import Status
+from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
+from wolfscale.mysql.framing import pieces
+from wolfscale.mysql.handshake import HandshakeResponse
+from wolfscale.mysql.transport import PacketStream
+from wolfscale.proxy.backend.connection import RECEIVE_BYTES, BackendConnection
+from wolfscale.proxy.backend.credentials import Credentials
+from wolfscale.proxy.backend.log_in import log_in
+from wolfscale.proxy.cluster.node_backends import StreamOpener
+from wolfscale.proxy.cluster.view import View, Views
+
+TERM_SECONDS = 1.0
+"""Other nodes may hear that this one leads before this process does."""
+LOGIN_SECONDS = 10.0
+_MessageT = TypeVar("_MessageT")
+
+
+class LoginRequest(msgspec.Struct, frozen=True, kw_only=True):
+    """A proxy asks for a connection with its client's `Credentials`.
+
+    Attributes:
+        term: the only term in which the node may open it. A lost response is looked up in that term's log.
+        settings: the commands that must succeed before the statement that follows; None: none follows.
+    """
+
+    term: int
+    proxy_header: bytes
+    user: bytes
+    capabilities: int
+    collation: int
+    max_packet_bytes: int
+    attributes: Mapping[bytes, bytes]
+    sha1_password: bytes | None
+    clear_password: bytes | None
+    tls: bool
+    settings: Sequence[bytes] | None
+
+
+class Accepted(msgspec.Struct, frozen=True, kw_only=True, tag="accepted"):
+    """The connection is open; the fields are those of its `BackendConnection`."""
+
+    connection_id: int
+    server_version: str
+    status: int
+    variables: Mapping[bytes, bytes]
+
+
+class Refused(msgspec.Struct, frozen=True, kw_only=True, tag="refused"):
+    """No connection is open. The error is MariaDB's, or with `errno` 0 the node's."""
+
+    errno: int = 0
+    sqlstate: str = ""
+    message: str
+
+
+class LoginRefused(ConnectionLost):
+    """The leader's node has relayed no command, so a statement behind the request has not run.
+
+    Attributes:
+        error: MariaDB's error, if the server has refused.
+    """
+
+    def __init__(self, refused: Refused) -> None:
+        super().__init__(refused.message)
+        self.error = ServerError(refused.errno, refused.sqlstate, refused.message) if refused.errno else None
+
+
+_REQUESTS = msgspec.msgpack.Decoder(LoginRequest)
+_RESPONSES: msgspec.msgpack.Decoder[Accepted | Refused] = msgspec.msgpack.Decoder(Accepted | Refused)
+
+
+def _packet(message: LoginRequest | Accepted | Refused) -> bytes:
+    return b"".join(pieces(msgspec.msgpack.encode(message), 0))
+
+
+# The proxy's side
+
+
+def login_request(credentials: Credentials, term: int, settings: Sequence[bytes] | None) -> bytes:
+    """Build the packet of a `LoginRequest`."""
+    response = credentials.response
+    return _packet(
+        LoginRequest(
+            term=term,
+            proxy_header=credentials.proxy_header,
+            user=response.user,
+            capabilities=int(response.capabilities),
+            collation=response.collation,
+            max_packet_bytes=response.max_packet_bytes,
+            attributes=response.attributes,
+            sha1_password=credentials.sha1_password,
+            clear_password=credentials.clear_password,
+            tls=credentials.tls,
+            settings=settings,
+        )
+    )
+
+
+def pending_connection(stream: trio.abc.Stream, credentials: Credentials, term: int) -> BackendConnection:
+    """Make the connection of a stream on which the request was sent; `finish_login` must follow."""
+    return BackendConnection(
+        PacketStream(stream, receive_bytes=RECEIVE_BYTES),
+        capabilities=credentials.response.capabilities,
+        status=int(Status.AUTOCOMMIT),
+        connection_id=0,
+        term=term,
+        leader=True,
+        server_version="",
+    )
+
+
+async def finish_login(connection: BackendConnection, statement: bytes | None = None) -> None:
+    """Read the response to a pending connection's request; the connection is closed if that fails.
+
+    Args:
+        connection: its login is pending.
+        statement: a command to send first, whose response follows that of the login.
+
+    Raises:
+        LoginRefused: the statement has not run.
+        ConnectionLost, RemoteProtocolError: the statement may have run.
+    """
+    try:
+        if statement is not None:
+            try:
+                await connection.packets.command(statement)
+            except ConnectionLost as error:
+                # MariaDB begins no command before it has the last byte.
+                raise LoginRefused(Refused(message=str(error))) from error
+        response = _decoded(_RESPONSES, await connection.packets.read())
+        if isinstance(response, Refused):
+            raise LoginRefused(response)
+    except BaseException:
+        await connection.abort()
+        raise
+    connection.connection_id = response.connection_id
+    connection.server_version = response.server_version
+    connection.version = parse_version(response.server_version) or OLDEST
+    connection.tracker.status = response.status
+    connection.keep_variables(response.variables)
+
+
+# The leader's side
+
+
+async def serve_login(
+    peer: PacketStream, views: Views, open_server: StreamOpener
+) -> tuple[bytes, BackendConnection | None]:
+    """Read a proxy's request and log in for it.
+
+    Args:
+        peer: the proxy's stream; what follows the request stays unread.
+        views: tell whether this node leads.
+        open_server: opens a stream to this node's MariaDB, with a PROXY header.
+
+    Returns:
+        The packet of the response, and the connection unless the response is a refusal.
+
+    Raises:
+        ConnectionLost, RemoteProtocolError: the proxy has sent no request.
+    """
+    request = _decoded(_REQUESTS, await peer.read())
+    try:
+        with trio.fail_after(LOGIN_SECONDS):
+            connection = await _open(request, views, open_server)
+    except ServerError as error:
+        return _packet(Refused(errno=error.errno, sqlstate=error.sqlstate, message=error.message)), None
+    except trio.TooSlowError:
+        return _packet(Refused(message=f"its MariaDB did not finish a login in {LOGIN_SECONDS:g} s")), None
+    except (OSError, ConnectionLost, RemoteProtocolError) as error:
+        return _packet(Refused(message=str(error))), None
+    accepted = Accepted(
+        connection_id=connection.connection_id,
+        server_version=connection.server_version,
+        status=connection.tracker.status,
+        variables=connection.variables,
+    )
+    return _packet(accepted), connection
+
+
+async def _open(request: LoginRequest, views: Views, open_server: StreamOpener) -> BackendConnection:
+    term = request.term
+    with trio.move_on_after(TERM_SECONDS):
+        await views.changes.wait_until(lambda: _leads(views.current, term) or views.current.term > term)
+    _check_leads(views.current, term)
+    stream = await open_server(views.current, request.proxy_header)
+    connection = await log_in(stream, _credentials(request), leader=True, term=term)
+    try:
+        if request.settings is not None:
+            await connection.run(request.settings)
+            if connection.forbidden_changes:
+                raise ConnectionLost("the connection begins with a variable that no session may set")
+        _check_leads(views.current, term)
+    except BaseException:
+        await connection.quit()
+        raise
+    return connection
+
+
+def _leads(view: View, term: int) -> bool:
+    return view.is_leader and view.term == term
+
+
+def _check_leads(view: View, term: int) -> None:
+    if not _leads(view, term):
+        raise ConnectionLost(f"{view.node} does not lead in term {term}")
+
+
+def _credentials(request: LoginRequest) -> Credentials:
+    return Credentials(
+        response=HandshakeResponse(
+            capabilities=request.capabilities,
+            user=request.user,
+            max_packet_bytes=request.max_packet_bytes,
+            collation=request.collation,
+            attributes=request.attributes,
+        ),
+        sha1_password=request.sha1_password,
+        proxy_header=request.proxy_header,
+        client_capabilities=request.capabilities,
+        clear_password=request.clear_password,
+        tls=request.tls,
+    )
+
+
+def _decoded(decoder: msgspec.msgpack.Decoder[_MessageT], payload: bytes) -> _MessageT:
+    try:
+        return decoder.decode(payload)
+    except msgspec.DecodeError as error:
+        raise RemoteProtocolError(f"a malformed message of a login between nodes: {error}") from error
