@@ -48,7 +48,6 @@ from wolfscale.app.proxies.workers import Workers, bind_clients
 from wolfscale.beat import sleep_a_beat
 from wolfscale.config import Config, parse_address
 from wolfscale.errors import WolfScaleError
-from wolfscale.huge_pages import keep_in_huge_pages
 from wolfscale.node.node import Node
 from wolfscale.node.options import NodeOptions
 from wolfscale.node.storage import RaftStorage
@@ -312,7 +311,6 @@ class _Member:
         workers_scope = trio.CancelScope()
         if self._workers is not None:
             nursery.start_soon(self._run_workers, self._workers, workers_scope)
-        nursery.start_soon(keep_in_huge_pages)
         log.info(
             "started",
             node=self._node.id,

@@ -19,7 +19,6 @@ from wolfscale.app.proxies.priority import stay_ahead
 from wolfscale.app.proxies.worker_options import WorkerOptions, decoded
 from wolfscale.beat import sleep_a_beat
 from wolfscale.event_loop import EventLoop
-from wolfscale.huge_pages import keep_in_huge_pages
 from wolfscale.node.dialer import Dialer
 from wolfscale.node.reception import Reception
 from wolfscale.node.tls import CertificateFiles, Credentials
@@ -107,7 +106,6 @@ async def _run(options: WorkerOptions) -> None:
             nursery.start_soon(_report, control, listener.statistics)
             if options.max_lag:
                 nursery.start_soon(_follow_server, control.views)
-            nursery.start_soon(keep_in_huge_pages)
             nursery.start_soon(_drain_when_told, listener)
             nursery.start_soon(stay_ahead, listener.statistics)
             await listener.serve([clients])
