@@ -15,7 +15,7 @@ from wolfscale.app.proxies.client_tls import client_tls
 from wolfscale.app.proxies.leader_links import KIND, LOGIN_KIND, LeaderLinks
 from wolfscale.app.proxies.leader_session import open_log
 from wolfscale.app.proxies.peer_sessions import PeerSessions, serve_passed_on
-from wolfscale.app.proxies.priority import stay_ahead
+from wolfscale.app.proxies.priority import raise_priority
 from wolfscale.app.proxies.worker_options import WorkerOptions, decoded
 from wolfscale.beat import sleep_a_beat
 from wolfscale.event_loop import EventLoop
@@ -52,6 +52,7 @@ def main() -> None:
     )
     # What the modules have made stays: looking through it for garbage would stop all sessions for 50 ms.
     gc.freeze()
+    raise_priority()
     trio.run(_run, options)
 
 
@@ -107,7 +108,6 @@ async def _run(options: WorkerOptions) -> None:
             if options.max_lag:
                 nursery.start_soon(_follow_server, control.views)
             nursery.start_soon(_drain_when_told, listener)
-            nursery.start_soon(stay_ahead, listener.statistics)
             await listener.serve([clients])
             # The node ends this process, with other nodes' sessions, when it leads no more.
             await control.request("drained")
