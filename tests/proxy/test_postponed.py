@@ -3,7 +3,6 @@
 import functools
 import random
 import select
-from time import monotonic
 
 import pytest
 from fast_path_session import WRITE, Following, following
@@ -16,10 +15,7 @@ from wolfscale.mysql.constants import Command, Status
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import OK_HEADER, Ok, build_error, build_ok, parse_ok
 from wolfscale.proxy.backend.tracked_variables import TRACKED_VARIABLES
-from wolfscale.proxy.relay import postponed
-from wolfscale.proxy.relay.postponed import JUST_SECONDS, MOST_POSTPONED
 from wolfscale.proxy.relay.verdict import Verdict
-from wolfscale.proxy.rules.known_settings import LONGEST_BYTES
 
 servers = shared_servers
 
@@ -238,76 +234,11 @@ def test_what_follows_a_failed_begin_may_have_run_outside_a_transaction(errno: i
     assert session.writer.closed
 
 
-_NAMES = dict.fromkeys(
-    (b"character_set_client", b"character_set_connection", b"character_set_results"), b"latin1"
-)
-
-
-def _note(session: Following, sql: bytes, variables: dict[bytes, bytes]) -> None:
-    statement = session.classifier.classify(sql, session.runner.settings.mode)
-    session.classifier.settings.note(sql, statement.assignments, variables)
-
-
-@pytest.mark.parametrize("comment", [b"", b"/* app */ "])
-def test_set_that_another_session_has_had_carried_out_goes_with_the_next_statement(comment: bytes) -> None:
-    session, sql = following(_CAPABILITIES), comment + b"set session sql_mode='TRADITIONAL'"
-    session.know(WRITE, sql)
-    assert session.query(sql) is Verdict.HAND_OVER
-    _note(session, sql, {b"sql_mode": b"TRADITIONAL"})
-    assert session.query(sql) is Verdict.DONE
-    assert session.query(b"SET autocommit = 0") is Verdict.DONE
-    assert session.query(b"SET autocommit = 1") is Verdict.DONE
+def test_client_that_sets_autocommit_back_and_forth_has_its_server_told_once() -> None:
+    session = following(_CAPABILITIES)
+    session.know(WRITE, b"ROLLBACK")
+    for sql in (b"SET autocommit = 0", b"ROLLBACK", b"SET autocommit = 1", b"ROLLBACK") * 30:
+        assert session.query(sql) is Verdict.DONE
     assert session.query(WRITE) is Verdict.SEND
-    sent = (sql, b"SET autocommit=1", WRITE)
+    sent = (b"SET autocommit=1", b"ROLLBACK", WRITE)
     assert session.fast_path.data == b"".join(packet(b"\x03" + text, 0) for text in sent)
-    # Another connection is told by the journal.
-    assert session.runner.journal.pending(0, leader=False) == [b"\x03" + text for text in sent[:2]]
-    assert session.writer.variables[b"sql_mode"] == b"TRADITIONAL"
-
-
-def test_client_that_sends_nothing_but_sets_has_them_carried_out_now_and_then() -> None:
-    session, sql = following(_CAPABILITIES), b"SET time_zone = '+01:00'"
-    _note(session, sql, {b"time_zone": b"+01:00"})
-    verdicts = [session.query(sql) for _ in range(MOST_POSTPONED + 1)]
-    assert verdicts == [*[Verdict.DONE] * MOST_POSTPONED, Verdict.HAND_OVER]
-
-
-@pytest.mark.parametrize(
-    ("sql", "variables"),
-    [
-        (b"SET sql_mode = 'ANSI'", {b"sql_mode": b"REAL_AS_FLOAT,PIPES_AS_CONCAT,ANSI_QUOTES,ANSI"}),
-        (b"SET foreign_key_checks = 0", {b"foreign_key_checks": b"OFF"}),
-        (b"SET sql_log_off = 1", {}),
-        (b"SET SESSION TRANSACTION READ ONLY", {}),
-        (b"SET @a = 1", {}),
-        (b"USE mysql", {}),
-        (b"SET time_zone = '%b'" % (b"x" * LONGEST_BYTES), {b"time_zone": b"x"}),
-        # As SET GLOBAL, or the default schema, says at that moment.
-        (b"SET sql_mode = DEFAULT", {b"sql_mode": b""}),
-        (b"SET NAMES DEFAULT", _NAMES),
-        (b"SET CHARACTER SET latin1", _NAMES),
-        # It decides when the session ends, though nothing follows.
-        (b"SET wait_timeout = 2", {b"wait_timeout": b"2"}),
-        # The first session was also told what a procedure had set, or had chosen to be told less.
-        (b"SET NAMES latin1", _NAMES | {b"tx_isolation": b"SERIALIZABLE"}),
-        (b"SET NAMES latin1", {}),
-    ],
-)
-def test_set_that_may_do_something_else_the_next_time_runs_each_time(
-    sql: bytes, variables: dict[bytes, bytes]
-) -> None:
-    session = following(_CAPABILITIES)
-    _note(session, sql, variables)
-    assert session.query(sql) is Verdict.HAND_OVER
-
-
-def test_schema_of_the_log_in_is_chosen_again_at_once_but_not_later(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Later it may be gone, and a USE that fails then would take a busy session's temporary tables along."""
-    session = following(_CAPABILITIES)
-    session.runner.settings.on_schema(session.writer, b"shop")
-    for sql, verdict in ((b"use `shop`;", Verdict.DONE), (b"USE other", Verdict.HAND_OVER)):
-        session.know(sql)
-        assert session.query(sql) is verdict
-    assert session.writer.postponed == (b"\x03use `shop`;",)
-    monkeypatch.setattr(postponed, "monotonic", lambda: monotonic() + 2 * JUST_SECONDS)
-    assert session.query(b"use `shop`;") is Verdict.HAND_OVER

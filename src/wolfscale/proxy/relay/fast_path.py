@@ -182,16 +182,10 @@ class FastPath(ResponsePath):
 
     def _set(self, sql: bytes) -> Verdict:
         destinations = self._destinations
-        connection = destinations.writer or destinations.reader
-        if connection is None or destinations.texts is NO_TEXTS:
+        connection = destinations.writer
+        if connection is None or destinations.texts is NO_TEXTS or len(sql) >= LONGEST_SET_BYTES:
             return HAND_OVER
-        ok, known = None, self._classifier.settings.find(sql)
-        if known is not None:
-            ok = self._postponing.repeat(connection, sql, known)
-        elif sql[:3].upper() == b"USE":
-            ok = self._postponing.use(connection, sql)
-        elif destinations.writer is not None and len(sql) < LONGEST_SET_BYTES:
-            ok = self._postponing.set_autocommit(destinations.writer, sql)
+        ok = self._postponing.set_autocommit(connection, sql)
         if ok is None:
             return HAND_OVER
         self._seen = None

@@ -1,13 +1,11 @@
 """Statements whose answer is known before they run: a server gets them with the session's next command.
 
 BEGIN and SET autocommit stand around each transaction of most applications, and pools send a ROLLBACK at the
-end. Each would be a journey to the leader by itself. What drivers and frameworks SET at the beginning of each
-connection is known from other sessions.
+end. Each would be a journey to the leader by itself.
 """
 
 import functools
 import re
-from time import monotonic
 
 from wolfscale.mysql.constants import Capability, Command, Status
 from wolfscale.mysql.framing import packet, read_header
@@ -15,7 +13,6 @@ from wolfscale.mysql.results import OK_HEADER, Ok, build_ok, parse_error
 from wolfscale.mysql.session_track import SessionChanges, build_session_changes
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.execution.runner import Runner
-from wolfscale.proxy.rules.known_settings import KnownSetting
 from wolfscale.proxy.rules.statement import Effect, Statement
 from wolfscale.proxy.sql.set_statement import Assignment, Scope
 
@@ -27,14 +24,9 @@ _sets_autocommit = re.compile(
     rb"\s*+SET\s++(?:SESSION\s++|@@(?:SESSION\.)?+)?+AUTOCOMMIT\s*+=\s*+(?:(1|ON|TRUE)|0|OFF|FALSE)\s*+",
     re.IGNORECASE,
 ).fullmatch
-_uses = re.compile(rb"\s*+USE\s*+(`?+)(\w++)\1\s*+;?+\s*+", re.IGNORECASE).fullmatch
 _QUERY = bytes((Command.QUERY,))
 _SETS_AUTOCOMMIT = _QUERY + b"SET autocommit="
 _AUTOCOMMIT = Assignment(scope=Scope.SESSION, name="AUTOCOMMIT", constant=True)
-JUST_SECONDS = 1.0
-"""For so long after a session has begun, the schema that it began in is taken to be there."""
-MOST_POSTPONED = 20
-"""Of one connection: a client may send nothing but SETs."""
 _AUTOCOMMIT_BIT = int(Status.AUTOCOMMIT)
 _STATE_CHANGED = int(Status.SESSION_STATE_CHANGED)
 _TABLE_LOCKS = int(Effect.TABLE_LOCKS)
@@ -46,7 +38,6 @@ class Postponing:
     """Answers such statements of one session in its server's place."""
 
     __slots__ = (
-        "_began",
         "_capabilities",
         "_ending",
         "_facts",
@@ -56,7 +47,6 @@ class Postponing:
     )
 
     def __init__(self, runner: Runner, client_capabilities: int) -> None:
-        self._began = monotonic()
         self._ending = b""
         """The newest end of a transaction that was postponed."""
         self._runner = runner
@@ -108,30 +98,6 @@ class Postponing:
         changes = SessionChanges(variables={b"autocommit": b"ON" if on else b"OFF"})
         return self._ok(writer, build_session_changes(changes))
 
-    def repeat(self, connection: BackendConnection, sql: bytes, known: KnownSetting) -> bytes | None:
-        """The same for a SET that other sessions have had carried out."""
-        settings = self._runner.settings
-        if not settings.mode.backslash_escapes or settings.mode.ansi_quotes:
-            return None  # the status of its answer tells of the mode before
-        if not self._is_possible(connection) or self._is_told_otherwise():
-            return None
-        settings.on_repeated(connection, sql, known)
-        connection.postponed += (_QUERY + sql,)
-        return self._ok(connection, known.session_data)
-
-    def use(self, connection: BackendConnection, sql: bytes) -> bytes | None:
-        """The same for a USE of the schema that the client has, as some frameworks say after their log-in.
-
-        Later that schema may be gone, which its server has to say.
-        """
-        match = _uses(sql)
-        if match is None or match[2] != self._journal.schema or not self._is_possible(connection):
-            return None
-        if monotonic() - self._began > JUST_SECONDS:
-            return None
-        connection.postponed += (_QUERY + sql,)
-        return self._ok(connection, build_session_changes(SessionChanges(schema=match[2])))
-
     def _is_told_otherwise(self) -> bool:
         """Whether the client has chosen itself of which variables it is told."""
         return self._is_told_of_sessions and self._journal.sets(_TRACKS_VARIABLES)
@@ -141,7 +107,7 @@ class Postponing:
         facts = self._facts
         if not facts.autocommit and writer.tracker.error is not None:
             return False  # a transaction may have begun with it, which errors do not tell
-        return len(writer.postponed) < MOST_POSTPONED and not (
+        return not (
             facts.in_transaction
             or facts.local_transaction
             or facts.next_transaction

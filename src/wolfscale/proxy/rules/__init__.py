@@ -3,7 +3,6 @@
 | module | what it has |
 |---|---|
 | `classifier`, `digest` | `Classifier`: a cache of what is known of texts, by their digests |
-| `known_settings` | what is known of whole texts: SETs that sessions repeat |
 | `judge`, `statement` | on a miss: from a text's tokens to a `Statement` |
 | `definitions` | what CREATE, ALTER and DROP leave behind |
 | `queries` | which queries are plain reads |

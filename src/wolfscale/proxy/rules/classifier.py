@@ -6,7 +6,6 @@ import trio
 
 from wolfscale.proxy.rules.digest import LONGEST_DIGESTED_BYTES, Digests
 from wolfscale.proxy.rules.judge import classify_tokens
-from wolfscale.proxy.rules.known_settings import KnownSettings
 from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.sql.lexer import LexerMode, decode_sql, is_multibyte_unsafe, tokenize
 
@@ -21,7 +20,6 @@ class Classifier:
     Attributes:
         hits: how many came from the cache.
         misses: how many did not.
-        settings: what is known of SETs.
     """
 
     def __init__(self, *, node_account: str = "", entries: int = CACHE_ENTRIES) -> None:
@@ -33,7 +31,6 @@ class Classifier:
         """
         self.hits = 0
         self.misses = 0
-        self.settings = KnownSettings()
         self._node_account = node_account
         self._entries = entries
         self._digests: dict[tuple[LexerMode, bool], Digests] = {}

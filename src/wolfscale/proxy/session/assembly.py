@@ -111,7 +111,6 @@ def assemble(
         statistics=statistics,
         acknowledged=worker.acknowledged,
     )
-    runner.settings.on_set = classifier.settings.note
     runner.settings.on_schema(logged_in.connection, logged_in.database)
     executor = Executor(runner)
     prepared = PreparedStatements(executor, runner)

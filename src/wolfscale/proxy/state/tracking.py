@@ -2,7 +2,7 @@
 
 import contextlib
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 
 from wolfscale.mariadb_versions import TRANSACTION_VARIABLES, Version, parse_version
 from wolfscale.mysql.constants import Command, Status
@@ -10,7 +10,6 @@ from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.tracked_variables import KEEP_TRACKING, MISREPORTED_VARIABLES
-from wolfscale.proxy.rules.known_settings import KnownSetting
 from wolfscale.proxy.rules.refusals import WATCHED_VARIABLES
 from wolfscale.proxy.rules.replica_safe import SYSTEM_SCHEMAS
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement, leaves_next_transaction
@@ -23,7 +22,6 @@ from wolfscale.proxy.state.routing import REPEATABLE_READ, RoutingFacts
 from wolfscale.proxy.state.settings_journal import ONE_SHOT_VARIABLES, SettingsJournal, names_of
 from wolfscale.proxy.state.user_variable_values import KEPT_BYTES
 
-OnSet = Callable[[bytes, tuple[Assignment, ...], Mapping[bytes, bytes]], None]
 LONGEST_LITERALS_BYTES = 2 * KEPT_BYTES
 """A longer SET gives variables more than is kept of them, which their server tells without the values."""
 _AUTOCOMMIT = int(Status.AUTOCOMMIT)
@@ -72,7 +70,6 @@ class SettingsTracker:
         loses_table_options: its sql_mode has SHOW CREATE TABLE leave something out.
         engine: its default_storage_engine, if replicas may have another one, else "".
         on_counts: gets FOUND_ROWS() and ROW_COUNT() where a question of the proxy's own has changed them.
-        on_set: gets what was told of a SET of constants that has caused no warning.
     """
 
     def __init__(self, journal: SettingsJournal, facts: RoutingFacts, first: BackendConnection) -> None:
@@ -82,7 +79,6 @@ class SettingsTracker:
         self.loses_table_options = False
         self.engine = ""
         self.on_counts: Callable[[bytes | None, bytes | None], None] = lambda _found, _changed: None
-        self.on_set: OnSet = lambda _sql, _assignments, _variables: None
         self.mode = LexerMode(server_version=version_number(first.server_version))
         self._first_engine = _engine_of(first)
         self.on_new_session(first)
@@ -107,8 +103,6 @@ class SettingsTracker:
             if changes.schema is not None:
                 self.on_schema(connection, changes.schema)
             variables = connection.note_changes(_passing(statement))
-            if done and statement.kind is Kind.SETTINGS and not connection.tracker.warnings:
-                self.on_set(sql, statement.assignments, variables)
             if b"autocommit" in variables and _may_set_misreported(connection, statement):
                 misreported, found_rows, row_count = await connection.ask_misreported()
                 variables |= misreported
@@ -290,14 +284,6 @@ class SettingsTracker:
         """The connection has this role now, in UTF-8; None: none."""
         self.journal.add_role(role)
         connection.applied_settings = self.journal.last_number
-
-    def on_repeated(self, connection: BackendConnection, sql: bytes, known: KnownSetting) -> None:
-        """The connection will have carried out a known SET before anything else."""
-        self.journal.add_settings(known.assignments, sql)
-        connection.applied_settings = self.journal.last_number
-        connection.keep_variables(known.variables)
-        if _OWN_VARIABLES & known.variables.keys():
-            self.on_variables(connection)
 
     def on_new_session(self, connection: BackendConnection) -> None:
         """Take over what holds on a connection whose session has just begun, or begun anew."""
