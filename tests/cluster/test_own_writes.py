@@ -94,7 +94,7 @@ async def _selects(cluster: ClusterUnderTest, node: int) -> int:
 
 
 async def test_what_an_import_has_made_is_there_at_once_through_the_same_follower(cluster):
-    """Its node is a standby by then, and hears of commits later than the client."""
+    """Its node hears of commits later than the client."""
     leader = await cluster.wait_writable()
     await cluster.on_writable([TABLE])
     await cluster.wait_level()

@@ -52,25 +52,9 @@ def test_proposal_reaches_every_log_and_is_committed_everywhere() -> None:
         assert cluster.raft(id).commit_index == 3
 
 
-def test_deferred_commit_is_told_with_the_next_append_or_on_request() -> None:
-    cluster = a_cluster()
-    cluster.raft(N1).defers_commits = True
-    cluster.propose(N1, b"a")
-    cluster.deliver_all()
-    assert cluster.raft(N1).commit_index == 2
-    assert {cluster.raft(id).commit_index for id in (N2, N3)} == {1}
-    cluster.propose(N1, b"b")
-    cluster.deliver_all()
-    assert {cluster.raft(id).commit_index for id in (N2, N3)} == {2}
-    cluster.act(N1, lambda raft: raft.tell_commits())
-    cluster.deliver_all()
-    assert {cluster.raft(id).commit_index for id in (N2, N3)} == {3}
-
-
-def test_deferred_commit_that_nothing_follows_is_told_at_once_if_wanted() -> None:
+def test_commit_gets_a_message_of_its_own_only_when_nothing_follows() -> None:
     cluster = a_cluster()
     leader = cluster.raft(N1)
-    leader.defers_commits = leader.tells_last_commit = True
     cluster.propose(N1, b"a")
     carry(cluster, Append)
     cluster.propose(N1, b"b")
@@ -80,20 +64,6 @@ def test_deferred_commit_that_nothing_follows_is_told_at_once_if_wanted() -> Non
     assert {cluster.raft(id).commit_index for id in (N2, N3)} == {1}
     cluster.deliver_all()
     assert {cluster.raft(id).commit_index for id in cluster.members} == {3}
-
-
-def test_last_commit_is_not_told_to_a_standby_until_it_is_none() -> None:
-    cluster = a_cluster()
-    leader = cluster.raft(N1)
-    leader.defers_commits = leader.tells_last_commit = True
-    leader.sparing.allow(frozenset({N2}))
-    cluster.propose(N1, b"a")
-    cluster.deliver_all()
-    assert [cluster.raft(id).commit_index for id in (N2, N3)] == [1, 2]
-    leader.sparing.allow(frozenset())
-    cluster.tick(N1)
-    cluster.deliver_all()
-    assert cluster.raft(N2).commit_index == 2
 
 
 def test_commit_index_alone_is_answered_with_the_next_tick() -> None:

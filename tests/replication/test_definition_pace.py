@@ -3,9 +3,7 @@
 import pytest
 import trio
 
-from wolfscale.mysql.binlog.events import Statement
 from wolfscale.replication.lifecycle.definition_pace import LONGEST_SECONDS, MOST_WAITING, DefinitionPace
-from wolfscale.replication.mariadb.demand import BURST_GROUPS
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import MemberNotice
 from wolfscale.replication.members.steps import DatabaseState
@@ -68,23 +66,3 @@ async def test_definitions_of_a_lone_server_do_not_wait() -> None:
     followers = Followers()
     followers.settled.clear()
     assert await followers.define(10 * MOST_WAITING) == 0
-
-
-@pytest.mark.autojump
-async def test_followers_hear_at_once_of_all_but_the_tables_of_a_long_burst() -> None:
-    pace, told = Followers().pace, []
-
-    def is_told(sql: str) -> bool:
-        told.clear()
-        pace.note(1, Statement(database="", sql=sql))
-        return bool(told)
-
-    table = "CREATE TABLE t (a INT)"
-    with pace.changes.calling(lambda: told.append(True)):
-        assert [is_told(table) for _ in range(BURST_GROUPS + 1)] == [*[True] * BURST_GROUPS, False]
-        assert not is_told("create unique index i on t (a)")
-        assert all(
-            map(is_told, ("CREATE USER u", "GRANT CREATE TABLESPACE ON *.* TO u", "CREATE DATABASE d"))
-        )
-        await trio.sleep(1)
-        assert is_told(table)

@@ -470,7 +470,8 @@ async def test_what_is_committed_while_a_definition_is_settled_has_the_next_turn
         log.commit()
         feed.demand.renew()
         await client.data_events(2)
-        feed.demand.end()
+        while feed.demand.lasts:
+            await trio.sleep(0.05)
         append_group(log, 3, plain=False)
         log.commit()
         hooks.settle(2)

@@ -31,7 +31,6 @@ from wolfscale.app.node.partitions import Partitions
 from wolfscale.app.node.preferred_leader import keep_preferred_leader
 from wolfscale.app.node.removal import Removals, RemovedFromCluster
 from wolfscale.app.node.retention import keep_log_short
-from wolfscale.app.node.standby import announce_standby, hurry_definitions, spare_standbys
 from wolfscale.app.node.stored_programs import watch_programs
 from wolfscale.app.node.switch_over import SwitchOvers
 from wolfscale.app.observation.metrics.registry import build_registry
@@ -42,6 +41,7 @@ from wolfscale.app.proxies.global_settings import GlobalSettingCalls
 from wolfscale.app.proxies.handover import Handover
 from wolfscale.app.proxies.intent_calls import IntentCalls
 from wolfscale.app.proxies.node_questions import NodeQuestions
+from wolfscale.app.proxies.peer_sessions import PeerSessions
 from wolfscale.app.proxies.session_calls import SessionCalls
 from wolfscale.app.proxies.views import ViewPublisher
 from wolfscale.app.proxies.workers import Workers, bind_clients
@@ -210,12 +210,13 @@ class _Member:
                     handover=Handover(node),
                 )
                 node.handle_stream("watch", self._workers.watch)
-            streams = PeerStreams(node, parts.database, parts.lifecycle, publisher.views)
+            streams = PeerStreams(node, parts.database, parts.lifecycle)
             node.handle_stream("clone", streams.serve_clone)
             node.handle_stream("binlog", streams.serve_binlog)
-            node.handle_stream("session", streams.serve_session)
-            node.handle_stream("confirmed-session", streams.serve_confirmed_session)
-            node.handle_stream("read-session", streams.serve_read_session)
+            sessions = PeerSessions(node.loop, publisher.views)
+            node.handle_stream("session", sessions.serve_unconfirmed)
+            node.handle_stream("confirmed-session", sessions.serve_confirmed)
+            node.handle_stream("read-session", sessions.serve_reading)
 
     async def run(self) -> int:
         """Run everything until a signal, a failure or this node's removal, then stop it in order.
@@ -285,15 +286,6 @@ class _Member:
                 self._parts.lifecycle.changes,
             )
             nursery.start_soon(self._keep_log_short, self._parts.lifecycle)
-            nursery.start_soon(spare_standbys, self._node)
-            nursery.start_soon(hurry_definitions, self._node, self._parts.lifecycle.definitions.changes)
-            nursery.start_soon(
-                announce_standby,
-                self._parts.lifecycle,
-                self._announcement,
-                self._publisher.is_used,
-                self._publisher.local_reads.changes,
-            )
             nursery.start_soon(
                 functools.partial(
                     keep_preferred_leader,

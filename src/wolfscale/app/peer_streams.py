@@ -1,19 +1,16 @@
-"""What other nodes open streams to this one for: copies of its data, and sessions on its MariaDB."""
+"""What other nodes open streams to this one for: copies of its data, and its log."""
 
 import msgspec
 import trio
 
 from wolfscale import logs
-from wolfscale.app.proxies.peer_sessions import PeerSessions
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.log_request import LogRequest
 from wolfscale.node.node import Node
-from wolfscale.proxy.cluster.view import Views
 from wolfscale.replication.feed.outside import OutsideReplicas
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.recovery.clone import AFTER_CHECKPOINT, serve_clone
-from wolfscale.sockets import NonblockingStream
 
 log = logs.logger("wolfscale.app.member")
 
@@ -25,14 +22,12 @@ class PeerStreams:
         node: whose peers open them.
         database: the server beside it.
         lifecycle: the server's.
-        views: who leads, and what is committed before MariaDB may say so.
     """
 
-    def __init__(self, node: Node, database: Database, lifecycle: Lifecycle, views: Views) -> None:
+    def __init__(self, node: Node, database: Database, lifecycle: Lifecycle) -> None:
         self._node = node
         self._database = database
         self._lifecycle = lifecycle
-        self._sessions = PeerSessions(node.loop, views)
         self._outside_replicas = OutsideReplicas(node.log)
 
     async def serve_clone(self, _kind: str, header: bytes, stream: trio.abc.Stream) -> None:
@@ -50,22 +45,6 @@ class PeerStreams:
             self._lifecycle.statistics.clones_given += 1
         except (WolfScaleError, OSError, trio.BrokenResourceError) as error:
             log.warning("a clone for a peer failed", reason=str(error))
-
-    async def serve_session(self, kind: str, header: bytes, stream: NonblockingStream) -> None:
-        """A session on the leader's MariaDB, which is this one, for an older proxy."""
-        # It lets no commit through before its own node has heard of it.
-        with self._node.hurrying_commits():
-            await self._sessions.serve_unconfirmed(kind, header, stream)
-
-    async def serve_confirmed_session(self, kind: str, header: bytes, stream: NonblockingStream) -> None:
-        """Likewise, for a proxy that takes this node's word for what is committed."""
-        # A read behind a write waits until the peer's MariaDB has applied it.
-        with self._node.hurrying_commits(last=True):
-            await self._sessions.serve_confirmed(kind, header, stream)
-
-    async def serve_read_session(self, kind: str, header: bytes, stream: NonblockingStream) -> None:
-        """A session that reads on this node's MariaDB."""
-        await self._sessions.serve_reading(kind, header, stream)
 
     async def serve_binlog(self, _kind: str, header: bytes, stream: trio.abc.Stream) -> None:
         """The committed log, for a replica outside the cluster that has come to one of the proxies."""

@@ -7,8 +7,7 @@ gather until the next heartbeat.
 
 import contextlib
 import random
-from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from math import inf
 from time import monotonic
@@ -108,7 +107,6 @@ class Driver:
         self._role = (self.raft.is_leader, self.raft.term)
         self._scope = trio.CancelScope()
         self._running = self._stopped = False
-        self._hurrying = Counter[bool]()
         self._ticked_index = self._told_index = Index(0)
         self._told_own: tuple[Term, bool, Index] | None = None
         self._tell_at = float("-inf")
@@ -207,16 +205,13 @@ class Driver:
         return await outcome.wait()
 
     def _new_raft(self) -> Raft:
-        raft = Raft(
+        return Raft(
             config=self._config,
             log=self.storage,
             hard_state=self.storage.hard_state,
             random=random.Random(),
             memberships=self.storage.memberships(),
         )
-        raft.defers_commits = True
-        raft.reports_commits = False
-        return raft
 
     async def install(self, base: LogBase) -> None:
         """Begin a log after a base, durably, before `run`; whatever the log held is dropped."""
@@ -305,36 +300,6 @@ class Driver:
                     break
                 self.raft.tick()
 
-    @contextlib.contextmanager
-    def hurrying_commits(self, *, last: bool = False) -> Iterator[None]:
-        """While this lasts, followers hear of each commit at once: somebody waits for it there.
-
-        Args:
-            last: only of one that no append follows.
-        """
-        self._count_hurrying(last, 1)
-        try:
-            yield
-        finally:
-            self._count_hurrying(last, -1)
-
-    def _count_hurrying(self, last: bool, change: int) -> None:
-        self._hurrying[last] += change
-        self.raft.defers_commits = not self._hurrying[False]
-        self.raft.tells_last_commit = self._hurrying[True] > 0
-
-    def set_standbys(self, standbys: frozenset[NodeId]) -> None:
-        """Nobody waits for the log at these followers; see `Sparing`."""
-        if standbys != self.raft.sparing.standbys:
-            self.raft.sparing.allow(standbys)
-            self._mark()
-
-    def tell_everybody(self) -> None:
-        """Have all followers sent what they lack and what is committed, standbys too, without a tick."""
-        self.raft.sparing.end()
-        self.raft.tell_commits()
-        self._mark()
-
     def _tick(self) -> None:
         """Give those that are due: before an input, which is not to look older than it is."""
         now = monotonic()
@@ -347,11 +312,9 @@ class Driver:
         self._tell_of_commits()
 
     def _tell_of_commits(self) -> None:
-        """At each tick to the followers. To tasks seldom, unless the commits have ended or are Raft's own."""
+        """Wake the tasks that watch the node: seldom under load, unless Raft's own entries are committed."""
         raft, commit_index = self.raft, self.commit_index
         moved, self._ticked_index = commit_index > self._ticked_index, commit_index
-        if moved:
-            raft.tell_commits()
         if commit_index == self._told_index:
             return
         own = raft.term, raft.term_start_committed, min(raft.membership_index, commit_index)
@@ -371,22 +334,17 @@ class Driver:
             return
         self._passing = True
         try:
-            disk, sparing = self._disk, self.raft.sparing
+            disk = self._disk
             if not disk.tells:
                 disk.collect()
             self._tick()
             self._advance()
-            # Only now: what has been committed in this very pass is not overdue.
-            if sparing.spared and self._pending.overdue_at <= monotonic():
-                sparing.end()
-                self._advance()
             if disk.tells != (self.writer.behind or self.raft.awaits_disk):
                 disk.tells = not disk.tells
                 if disk.tells and disk.collect():
                     self._advance()
             is_idle = self.raft.last_index == self._told_index and not self.writer.busy
-            tick_at = self._ticker.put_off(self.raft.quiet_ticks if is_idle else 0)
-            self._loop.due_at = min(tick_at, self._pending.overdue_at) if sparing.spared else tick_at
+            self._loop.due_at = self._ticker.put_off(self.raft.quiet_ticks if is_idle else 0)
         finally:
             self._passing = False
 

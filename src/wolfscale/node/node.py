@@ -2,7 +2,6 @@
 
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import AbstractContextManager
 from types import MappingProxyType
 
 import msgspec
@@ -81,6 +80,7 @@ class Node:
                 id=identity.id,
                 election_ticks=options.election_ticks,
                 heartbeat_ticks=TICKS_PER_HEARTBEAT,
+                reports_commits=False,
             ),
             storage=storage,
             tick_interval=options.tick_interval,
@@ -244,18 +244,6 @@ class Node:
     async def wait_committed(self, index: int, term: int) -> None:
         """Wait until an entry is committed; see `Driver.wait_committed`."""
         await self._driver.wait_committed(index, term)
-
-    def hurrying_commits(self, *, last: bool = False) -> AbstractContextManager[None]:
-        """While this lasts, a leader's followers hear of each commit at once; see `Driver`."""
-        return self._driver.hurrying_commits(last=last)
-
-    def tell_everybody(self) -> None:
-        """See `Driver.tell_everybody`."""
-        self._driver.tell_everybody()
-
-    def set_standbys(self, standbys: frozenset[NodeId]) -> None:
-        """Name the followers that may get the log in batches while commits do not wait for them."""
-        self._driver.set_standbys(standbys)
 
     async def read_index(self, *, timeout: float = 10.0) -> Index:
         """An index that covers everything acknowledged before the call, confirmed by a majority.

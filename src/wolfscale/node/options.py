@@ -12,7 +12,7 @@ from wolfscale.node.tls import CertificateFiles
 from wolfscale.raft.types import Suffrage
 
 TICKS_PER_HEARTBEAT = 5
-"""Fine enough for elections, and for telling standbys of commits."""
+"""Fine enough for elections."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -86,15 +86,6 @@ class Raft:
         self._told_hard_state = hard_state
         self._told_commit = self._state.commit_index
         self._told_role = self._role_summary()
-        self.defers_commits = False
-        """A leader tells of a commit with the next append, or when `tell_commits` was called; not at once."""
-        self.tells_last_commit = False
-        """It tells at once all the same when the log holds nothing that is not committed; not standbys."""
-        self.reports_commits = True
-        """A commit index that has moved makes a Ready of its own; else the owner looks at it."""
-        self.sparing = self._state.sparing
-        """Whom a leader may leave out until the next tick."""
-        self._tells_commits = False
 
     # Inputs
 
@@ -193,7 +184,6 @@ class Raft:
 
     def link_lost(self, peer: NodeId) -> None:
         """A peer's link was reset. If it leads, do not wait for its silence to prove what that says."""
-        self.sparing.end()
         if peer == self._state.leader and peer != self._state.id:
             self._election.leader_lost()
 
@@ -204,10 +194,6 @@ class Raft:
         else:
             self._following.link_up()
             self._election.link_up(peer)
-
-    def tell_commits(self) -> None:
-        """Tell the followers now what is committed."""
-        self._tells_commits = True
 
     def persisted(self, number: int) -> None:
         """The Readys up to this number are durable."""
@@ -232,9 +218,7 @@ class Raft:
         """
         state, log = self._state, self._state.log
         if self._leadership is not None:
-            defers = self.defers_commits and not self._tells_commits
-            self._leadership.flush(defers_commits=defers, tells_last_commit=self.tells_last_commit)
-        self._tells_commits = False
+            self._leadership.flush()
         hard_state = state.hard_state if state.hard_state is not self._told_hard_state else None
         role = self._role_summary()
         if not (
@@ -243,7 +227,7 @@ class Raft:
             or state.messages
             or state.after_persist
             or state.reads
-            or (self.reports_commits and state.commit_index != self._told_commit)
+            or (state.config.reports_commits and state.commit_index != self._told_commit)
             or role != self._told_role
         ):
             return None

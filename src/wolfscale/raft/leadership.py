@@ -157,15 +157,14 @@ class Leadership:
         for progress in self._voting:
             progress.votes = True
         self._is_witness = state.is_witness
-        state.sparing.end()
 
     # Time
 
     @property
     def quiet_ticks(self) -> int:
-        """Those before the next heartbeat, unless a hand-over or a spared member waits for one."""
+        """Those before the next heartbeat, unless a hand-over waits for one."""
         state = self._state
-        if self.transfer_to is not None or state.sparing.spared:
+        if self.transfer_to is not None:
             return 0
         return state.config.heartbeat_ticks - self._heartbeat_elapsed - 1
 
@@ -174,11 +173,9 @@ class Leadership:
         state = self._state
         if not self._hears_majority():
             return False
-        state.sparing.is_due = True
         self._heartbeat_elapsed += 1
         if self._heartbeat_elapsed >= state.config.heartbeat_ticks:
             self._heartbeat_elapsed = 0
-            state.sparing.end()
             self._send_heartbeats()
             for peer in self._progress:
                 self._maybe_hand_over(peer)
@@ -252,7 +249,6 @@ class Leadership:
         state, index = self._state, self._majority_index()
         if index > state.commit_index and index >= self.term_start:
             had_term_start = self.term_start_committed
-            state.sparing.on_commit(self._progress, state.commit_index, index, state.log.last_index)
             state.commit(index)
             if not had_term_start:
                 self._reads.term_committed(index)
@@ -307,30 +303,24 @@ class Leadership:
 
     # Sending
 
-    def flush(self, *, defers_commits: bool = False, tells_last_commit: bool = False) -> None:
-        """Send each member what it lacks and its window lets through, and the commit index when it moved.
+    def flush(self) -> None:
+        """Send each member the entries that it lacks, as far as its window allows.
 
-        Args:
-            defers_commits: send no message for the commit index alone.
-            tells_last_commit: send one all the same when nothing is left to commit, but not to standbys.
+        The commit index travels with the next Append. It gets a message of its own only when the whole log is
+        committed, since no further commit will bring it then.
         """
-        state, log, sparing = self._state, self._state.log, self._state.sparing
+        state, log = self._state, self._state.log
         if self._reads.begin_round():
-            # Who has asked will wait for its own log to get there.
-            sparing.end()
             self._send_heartbeats()
             self._release_reads()
         base_index, commit_index = log.base.index, state.commit_index
-        is_last = tells_last_commit and commit_index == log.last_index
+        is_last = commit_index == log.last_index
         for id, progress in self._progress.items():
-            if id in sparing.spared and id != self.transfer_to and not sparing.is_due:
-                continue
             last_index = log.last_index if progress.votes else commit_index
             if progress.next_index <= base_index and progress.stream is not Stream.INSTALL:
                 progress.need_base()
             if progress.stream is Stream.REPLICATE:
-                tells = not defers_commits or (is_last and id not in sparing.standbys)
-                is_owed = progress.nudged or (tells and progress.sent_commit < commit_index)
+                is_owed = progress.nudged or (is_last and progress.sent_commit < commit_index)
                 if is_owed or progress.next_index <= last_index:
                     self._stream_to(id, progress, last_index, is_owed=is_owed)
             elif progress.paused:
@@ -339,8 +329,6 @@ class Leadership:
                 self._send_base(id, progress)
             else:
                 self._send_append(id, progress, last_index)
-        if sparing.is_due:
-            sparing.on_sent(self._progress)
         self._shared.clear()
 
     def _stream_to(self, id: NodeId, progress: Progress, last_index: Index, *, is_owed: bool) -> None:

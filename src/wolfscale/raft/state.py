@@ -6,7 +6,6 @@ from wolfscale.errors import InvariantError
 from wolfscale.raft.log import RaftLog
 from wolfscale.raft.membership import MembershipHistory
 from wolfscale.raft.messages import Message
-from wolfscale.raft.sparing import Sparing
 from wolfscale.raft.types import (
     HardState,
     Index,
@@ -37,7 +36,6 @@ class State:
         "random",
         "reads",
         "role",
-        "sparing",
     )
 
     def __init__(
@@ -63,7 +61,6 @@ class State:
         self.after_persist: list[tuple[NodeId, Message]] = []
         self.reads: list[tuple[bytes, Index]] = []
         self.ignored_messages = 0
-        self.sparing = Sparing()
 
     @property
     def term(self) -> Term:

@@ -149,6 +149,8 @@ class RaftConfig:
     """Data sent to one follower and not yet acknowledged; beyond it the leader waits."""
     max_inflight_messages: int = 64
     """Appends sent to one follower and not yet acknowledged."""
+    reports_commits: bool = True
+    """Whether a new commit index alone makes a Ready. If not, the owner reads `Raft.commit_index`."""
 
     def __post_init__(self) -> None:
         if not 1 <= self.heartbeat_ticks < self.election_ticks:

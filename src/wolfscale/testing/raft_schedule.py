@@ -175,8 +175,6 @@ class Schedule:
     def _propose(self) -> None:
         id = self._any_leader()
         if id is not None:
-            if self.seed % 2:
-                self.cluster.raft(id).sparing.allow(frozenset(self.cluster.members))
             for _ in range(self._random.randrange(1, 4)):
                 self._proposals += 1
                 self.cluster.propose(id, b"event-%d" % self._proposals)

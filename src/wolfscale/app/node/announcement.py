@@ -30,7 +30,6 @@ class Announcement:
     Attributes:
         pace: how fast the node commits; kept up to date by whoever measures it.
         log_problem: why the node cannot write its log at the moment, empty when it can; likewise.
-        standby: no client uses the node; likewise.
         hears: whether the node hears each other member, by id; likewise.
         directories: those that must not run out of room.
     """
@@ -38,7 +37,6 @@ class Announcement:
     def __init__(self, config: Config, *, leader: Callable[[], str], address: Callable[[], str]) -> None:
         self.pace = Pace()
         self.log_problem = ""
-        self.standby = False
         self.hears: dict[str, bool] = {}
         self.directories = [config.data_dir, config.data_dir / WAL_NAME]
         self._leader = leader
@@ -70,7 +68,6 @@ class Announcement:
             mysql_address=self._mysql_address,
             host=host,
             pace=self.pace,
-            standby=self.standby,
             hears=self.hears,
             priority=self._priority,
             wants_vote=self._wants_vote,

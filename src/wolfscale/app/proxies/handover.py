@@ -1,7 +1,6 @@
 """Gives connections of other nodes' proxies from the node's process to its workers."""
 
 import socket
-from contextlib import ExitStack
 
 from wolfscale.node.node import Node
 
@@ -18,7 +17,6 @@ class Handover:
         self._sender, self._receiver = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self._sender.setblocking(False)
         self._sessions: dict[int, int] = {}
-        self._hurrying = ExitStack()
         node.reception.pass_on = self._pass_on
 
     @property
@@ -28,14 +26,8 @@ class Handover:
 
     def note(self, worker: int, sessions: int) -> None:
         """A worker serves so many sessions of other nodes now."""
-        before = self._node.reception.passed_on
         self._sessions[worker] = sessions
-        self._node.reception.passed_on = total = sum(self._sessions.values())
-        if total and not before:
-            # A read behind a write waits until the peer's MariaDB has applied it.
-            self._hurrying.enter_context(self._node.hurrying_commits(last=True))
-        elif before and not total:
-            self._hurrying.close()
+        self._node.reception.passed_on = sum(self._sessions.values())
 
     def close(self) -> None:
         """Pass none on any more."""

@@ -8,8 +8,6 @@ from collections.abc import Mapping
 from math import inf
 from time import monotonic
 
-from wolfscale.changes import Changes
-
 PAUSE_SECONDS = 1.0
 """So long without a local read, and a pause has begun."""
 REPORT_SECONDS = 0.5
@@ -19,14 +17,9 @@ BUSY_STATEMENTS = 10
 
 
 class LocalReads:
-    """Follows the counters of a node's proxies.
-
-    Attributes:
-        changes: notified when a pause begins.
-    """
+    """This follows the counters of a node's proxies."""
 
     def __init__(self) -> None:
-        self.changes = Changes()
         self._local = self._leader = 0
         self._read_at = self._paused_until = -inf
 
@@ -42,8 +35,5 @@ class LocalReads:
         if local != self._local:
             self._read_at, self._paused_until = now, -inf
         elif leader - self._leader >= BUSY_STATEMENTS and now - self._read_at >= PAUSE_SECONDS:
-            begins = not self.have_paused
             self._paused_until = now + REPORT_SECONDS
-            if begins:
-                self.changes.notify()
         self._local, self._leader = local, leader

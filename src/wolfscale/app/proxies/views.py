@@ -58,7 +58,7 @@ class ViewPublisher:
         if lifecycle is not None:
             self.views.on_waits_for_server = lifecycle.applied_demand.renew
         self.local_reads = LocalReads()
-        """Is told what the node's proxies report."""
+        """This is told what the node's proxies report."""
         self._node = node
         self._database = database
         self._lifecycle = lifecycle
@@ -85,14 +85,6 @@ class ViewPublisher:
                     await sleep_a_beat(LOOK_SECONDS)
                     if self._is_cut_off() != self.views.current.cut_off:
                         self._isolation_changes.notify()
-
-    def is_used(self) -> bool:
-        """Whether clients may read at this node, its own or those of a proxy elsewhere."""
-        return self._followers > 0 or self._is_of_interest()
-
-    def _is_of_interest(self) -> bool:
-        progress = self._progress
-        return progress.is_awaited() or (progress.has_clients() and not self.local_reads.have_paused)
 
     @contextmanager
     def followed(self) -> Iterator[None]:
@@ -125,8 +117,12 @@ class ViewPublisher:
         if self._lifecycle is not None:
             if self._followers:
                 self._lifecycle.applied_demand.renew()
-            elif not self._node.is_leader and self._is_of_interest():
+            elif not self._node.is_leader and self._may_be_read():
                 self._lifecycle.feed_demand.renew()
+
+    def _may_be_read(self) -> bool:
+        progress = self._progress
+        return progress.is_awaited() or (progress.has_clients() and not self.local_reads.have_paused)
 
     def _note(self) -> None:
         lifecycle = self._lifecycle

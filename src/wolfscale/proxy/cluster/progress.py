@@ -54,7 +54,7 @@ class Progress:
 
     @property
     def known_sequence(self) -> int:
-        """The same, or what the node's clients were told if that is more: a standby hears of it later."""
+        """The same, or what the node's clients were told if that is more: the node may hear of it later."""
         return max(self.committed[0], *self._acknowledged)
 
     def is_committed(self, sequence: int, term: int) -> bool:

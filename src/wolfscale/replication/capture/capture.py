@@ -90,7 +90,7 @@ class Capture:
         log: ReplicatedLog,
         term: int,
         start: Gtid | None,
-        on_not_plain: Callable[[int, Statement | None], None] = lambda _index, _statement: None,
+        on_not_plain: Callable[[int], None] = lambda _index: None,
         after_not_plain: AfterNotPlain | None = None,
         unpersisted_limit_bytes: int = UNPERSISTED_LIMIT_BYTES,
         statistics: CaptureStatistics | None = None,
@@ -104,8 +104,7 @@ class Capture:
             term: the term that this node leads; the primary's server id must be the same.
             start: the last group that the log holds and the primary has; None: the log holds none, and the
                 primary's binlog has everything.
-            on_not_plain: called at the ACK of each group that is no plain transaction, with its log index
-                and its first statement.
+            on_not_plain: called at the ACK of each group that is no plain transaction, with its log index.
             after_not_plain: awaited after the ACK of each group that is no plain transaction, in order, one
                 at a time; later groups are captured and acknowledged meanwhile.
             unpersisted_limit_bytes: how much may wait for the node's disk.
@@ -386,7 +385,7 @@ class Capture:
         self._acknowledged_group = newest
         fresh = [group for group in not_plain if group.gtid.sequence > before]
         for group in fresh:
-            self._on_not_plain(group.index, group.statement)
+            self._on_not_plain(group.index)
         if fresh and self._after_not_plain is not None:
             self._not_plain.extend(fresh)
             self._not_plain_arrived.notify()

@@ -28,7 +28,7 @@ from wolfscale.replication.feed.session import FeedSession, ReplicaGone
 from wolfscale.replication.log.group_reader import GroupReader
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.start_position import POSITION_ERRNO, find_start
-from wolfscale.replication.mariadb.demand import BurstPace, Demand, Pace
+from wolfscale.replication.mariadb.demand import Demand, Pace
 from wolfscale.sockets import NonblockingStream
 
 log = logs.logger("wolfscale.replication.feed")
@@ -200,14 +200,11 @@ class Feed:
             log.info("a replica follows the feed", position=questions.position)
             reader = GroupReader(self._log, next_index)
             pace = Pace(self.demand, lambda: self._log.commit_index)
-            bursts = BurstPace(self.applied_demand)
 
             async def wait_more() -> None:
-                await bursts.end(self.statistics.not_plain)
                 await pace.turn()
                 while not reader.has_more:
                     await self._log.changes.wait()
-                bursts.begin()
 
             dump = FeedDump(
                 session.packets,

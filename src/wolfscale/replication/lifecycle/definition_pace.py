@@ -5,16 +5,11 @@ on the leader. But a leader that dies is replaced only when its successor has ap
 half a minute of DDL would cost as long without a leader.
 """
 
-import math
-import re
 from collections import deque
 from collections.abc import Callable, Sequence
 
 import trio
 
-from wolfscale.changes import Changes
-from wolfscale.mysql.binlog.events import Statement
-from wolfscale.replication.mariadb.demand import BURST_GROUPS
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.steps import DatabaseState
 
@@ -23,12 +18,6 @@ MOST_WAITING = 50
 LONGEST_SECONDS = 3.0
 """No statement waits for longer: what a follower applies may be one that takes hours."""
 LOOK_SECONDS = 0.02
-BURST_SECONDS = 0.1
-"""Between two definitions of a burst, at most."""
-
-_is_about_table = re.compile(
-    r"\s*(?:CREATE|ALTER|DROP)\s+(?:TABLE|(?:UNIQUE\s+)?INDEX)\s", re.IGNORECASE
-).match
 
 
 class DefinitionPace:
@@ -36,27 +25,16 @@ class DefinitionPace:
 
     Args:
         peers: the other members.
-
-    Attributes:
-        changes: notified at each `note` that all followers shall hear of at once.
     """
 
     def __init__(self, peers: Callable[[], Sequence[Peer]]) -> None:
-        self.changes = Changes()
         self._peers = peers
-        self._in_a_row, self._noted_at = 0, -math.inf
         # Log indexes of the newest such groups, without those that a follower is known to have settled.
         self._unsettled: deque[int] = deque(maxlen=MOST_WAITING)
 
-    def note(self, index: int, statement: Statement | None = None) -> None:
-        """A group that is no plain transaction was committed, which begins with this statement."""
+    def note(self, index: int) -> None:
+        """Note that a group was committed that is no plain transaction."""
         self._unsettled.append(index)
-        now = trio.current_time()
-        self._in_a_row = self._in_a_row + 1 if now - self._noted_at < BURST_SECONDS else 1
-        self._noted_at = now
-        # No log-in needs a table, so those of a schema file reach a standby in batches, as rows do.
-        if self._in_a_row <= BURST_GROUPS or statement is None or not _is_about_table(statement.sql):
-            self.changes.notify()
 
     async def turn(self) -> None:
         """Return when a statement that may make another one may begin."""

@@ -17,10 +17,6 @@ FEW_ENTRIES, TURN_ENTRIES = 10, 300
 
 DEMAND_SECONDS = 1.0
 """How long after somebody has waited the next one is expected."""
-WAITING_SECONDS = 0.35
-"""How long somebody may be waiting still: a proxy says so only now and then."""
-BURST_GROUPS = 8
-"""So many in a row that are no plain transactions are taken for the beginning of a schema file."""
 
 
 class Demand:
@@ -41,31 +37,18 @@ class Demand:
         """Whether everything is wanted at once."""
         return trio.current_time() < self._until
 
-    @property
-    def is_fresh(self) -> bool:
-        """Whether somebody may be waiting now, and is not only expected to."""
-        return trio.current_time() < self._until - DEMAND_SECONDS + WAITING_SECONDS
-
     def renew(self) -> None:
         """Somebody wants it now."""
         if self._implied is not None:
             self._implied.renew()
-        began = not self.is_fresh
+        began = not self.lasts
         self._until = trio.current_time() + DEMAND_SECONDS
         if began:
             self._changes.notify()
 
-    def end(self) -> None:
-        """Nobody is expected any more."""
-        self._until = -math.inf
-
     async def wait(self) -> None:
         """Return while there is demand, or when it begins."""
         await self._changes.wait_until(lambda: self.lasts)
-
-    async def wait_fresh(self) -> None:
-        """Return while somebody may be waiting, or when somebody begins to."""
-        await self._changes.wait_until(lambda: self.is_fresh)
 
 
 class Pace:
@@ -93,33 +76,3 @@ class Pace:
             enough_seconds = (now - self._at) * TURN_ENTRIES / gathered
             seconds = min(max(enough_seconds, TURN_SECONDS), LONGEST_TURN_SECONDS)
         self._index, self._at, self._next_at = index, now, now + seconds
-
-
-class BurstPace:
-    """Long turns for a burst of groups that are no plain transactions, unless somebody waits for one.
-
-    Each turn with such groups costs a replica five syncs, however few they are.
-
-    Args:
-        demand: knows whether somebody does.
-    """
-
-    def __init__(self, demand: Demand) -> None:
-        self._demand = demand
-        self._served = self._in_a_row = 0
-        self._at = -math.inf
-
-    def begin(self) -> None:
-        """A turn begins."""
-        now = trio.current_time()
-        if now - self._at > 2 * LONGEST_TURN_SECONDS:
-            self._in_a_row = 0
-        self._at = now
-
-    async def end(self, served: int) -> None:
-        """It is over, and so many such groups have been served in all; wait until it is time for the next."""
-        self._in_a_row = self._in_a_row + served - self._served if served > self._served else 0
-        self._served = served
-        if self._in_a_row >= BURST_GROUPS:
-            with trio.move_on_at(self._at + LONGEST_TURN_SECONDS):
-                await self._demand.wait_fresh()

@@ -138,7 +138,6 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         mysql_address: likewise, where applications can connect.
         host: likewise, the machine that it runs on.
         pace: likewise, how fast it commits while it leads.
-        standby: likewise, no client uses it, so the log may reach it in batches.
         hears: likewise, whether it gets the notices of each other member, by id; an old version names none.
     """
 
@@ -170,7 +169,6 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     mysql_address: str = ""
     host: HostNotice = HostNotice()
     pace: Pace = Pace()
-    standby: bool = False
     hears: dict[str, bool] = {}
 
 
