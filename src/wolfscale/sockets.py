@@ -298,7 +298,6 @@ def over_tls(
     context: ssl.SSLContext,
     *,
     server_hostname: str | None = None,
-    socket_class: type[SslSocket] = SslSocket,
 ) -> NonblockingStream:
     """A stream over a connection that has just been made, before its TLS handshake.
 
@@ -306,7 +305,6 @@ def over_tls(
         sock: the connection; it belongs to the stream from now on.
         context: the certificate, and what is asked of the other side.
         server_hostname: whom a client wants to reach; None for a server.
-        socket_class: the stream's socket is one of these.
 
     Raises:
         trio.BrokenResourceError: the other side has reset the connection already.
@@ -314,7 +312,7 @@ def over_tls(
     try:
         # Asked here first, since `wrap_socket` asks the same and forgets to close its socket when it fails.
         sock.getpeername()
-        context.sslsocket_class = socket_class
+        context.sslsocket_class = SslSocket
         secured = context.wrap_socket(
             sock,
             server_side=server_hostname is None,

@@ -97,7 +97,7 @@ class Network:
     async def open_nonblocking_stream(
         self, address: str, kind: str, header: bytes = b"", **_options: object
     ) -> "Opened":
-        if kind in ("login-session", "shared-session", "confirmed-session"):
+        if kind in ("login-session", "shared-session"):
             raise StreamRefused(address, "a node that does not know it")
         self.opened.append((address, kind, header))
         return Opened()

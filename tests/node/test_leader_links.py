@@ -34,7 +34,7 @@ async def leader(directory, *, kind=LOGIN_KIND):
         await link.ended.wait()
 
     async def serve_one(_kind, header, stream):
-        greet(header, stream)
+        await stream.send_all(header)
 
     handler = serve_shared if kind in (KIND, LOGIN_KIND) else serve_one
     async with cluster(directory) as nodes, trio.open_nursery() as nursery:
@@ -114,12 +114,13 @@ async def test_only_few_statements_go_to_a_leader_that_answers_no_login(tmp_path
             await ours.request_login(view, b"request", True)
 
 
-@pytest.mark.parametrize("kind", [KIND, "confirmed-session"])
+@pytest.mark.parametrize("kind", [KIND, "session"])
 async def test_older_leader_gets_no_request_for_a_login(tmp_path, kind):
     async with leader(tmp_path, kind=kind) as (ours, view, _):
         for header in (b"one", b"two"):
             assert await ours.request_login(view, b"request", True) is None
-            await (await greeted(ours, view, header)).aclose()
+            async with await ours.open(view, header) as stream:
+                assert await stream.receive_some() == header
 
 
 async def test_sessions_share_the_failure_to_reach_the_leader():

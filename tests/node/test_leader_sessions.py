@@ -2,7 +2,6 @@
 
 from pathlib import Path
 
-import pytest
 import trio
 from hypothesis import given
 from hypothesis import strategies as st
@@ -31,20 +30,13 @@ def test_heads_are_taken_out_wherever_the_stream_is_cut(
     assert heads.committed_sequence == parts[-1][1]
 
 
-@pytest.mark.parametrize("leader", ["today's", "older"])
-async def test_stream_gives_what_mariadb_sent_whatever_the_leaders_version(
-    tmp_path: Path, leader: str
-) -> None:
-    async def confirmed_session(_kind: str, header: bytes, stream: trio.abc.Stream) -> None:
-        await stream.send_all(confirmed(header, 7) + confirmed(b" 2", 8))
-
+async def test_stream_to_an_older_leader_gives_what_mariadb_sent(tmp_path: Path) -> None:
     async def session(_kind: str, header: bytes, stream: trio.abc.Stream) -> None:
         await stream.send_all(header + b" 2")
 
-    kind, handler = ("session", session) if leader == "older" else ("confirmed-session", confirmed_session)
     async with cluster(tmp_path) as nodes:
         one = await nodes.start(
-            "node-1", bootstrap=True, prepare=lambda node: node.handle_stream(kind, handler)
+            "node-1", bootstrap=True, prepare=lambda node: node.handle_stream("session", session)
         )
         view = View(node="n", term=1, leader="m", leader_address=one.node.address, writable=True)
         stream = await open_leader_session(Dialer.from_secret(SECRET, "test"), view, b"PROXY")
@@ -53,5 +45,4 @@ async def test_stream_gives_what_mariadb_sent_whatever_the_leaders_version(
             while more := await stream.receive_some():
                 data += more
         assert data == b"PROXY 2"
-        heads = heads_of(stream)
-        assert (heads and heads.committed_sequence) == (None if leader == "older" else 8)
+        assert heads_of(stream) is None

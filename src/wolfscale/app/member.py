@@ -213,10 +213,7 @@ class _Member:
             streams = PeerStreams(node, parts.database, parts.lifecycle)
             node.handle_stream("clone", streams.serve_clone)
             node.handle_stream("binlog", streams.serve_binlog)
-            sessions = PeerSessions(node.loop, publisher.views)
-            node.handle_stream("session", sessions.serve_unconfirmed)
-            node.handle_stream("confirmed-session", sessions.serve_confirmed)
-            node.handle_stream("read-session", sessions.serve_reading)
+            PeerSessions(node.loop, publisher.views).register(node.handle_stream)
 
     async def run(self) -> int:
         """Run everything until a signal, a failure or this node's removal, then stop it in order.

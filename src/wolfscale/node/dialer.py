@@ -15,7 +15,7 @@ from wolfscale.node.errors import FrameError, SecretMismatch, StreamRefused, Unr
 from wolfscale.node.frames import build_frame, read_frame
 from wolfscale.node.hello import Hello, decode_answer, encode_hello
 from wolfscale.node.tls import HOSTNAME, Credentials
-from wolfscale.sockets import NonblockingStream, SslSocket, over_tls
+from wolfscale.sockets import NonblockingStream, over_tls
 
 _StreamT = TypeVar("_StreamT", trio.SSLStream[trio.SocketStream], NonblockingStream)
 
@@ -123,7 +123,6 @@ class Dialer:
         header: bytes = b"",
         *,
         timeout: float = OPEN_TIMEOUT,
-        socket_class: type[SslSocket] = SslSocket,
     ) -> NonblockingStream:
         """Like `open_stream`, but of a socket that the proxy's relay engine can use.
 
@@ -138,12 +137,7 @@ class Dialer:
                 tune(transport.socket, kind)
                 plain = socket.socket(fileno=transport.socket.detach())
                 try:
-                    stream = over_tls(
-                        plain,
-                        self.credentials.client,
-                        server_hostname=f"{kind}.{HOSTNAME}",
-                        socket_class=socket_class,
-                    )
+                    stream = over_tls(plain, self.credentials.client, server_hostname=f"{kind}.{HOSTNAME}")
                 except trio.BrokenResourceError as error:
                     raise _lost(address, error) from error
                 return await self._greet(stream, address, Hello(kind=kind, header=header))

@@ -37,9 +37,9 @@ class _Leader:
 
     Attributes:
         election_seconds: the cluster's election timeout.
-        logs_in: false if it takes no requests for logins: it is older, or runs no proxy.
+        logs_in: false if it takes no requests for logins: it is older.
         pipelined: the channels whose response to such a request nobody has waited for.
-        shares: false if it takes a stream for each session only: it is older, or runs no proxy.
+        shares: false if it takes a stream for each session only: it is older.
         dialing: held while a link is opened.
         failure: of the newest attempt that has failed.
     """

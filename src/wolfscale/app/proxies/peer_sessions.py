@@ -11,10 +11,11 @@ from collections.abc import Callable
 import trio
 
 from wolfscale import logs
+from wolfscale.app.proxies.leader_links import KIND, LOGIN_KIND
 from wolfscale.app.proxies.session_relay import log_in_and_relay, relay_session
 from wolfscale.changes import Changes
 from wolfscale.event_loop import EventLoop
-from wolfscale.node.reception import Reception
+from wolfscale.node.reception import Reception, StreamHandler
 from wolfscale.node.shared_link import SharedLink
 from wolfscale.proxy.cluster.node_backends import open_local_socket
 from wolfscale.proxy.cluster.view import View, Views
@@ -43,6 +44,15 @@ class PeerSessions:
         self.changes = Changes()
         self._loop = loop
         self._views = views
+
+    def register(self, handle: Callable[[str, StreamHandler], None]) -> None:
+        """Register a handler for each kind of stream that carries sessions."""
+        handle(LOGIN_KIND, self.serve_shared)
+        handle(KIND, self.serve_shared)
+        handle("read-session", self.serve_reading)
+        # Proxies of older releases open these.
+        handle("confirmed-session", self.serve_confirmed)
+        handle("session", self.serve_unconfirmed)
 
     async def serve_unconfirmed(self, _kind: str, header: bytes, stream: NonblockingStream) -> None:
         """On the leader's MariaDB, for an older proxy: its own node tells it what is committed."""

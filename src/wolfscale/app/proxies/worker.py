@@ -12,7 +12,7 @@ import trio
 
 from wolfscale import logs
 from wolfscale.app.proxies.client_tls import client_tls
-from wolfscale.app.proxies.leader_links import KIND, LOGIN_KIND, LeaderLinks
+from wolfscale.app.proxies.leader_links import LeaderLinks
 from wolfscale.app.proxies.leader_session import open_log
 from wolfscale.app.proxies.peer_sessions import PeerSessions, serve_passed_on
 from wolfscale.app.proxies.priority import raise_priority
@@ -148,10 +148,7 @@ async def _serve_peers(peers: socket.socket, credentials: Credentials, control: 
     loop = EventLoop()
     sessions = PeerSessions(loop, control.views)
     reception = Reception(credentials)
-    reception.handle("confirmed-session", sessions.serve_confirmed)
-    reception.handle(KIND, sessions.serve_shared)
-    reception.handle(LOGIN_KIND, sessions.serve_shared)
-    reception.handle("read-session", sessions.serve_reading)
+    sessions.register(reception.handle)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(loop.run)
         nursery.start_soon(_report_peers, control, sessions)

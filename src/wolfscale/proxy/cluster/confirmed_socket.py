@@ -7,7 +7,7 @@ leader puts a head before everything that its MariaDB sends. The other direction
 import struct
 
 from wolfscale.channels import Carrier, Channel
-from wolfscale.sockets import NonblockingStream, SslSocket
+from wolfscale.sockets import NonblockingStream
 
 _HEAD = struct.Struct(">QI")
 _HEAD_BYTES = _HEAD.size
@@ -61,27 +61,8 @@ class Heads:
         return b"".join(parts)
 
 
-class ConfirmedSocket(SslSocket):
-    """Receives what MariaDB has sent.
-
-    Attributes:
-        heads: takes them out; None: the leader sends none yet.
-    """
-
-    heads: Heads | None = None
-
-    def recv(self, buflen: int = 1024, flags: int = 0) -> bytes:
-        """As `ssl.SSLSocket`."""
-        while True:
-            data = super().recv(buflen, flags)
-            if not data or self.heads is None:
-                return data
-            if data := self.heads.feed(data):
-                return data
-
-
 class ConfirmedChannel(Channel):
-    """The same of a link that sessions share."""
+    """A channel of a shared link that takes the heads out of what it receives."""
 
     __slots__ = ("heads",)
 
@@ -100,4 +81,4 @@ class ConfirmedChannel(Channel):
 def heads_of(stream: object) -> Heads | None:
     """What the leader says with its answers on a stream; None: nothing."""
     sock = stream.socket if isinstance(stream, NonblockingStream) else None
-    return sock.heads if isinstance(sock, ConfirmedSocket | ConfirmedChannel) else None
+    return sock.heads if isinstance(sock, ConfirmedChannel) else None
