@@ -11,8 +11,7 @@ import pytest
 import trio
 import trio.testing
 
-from wolfscale.event_loop import EventLoop
-from wolfscale.first_served import EVENTS
+from wolfscale.net.reactor import EVENTS, EventLoop
 from wolfscale.node import disk_thread
 from wolfscale.node.disk_thread import DiskThread
 from wolfscale.proxy.cluster.view import Views

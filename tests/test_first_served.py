@@ -7,8 +7,8 @@ from collections.abc import Iterator
 import pytest
 import trio
 
-from wolfscale import first_served
-from wolfscale.event_loop import serve
+from wolfscale.net import reactor
+from wolfscale.net.reactor import serve
 
 PATIENCE = 60
 
@@ -16,7 +16,7 @@ PATIENCE = 60
 @pytest.fixture(autouse=True, params=["known trio", "another trio"])
 def _kinds_of_trio(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     if request.param == "another trio":
-        monkeypatch.setattr(first_served, "trio_run", object())
+        monkeypatch.setattr(reactor, "trio_run", object())
 
 
 @pytest.fixture
@@ -123,3 +123,10 @@ async def test_descriptor_is_served_no_more_after_a_cancellation(
     other.send(b"x")
     await trio.sleep(0.01)
     assert calls == []
+
+
+async def test_fallback_for_an_unknown_trio_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+    async with trio.open_nursery() as nursery:
+        await nursery.start(reactor.EventLoop().run)
+        nursery.cancel_scope.cancel()
+    assert ("this trio hides its epoll" in caplog.text) is not hasattr(reactor.trio_run, "GLOBAL_RUN_CONTEXT")

@@ -7,16 +7,19 @@ read stops its own channel, and the link goes on.
 import errno
 import socket
 from collections import deque
+from collections.abc import Callable
 from select import EPOLLIN, EPOLLOUT
 from typing import Protocol
 
 from wolfscale.changes import Changes
-from wolfscale.first_served import Handler
 
 WINDOW_BYTES = 1 << 19
 """On their way or unread, after which a sender waits; what a channel carries in one round trip at most."""
 PIECE_BYTES = 1 << 15
 """Sent at a time. A whole one goes while there is any room, so a short message is never cut."""
+
+Handler = Callable[[], object]
+"""A function that is called when a descriptor or a channel is ready."""
 
 
 class Carrier(Protocol):

@@ -17,7 +17,7 @@ from typing import Any
 import trio
 
 from wolfscale.channels import Channel
-from wolfscale.event_loop import Descriptor, serve
+from wolfscale.net.reactor import Descriptor, serve
 from wolfscale.tls_socket import RECEIVE_BYTES, TlsSocket
 
 NOT_NOW = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)

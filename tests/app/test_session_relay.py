@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from wolfscale.app.proxies.session_relay import relay_session
-from wolfscale.event_loop import EventLoop
+from wolfscale.net.reactor import EventLoop
 from wolfscale.node import Credentials
 from wolfscale.node.shared_link import SharedLink
 from wolfscale.node.tls import HOSTNAME

@@ -7,7 +7,7 @@ import pytest
 import trio
 from node_cluster import PATIENCE, cluster
 
-from wolfscale.event_loop import EventLoop
+from wolfscale.net.reactor import EventLoop
 from wolfscale.node import RpcUncertain, rpc, shared_link
 from wolfscale.node.leader_calls import AtTermEnd
 from wolfscale.node.node import Node

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from wolfscale.channels import PIECE_BYTES, WINDOW_BYTES
-from wolfscale.event_loop import EventLoop
+from wolfscale.net.reactor import EventLoop
 from wolfscale.node.shared_link import SharedLink
 from wolfscale.sockets import NonblockingStream
 

@@ -15,7 +15,6 @@ import pytest
 import trio
 
 from wolfscale.app.proxies.session_relay import log_in_and_relay
-from wolfscale.event_loop import EventLoop
 from wolfscale.mariadb_versions import Version, parse_version
 from wolfscale.mysql.binlog.events import thread_of_group
 from wolfscale.mysql.binlog.files import MAGIC, scan_file
@@ -27,6 +26,7 @@ from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import literal
 from wolfscale.mysql.results import parse_ok
+from wolfscale.net.reactor import EventLoop
 from wolfscale.node.shared_link import SharedLink
 from wolfscale.proxy.cluster.accounts import Account, parse_accounts
 from wolfscale.proxy.cluster.bounds import Bounds

@@ -15,7 +15,7 @@ import trio.testing
 from fast_path_session import READ, WRITE, Following, following
 from hypothesis import strategies as st
 
-from wolfscale.first_served import Handler
+from wolfscale.channels import Handler
 from wolfscale.mysql.client import DEFAULT_CAPABILITIES
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.framing import packet

@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 
 import trio
 
-from wolfscale.event_loop import EventLoop
+from wolfscale.net.reactor import EventLoop
 
 _Result = TypeVar("_Result")
 

@@ -17,7 +17,7 @@ import trio
 from wolfscale import logs
 from wolfscale.changes import Changes
 from wolfscale.errors import InvariantError, WolfScaleError
-from wolfscale.event_loop import EventLoop
+from wolfscale.net.reactor import EventLoop
 from wolfscale.node.clock import Ticker
 from wolfscale.node.disk_thread import DiskThread
 from wolfscale.node.elections import Elections

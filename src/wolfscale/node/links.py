@@ -15,8 +15,8 @@ import msgspec
 import trio
 
 from wolfscale import logs
-from wolfscale.event_loop import EventLoop
-from wolfscale.first_served import Handler
+from wolfscale.channels import Handler
+from wolfscale.net.reactor import EventLoop
 from wolfscale.node.dialer import USER_TIMEOUTS_MS, Dialer, describe
 from wolfscale.node.errors import FrameError, LinkError
 from wolfscale.node.mailboxes import MAX_NOTICE_BYTES, Inbox, Outbox, SharedEncoder

@@ -9,7 +9,7 @@ import trio
 
 from wolfscale import logs
 from wolfscale.changes import Changes
-from wolfscale.event_loop import EventLoop
+from wolfscale.net.reactor import EventLoop
 from wolfscale.node.admission import PROMOTE, REMOVE, Admission, PromoteRequest, RemoveRequest
 from wolfscale.node.dialer import Dialer
 from wolfscale.node.driver import Driver

@@ -29,7 +29,7 @@ import trio
 from wolfscale import logs
 from wolfscale.beat import sleep_a_beat
 from wolfscale.channels import Channel
-from wolfscale.event_loop import EventLoop
+from wolfscale.net.reactor import EventLoop
 from wolfscale.node.links import RECORD_BYTES, RECORDS
 from wolfscale.silent_machines import end_if_silent, is_idle
 from wolfscale.sockets import NOT_NOW, NonblockingStream

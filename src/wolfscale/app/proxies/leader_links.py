@@ -8,7 +8,7 @@ import trio
 
 from wolfscale.app.proxies.leader_session import open_leader_session
 from wolfscale.channels import Channel
-from wolfscale.event_loop import EventLoop
+from wolfscale.net.reactor import EventLoop
 from wolfscale.node.dialer import OPEN_TIMEOUT, Dialer
 from wolfscale.node.errors import NodeError, StreamRefused, Unreachable
 from wolfscale.node.shared_link import SharedLink

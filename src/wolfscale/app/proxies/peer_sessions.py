@@ -14,7 +14,7 @@ from wolfscale import logs
 from wolfscale.app.proxies.leader_links import KIND, LOGIN_KIND
 from wolfscale.app.proxies.session_relay import log_in_and_relay, relay_session
 from wolfscale.changes import Changes
-from wolfscale.event_loop import EventLoop
+from wolfscale.net.reactor import EventLoop
 from wolfscale.node.reception import Reception, StreamHandler
 from wolfscale.node.shared_link import SharedLink
 from wolfscale.proxy.cluster.node_backends import open_local_socket

@@ -11,9 +11,9 @@ from select import EPOLLIN, EPOLLOUT
 
 import trio
 
-from wolfscale.event_loop import EventLoop
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError
 from wolfscale.mysql.transport import PacketStream
+from wolfscale.net.reactor import EventLoop
 from wolfscale.proxy.backend.remote_login import serve_login
 from wolfscale.proxy.cluster.confirmed_socket import confirmed
 from wolfscale.proxy.cluster.node_backends import StreamOpener

@@ -18,7 +18,7 @@ from wolfscale.app.proxies.peer_sessions import PeerSessions, serve_passed_on
 from wolfscale.app.proxies.priority import raise_priority
 from wolfscale.app.proxies.worker_options import WorkerOptions, decoded
 from wolfscale.beat import sleep_a_beat
-from wolfscale.event_loop import EventLoop
+from wolfscale.net.reactor import EventLoop
 from wolfscale.node.dialer import Dialer
 from wolfscale.node.reception import Reception
 from wolfscale.node.tls import CertificateFiles, Credentials

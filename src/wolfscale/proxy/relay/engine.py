@@ -16,8 +16,8 @@ from typing import Protocol
 
 import trio
 
-from wolfscale.event_loop import Descriptor, EventLoop
-from wolfscale.first_served import Handler
+from wolfscale.channels import Handler
+from wolfscale.net.reactor import Descriptor, EventLoop
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.sockets import NonblockingStream

@@ -1,20 +1,27 @@
-"""Calls handlers of descriptors where trio would go to sleep, without a task.
+"""The reactor calls handlers of descriptors where trio would go to sleep, without a task.
 
-For a task that waits for a socket, trio tells its epoll, finds the task, schedules it, runs it, and is told
-to wait again: half of what a small message costs. So these descriptors are waited for here, trio's epoll with
-them, and trio goes on when it has something to do itself. One epoll serves all `EventLoop`s of a process: a
-message costs one `epoll_wait`.
+For a task that waits for a socket, trio registers it with its epoll, finds the task, schedules it and runs
+it: half of what a small message costs. So the busy descriptors (peers, the log's writer, clients' sessions)
+are polled here, together with trio's own epoll, and trio continues when it has work itself. One epoll serves
+all `EventLoop`s of a process.
+
+A handler reads what is there, calls what it concerns directly and sends at once. It must never block.
 """
 
 import os
 from collections.abc import Callable
+from contextlib import suppress
 from math import inf
 from select import EPOLLET, EPOLLIN, epoll
 from time import monotonic
-from typing import Protocol
 
 import trio
 from trio._core import _run as trio_run
+
+from wolfscale import logs
+from wolfscale.channels import Channel, Handler
+
+log = logs.logger("wolfscale.net.reactor")
 
 EVENTS = 64
 """Descriptors served in one turn."""
@@ -22,18 +29,106 @@ SLICE_SECONDS = 0.01
 """After so long trio's tasks get their turn, if descriptors keep being ready. A TLS handshake takes some ten
 such turns: under load none would end if they came a few times a second."""
 
-Handler = Callable[[], object]
+Descriptor = int | Channel
+"""A channel is served by the loop of its link."""
 
 
-class Loop(Protocol):
-    """What is served here; see `EventLoop`."""
+class EventLoop:
+    """Descriptors that are served while `run` lasts. They may be watched and forgotten before, and after.
 
-    serving: bool
-    due_at: float
-    after: Handler | None
+    Attributes:
+        after: called when all that was ready together has been served; to be set before `run`.
+        serving: whether handlers are being called and `after` is still to come.
+        due_at: from then on `after` is called although nothing is ready; by `time.monotonic`.
+    """
+
+    def __init__(self) -> None:
+        self.after: Handler | None = None
+        self.serving = False
+        self.due_at = inf
+        self._watched: dict[int, tuple[Handler, int]] = {}
+        self._poller: Poller | None = None
+        self._ended = trio.Event()
+        self._failure: BaseException | None = None
+
+    def watch(self, descriptor: Descriptor, handler: Handler, mask: int = EPOLLIN) -> None:
+        """Call the handler whenever the descriptor is ready; in place of what was watched there before."""
+        if isinstance(descriptor, Channel):
+            descriptor.watch(handler, mask)
+            return
+        poller = self._poller
+        if poller is not None:
+            if descriptor in self._watched:
+                poller.epoll.modify(descriptor, mask)
+            else:
+                poller.epoll.register(descriptor, mask)
+            poller.handlers[descriptor] = handler, self
+        self._watched[descriptor] = handler, mask
+
+    def is_crowded(self) -> bool:
+        """Whether other handlers are called in the same turn, with which something could be done together."""
+        return self._poller is not None and self._poller.crowded
+
+    def call_soon(self, handler: Handler) -> None:
+        """Call it once, when all that is ready now has been served; not at all unless `run` lasts."""
+        if self._poller is not None:
+            self._poller.soon[handler] = self
+
+    def forget(self, descriptor: Descriptor) -> None:
+        """Watch it no more; to be called before it is closed."""
+        poller = self._poller
+        if isinstance(descriptor, Channel):
+            descriptor.forget()
+        elif self._watched.pop(descriptor, None) is not None and poller is not None:
+            del poller.handlers[descriptor]
+            poller.epoll.unregister(descriptor)
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Serve until cancelled or stopped. What a handler raises is raised here."""
+        poller = self._poller = poller_of_this_run()
+        poller.add(self)
+        try:
+            watched, self._watched = self._watched, {}
+            for descriptor, (handler, mask) in watched.items():
+                self.watch(descriptor, handler, mask)
+            task_status.started()
+            await self._ended.wait()
+        finally:
+            self.stop()
+            poller.remove(self)
+        if self._failure is not None:
+            raise self._failure
+
+    def stop(self) -> None:
+        """Serve nothing more, not even in this turn."""
+        poller, self._poller, self.after, self.due_at = self._poller, None, None, inf
+        self._ended.set()
+        if poller is None:
+            return
+        for descriptor in [each for each, (_, owner) in poller.handlers.items() if owner is self]:
+            del poller.handlers[descriptor]
+            with suppress(OSError):  # who was cancelled with this loop may have closed it
+                poller.epoll.unregister(descriptor)
 
     def fail(self, error: BaseException) -> None:
-        """Something of its own has raised."""
+        """Stop, and have `run` raise the error."""
+        self._failure = self._failure or error
+        self.stop()
+
+
+async def serve(descriptor: Descriptor, handler: Callable[[], bool | None]) -> None:
+    """Call the handler whenever a descriptor is readable, until it returns true or this is cancelled.
+
+    It runs outside of any task and must not block. What it raises is raised here.
+    """
+    loop = EventLoop()
+
+    def on_readable() -> None:
+        if handler():
+            loop.stop()
+
+    loop.watch(descriptor, on_readable)
+    await loop.run()
 
 
 class Poller(trio.abc.Instrument):
@@ -48,17 +143,22 @@ class Poller(trio.abc.Instrument):
 
     def __init__(self) -> None:
         self.epoll = epoll()
-        self.handlers: dict[int, tuple[Handler, Loop]] = {}
+        self.handlers: dict[int, tuple[Handler, EventLoop]] = {}
         self.crowded = False
-        self.soon: dict[Handler, Loop] = {}
-        self._loops: list[Loop] = []
-        self._passing: tuple[Loop, ...] = ()
+        self.soon: dict[Handler, EventLoop] = {}
+        self._loops: list[EventLoop] = []
+        self._passing: tuple[EventLoop, ...] = ()
         self._has_tasks = False
         self._trio_descriptor = self._bell = -1
         self._by_task = trio.CancelScope()
         try:
             of_trio = trio_run.GLOBAL_RUN_CONTEXT.runner.io_manager._epoll
-        except AttributeError:  # this trio keeps its epoll elsewhere than the versions known here
+        except AttributeError:
+            log.warning(
+                "this trio hides its epoll, so every message costs more: install a version that WolfScale "
+                "requires",
+                trio=trio.__version__,
+            )
             trio.lowlevel.spawn_system_task(self._serve_by_task)
             return
         self._trio_descriptor = of_trio.fileno()
@@ -68,13 +168,13 @@ class Poller(trio.abc.Instrument):
         of_trio.register(self._bell, EPOLLIN | EPOLLET)
         trio.lowlevel.add_instrument(self)
 
-    def add(self, loop: Loop) -> None:
+    def add(self, loop: EventLoop) -> None:
         """Serve one more."""
         self._loops.append(loop)
         if loop.after is not None:
             self._passing += (loop,)
 
-    def remove(self, loop: Loop) -> None:
+    def remove(self, loop: EventLoop) -> None:
         """Close with the last one; never from within a handler, after which the bell may ring."""
         self._loops.remove(loop)
         self._passing = tuple(other for other in self._passing if other is not loop)
@@ -151,7 +251,7 @@ class Poller(trio.abc.Instrument):
                     self.before_io_wait(0)
 
 
-def _pass(loops: tuple[Loop, ...], served: int) -> None:
+def _pass(loops: tuple[EventLoop, ...], served: int) -> None:
     for loop in loops:
         loop.serving = False
         if loop.after is not None and (served or loop.due_at <= monotonic()):

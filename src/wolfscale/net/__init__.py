@@ -1,0 +1,1 @@
+"""This package holds the sockets, streams and event loop that nodes and proxies share."""
