@@ -76,7 +76,7 @@ async def test_call_takes_a_new_stream_when_nothing_is_acknowledged_on_the_old_o
         address = one.node.address
         await two.node.become_voter()
         await two.node.call(address, "echo")
-        stalled = two.node._rpc._channels[address].stream.transport_stream.socket
+        stalled = two.node._rpc._channels[address].calls.stream.transport_stream.socket
         lose_packets(stalled)
         with pytest.raises(RpcUncertain):
             await two.node.call(address, "echo", timeout=0.05)

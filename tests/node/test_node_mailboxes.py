@@ -7,9 +7,8 @@ import trio.testing
 from hypothesis import given
 from hypothesis import strategies as st
 
+from wolfscale.net.frames import FrameBuffer, FrameError, build_frame, read_frame
 from wolfscale.node import mailboxes
-from wolfscale.node.errors import FrameError
-from wolfscale.node.frames import FrameBuffer, build_frame, read_frame
 from wolfscale.node.hello import Hello, decode_answer, decode_hello, encode_answer, encode_hello
 from wolfscale.node.mailboxes import CHUNK_BYTES, MAX_BULK_BYTES, MAX_KEPT, Inbox, Outbox
 from wolfscale.raft.errors import RaftError

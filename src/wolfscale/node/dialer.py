@@ -11,8 +11,8 @@ from typing import TypeVar
 
 import trio
 
-from wolfscale.node.errors import FrameError, SecretMismatch, StreamRefused, Unreachable
-from wolfscale.node.frames import build_frame, read_frame
+from wolfscale.net.frames import FrameError, build_frame, read_frame
+from wolfscale.node.errors import SecretMismatch, StreamRefused, Unreachable
 from wolfscale.node.hello import Hello, decode_answer, encode_hello
 from wolfscale.node.tls import HOSTNAME, Credentials
 from wolfscale.sockets import NonblockingStream, over_tls

@@ -18,10 +18,6 @@ class IdentityError(NodeError):
         self.reason = reason
 
 
-class FrameError(NodeError):
-    """Bytes from a peer that are no frame of ours: the stream is closed."""
-
-
 class LinkError(NodeError):
     """A stream to another node could not be opened; `reason` says why, the message to whom."""
 

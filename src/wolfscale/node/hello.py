@@ -7,7 +7,7 @@ and, when refused, the reason in UTF-8.
 
 from dataclasses import dataclass
 
-from wolfscale.node.errors import FrameError
+from wolfscale.net.frames import FrameError
 
 VERSION = 1
 MAX_REASON_BYTES = 1024

@@ -16,9 +16,10 @@ import trio
 
 from wolfscale import logs
 from wolfscale.channels import Handler
+from wolfscale.net.frames import FrameError
 from wolfscale.net.reactor import EventLoop
 from wolfscale.node.dialer import USER_TIMEOUTS_MS, Dialer, describe
-from wolfscale.node.errors import FrameError, LinkError
+from wolfscale.node.errors import LinkError
 from wolfscale.node.mailboxes import MAX_NOTICE_BYTES, Inbox, Outbox, SharedEncoder
 from wolfscale.raft.errors import RaftError
 from wolfscale.raft.messages import Message

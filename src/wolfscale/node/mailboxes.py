@@ -8,8 +8,7 @@ slow line does not cost a leader its followers. A full queue drops what is newes
 from collections import deque
 from collections.abc import Callable, Iterator
 
-from wolfscale.node.errors import FrameError
-from wolfscale.node.frames import HEADER, FrameBuffer
+from wolfscale.net.frames import HEADER, FrameBuffer, FrameError
 from wolfscale.raft.codec import decode_message, encode_message
 from wolfscale.raft.messages import Append, InstallBase, Message
 from wolfscale.raft.types import data_bytes

@@ -9,9 +9,8 @@ import trio
 from wolfscale import logs
 from wolfscale.beat import sleep_a_beat
 from wolfscale.errors import InvariantError
+from wolfscale.net.frames import FrameError, build_frame, read_frame
 from wolfscale.node.dialer import SESSION_NAME, describe, format_address, is_secret_mismatch, tune
-from wolfscale.node.errors import FrameError
-from wolfscale.node.frames import build_frame, read_frame
 from wolfscale.node.hello import decode_hello, encode_answer
 from wolfscale.node.tls import Credentials
 from wolfscale.silent_machines import LOOK_SECONDS, end_if_silent

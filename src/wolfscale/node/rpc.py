@@ -7,16 +7,10 @@ import trio
 
 from wolfscale import logs
 from wolfscale.errors import InvariantError, WolfScaleError
+from wolfscale.net.frames import FrameError
+from wolfscale.net.rpc import CallStream, PendingCalls
 from wolfscale.node.dialer import Dialer
-from wolfscale.node.errors import (
-    FrameError,
-    LinkError,
-    RpcFailed,
-    RpcUnavailable,
-    RpcUncertain,
-)
-from wolfscale.node.frames import FrameBuffer, build_frame
-from wolfscale.sender import Sender
+from wolfscale.node.errors import LinkError, RpcFailed, RpcUnavailable, RpcUncertain
 from wolfscale.silent_machines import STALLED_MS, is_silent
 
 log = logs.logger(__name__)
@@ -30,8 +24,6 @@ IDLE_TIMEOUT = 60.0
 
 OPEN_TIMEOUT = 2.0
 """Seconds for reaching a node that is not connected yet."""
-
-RECEIVE_BYTES = 64 * 1024
 
 UNKNOWN_CALL = "UnknownCall"
 """The kind of error that an older node answers to a call of a newer one."""
@@ -55,6 +47,10 @@ class Response(msgspec.Struct, frozen=True, array_like=True):
     payload: bytes
     error_kind: str = ""
     error_message: str = ""
+
+
+_REQUESTS = msgspec.msgpack.Decoder(Request)
+_RESPONSES = msgspec.msgpack.Decoder(Response)
 
 
 class RpcServer:
@@ -91,23 +87,16 @@ class RpcServer:
 
     async def serve(self, _kind: str, _header: bytes, stream: trio.abc.Stream) -> None:
         """Answer the calls of one stream until it ends."""
-        frames = FrameBuffer(MAX_FRAME_BYTES)
+        calls = CallStream(stream, _REQUESTS, MAX_FRAME_BYTES)
         places = trio.Semaphore(MAX_CALLS_AT_ONCE)
-        sending = trio.Lock()
         async with trio.open_nursery() as nursery:
-            while data := await _receive(stream):
-                for payload in frames.feed(data):
-                    try:
-                        request = msgspec.msgpack.decode(payload, type=Request)
-                    except msgspec.MsgspecError as error:
-                        raise FrameError(f"a call that makes no sense: {error}") from error
-                    await places.acquire()
-                    nursery.start_soon(self._answer, request, stream, sending, places)
+            nursery.start_soon(calls.run)
+            while (request := await calls.receive()) is not None:
+                await places.acquire()
+                nursery.start_soon(self._answer, request, calls, places)
             nursery.cancel_scope.cancel()
 
-    async def _answer(
-        self, request: Request, stream: trio.abc.Stream, sending: trio.Lock, places: trio.Semaphore
-    ) -> None:
+    async def _answer(self, request: Request, calls: CallStream[Request], places: trio.Semaphore) -> None:
         try:
             try:
                 response = Response(request.number, await self.run_here(request.name, request.payload))
@@ -120,9 +109,8 @@ class RpcServer:
                 log.error("the handler of a call failed", error=error, call=request.name)
                 response = Response(request.number, b"", type(error).__name__, str(error))
             try:
-                async with sending:
-                    await stream.send_all(build_frame(msgspec.msgpack.encode(response)))
-            except (trio.BrokenResourceError, trio.ClosedResourceError):
+                await calls.send(response)
+            except trio.BrokenResourceError:
                 log.debug("a caller is gone", call=request.name)
         finally:
             places.release()
@@ -131,17 +119,15 @@ class RpcServer:
 class _Channel:
     """One stream to one address, with the calls that wait for an answer on it."""
 
-    __slots__ = ("number", "scope", "sender", "stream", "waiting")
+    __slots__ = ("calls", "pending", "scope")
 
     def __init__(self, stream: trio.abc.Stream) -> None:
-        self.stream = stream
-        self.waiting: dict[int, tuple[trio.Event, list[Response]]] = {}
-        self.number = 0
-        self.sender = Sender(stream)
+        self.calls = CallStream(stream, _RESPONSES, MAX_FRAME_BYTES)
+        self.pending = PendingCalls[Response]()
         self.scope = trio.CancelScope()
 
     def takes_calls(self) -> bool:
-        stream = self.stream
+        stream = self.calls.stream
         stalled = isinstance(stream, trio.SSLStream) and is_silent(stream.transport_stream.socket, STALLED_MS)
         return not (stalled or self.scope.cancel_called)
 
@@ -182,26 +168,20 @@ class RpcClient:
                 channel = await self._channel(address)
         except trio.TooSlowError:
             raise RpcUnavailable(f"{name}: {address} could not be reached within {timeout:.3g} s") from None
-        channel.number += 1
-        number = channel.number
-        answered, answers = channel.waiting[number] = (trio.Event(), [])
         channel.scope.deadline = max(channel.scope.deadline, deadline + IDLE_TIMEOUT)
-        frame = build_frame(msgspec.msgpack.encode(Request(number, name, payload)))
-        try:
-            with trio.move_on_at(deadline) as unsent:
-                await channel.sender.send(frame)
+        with channel.pending.open() as call:
+            try:
+                with trio.move_on_at(deadline) as unsent:
+                    await channel.calls.send(Request(call.number, name, payload))
+            except trio.BrokenResourceError:
+                raise RpcUnavailable(f"{name}: the connection to {address} was lost") from None
             if unsent.cancelled_caught:
                 raise RpcUnavailable(f"{name}: {address} did not take the call within {timeout:.3g} s")
             with trio.move_on_at(deadline):
-                await answered.wait()
-        except trio.BrokenResourceError:
-            raise RpcUnavailable(f"{name}: the connection to {address} was lost") from None
-        finally:
-            channel.waiting.pop(number, None)
-        if not answers:
-            reason = "the connection was lost" if answered.is_set() else f"no answer within {timeout:.3g} s"
+                await call.ended.wait()
+        if (response := call.response) is None:
+            reason = "the connection was lost" if call.ended.is_set() else f"no answer within {timeout:.3g} s"
             raise RpcUncertain(f"{name}: {reason} ({address}); whether that call was carried out is unknown")
-        response = answers[0]
         if response.error_kind:
             raise RpcFailed(name, response.error_kind, response.error_message)
         return response.payload
@@ -243,7 +223,7 @@ class RpcClient:
         """Send and receive until either direction ends, or the stream has been idle for long."""
 
         async def send() -> None:
-            await channel.sender.run()
+            await channel.calls.run()
             channel.scope.cancel()
 
         try:
@@ -255,27 +235,13 @@ class RpcClient:
         finally:
             if self._channels.get(address) is channel:
                 del self._channels[address]
-            for answered, _ in channel.waiting.values():
-                answered.set()
-            await trio.aclose_forcefully(channel.stream)
+            channel.pending.close()
+            await trio.aclose_forcefully(channel.calls.stream)
 
 
 async def _read_answers(address: str, channel: _Channel) -> None:
-    frames = FrameBuffer(MAX_FRAME_BYTES)
     try:
-        while data := await _receive(channel.stream):
-            for payload in frames.feed(data):
-                response = msgspec.msgpack.decode(payload, type=Response)
-                waiting = channel.waiting.get(response.number)
-                if waiting is not None:
-                    waiting[1].append(response)
-                    waiting[0].set()
-    except (FrameError, msgspec.MsgspecError) as error:
+        while (response := await channel.calls.receive()) is not None:
+            channel.pending.resolve(response.number, response)
+    except FrameError as error:
         log.warning("closed the calls to a peer that answered nonsense", address=address, reason=str(error))
-
-
-async def _receive(stream: trio.abc.Stream) -> bytes | bytearray:
-    try:
-        return await stream.receive_some(RECEIVE_BYTES)
-    except (trio.BrokenResourceError, trio.ClosedResourceError):
-        return b""

@@ -6,8 +6,6 @@ worker's end too: without a node it knows nothing.
 """
 
 import contextlib
-import itertools
-import struct
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any
@@ -17,6 +15,8 @@ import trio
 
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.rows import WrittenGroup
+from wolfscale.net.frames import FrameError
+from wolfscale.net.rpc import CallStream, PendingCalls
 from wolfscale.proxy.cluster.accounts import Account, parse_accounts
 from wolfscale.proxy.cluster.follow_requests import FollowRequests
 from wolfscale.proxy.cluster.id_requests import IdRequests
@@ -26,7 +26,6 @@ from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.standing_marks import StandingMarks
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
-from wolfscale.sender import Sender
 
 MAX_FRAME_BYTES = 1 << 24
 """Much more than the list of all sessions of a cluster, with what they run."""
@@ -45,8 +44,6 @@ _NEED_A_LEADER = frozenset(
     }
 )
 """Requests that a node which is cut off does not let wait."""
-
-_LENGTH = struct.Struct(">I")
 
 
 class PushedView(msgspec.Struct, frozen=True, tag="view"):
@@ -78,79 +75,39 @@ class ControlReply(msgspec.Struct, frozen=True, tag="reply"):
 
 Message = PushedView | ProgressMade | ControlRequest | ControlReply
 
-_encoder = msgspec.msgpack.Encoder()
 _decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
 
 
-class _Frames:
-    """Messages over a trio stream; one task reads, any number write while `sender` runs."""
+class _Frames(CallStream[Message]):
+    """This call stream reports every failure as `ControlLost`."""
 
     def __init__(self, stream: trio.abc.Stream) -> None:
-        self._stream = stream
-        self._buffer = bytearray()
-        self.sender = Sender(stream)
+        super().__init__(stream, _decoder, MAX_FRAME_BYTES)
 
-    async def send(self, message: Message) -> None:
-        payload = _encoder.encode(message)
+    async def send(self, message: msgspec.Struct) -> None:
         try:
-            await self.sender.send(_LENGTH.pack(len(payload)) + payload)
+            await super().send(message)
         except trio.BrokenResourceError as error:
             raise ControlLost("the control stream to the node broke") from error
 
     async def receive(self) -> Message | None:
-        """The next message; None when the peer closed.
-
-        Raises:
-            ControlLost: the stream broke, or holds what is no message.
-        """
-        while True:
-            if len(self._buffer) >= _LENGTH.size:
-                (length,) = _LENGTH.unpack_from(self._buffer)
-                if length > MAX_FRAME_BYTES:
-                    raise ControlLost(f"the control stream announced a message of {length} bytes")
-                end = _LENGTH.size + length
-                if len(self._buffer) >= end:
-                    payload = bytes(self._buffer[_LENGTH.size : end])
-                    del self._buffer[:end]
-                    try:
-                        return _decoder.decode(payload)
-                    except msgspec.MsgspecError as error:
-                        raise ControlLost(f"the control stream holds no valid message: {error}") from error
-            try:
-                data = await self._stream.receive_some(65536)
-            except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
-                raise ControlLost("the control stream to the node broke") from error
-            if not data:
-                return None
-            self._buffer += data
+        try:
+            return await super().receive()
+        except FrameError as error:
+            raise ControlLost(f"the control stream is invalid: {error}") from error
 
 
 Handler = Callable[[str, dict[str, Any]], Awaitable[Any]]
 """Carries out a request by its name and arguments."""
 
 
-class Caller:
+class Caller(PendingCalls[ControlReply]):
     """Requests to the other end, any number at a time."""
 
     def __init__(self, frames: _Frames, other: str) -> None:
+        super().__init__()
         self._frames = frames
         self._other = other
-        self._ids = itertools.count(1)
-        self._waiting: dict[int, tuple[trio.Event, list[ControlReply]]] = {}
-        self._closed = False
-
-    def on_reply(self, reply: ControlReply) -> None:
-        """A reply has come."""
-        if reply.id in self._waiting:
-            event, replies = self._waiting[reply.id]
-            replies.append(reply)
-            event.set()
-
-    def close(self) -> None:
-        """No reply will come any more."""
-        self._closed = True
-        for event, _ in self._waiting.values():
-            event.set()
 
     async def request(self, name: str, **arguments: Any) -> Any:
         """Ask.
@@ -161,19 +118,14 @@ class Caller:
         """
         if self._closed:
             raise ControlLost(f"the {self._other} is gone")
-        number = next(self._ids)
-        event, replies = self._waiting[number] = (trio.Event(), [])
-        try:
-            with trio.move_on_after(REQUEST_TIMEOUT_S):
-                await self._frames.send(ControlRequest(number, name, arguments))
-                await event.wait()
-        finally:
-            del self._waiting[number]
-        if not replies:
+        with self.open() as call, trio.move_on_after(REQUEST_TIMEOUT_S):
+            await self._frames.send(ControlRequest(call.number, name, arguments))
+            await call.ended.wait()
+        if call.response is None:
             raise ControlLost(f"the {self._other} did not answer {name}")
-        if replies[0].error is not None:
-            raise ControlLost(f"the {self._other} could not do {name}: {replies[0].error}")
-        return replies[0].result
+        if call.response.error is not None:
+            raise ControlLost(f"the {self._other} could not do {name}: {call.response.error}")
+        return call.response.result
 
 
 async def _answer(frames: _Frames, handler: Handler | None, request: ControlRequest) -> None:
@@ -218,7 +170,7 @@ class ControlClient:
         """
         lost = ControlLost("the node closed the control stream")
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._frames.sender.run)
+            nursery.start_soon(self._frames.run)
             nursery.start_soon(self._follow_requests.run)
             nursery.start_soon(self._marks.run)
             try:
@@ -242,7 +194,7 @@ class ControlClient:
             elif isinstance(message, ProgressMade):
                 self.views.changes.notify()
             elif isinstance(message, ControlReply):
-                self._caller.on_reply(message)
+                self._caller.resolve(message.id, message)
             else:
                 nursery.start_soon(self._answer, message)
 
@@ -408,7 +360,7 @@ async def serve_control(
         callers.add(caller)
     try:
         async with stream, trio.open_nursery() as nursery:
-            nursery.start_soon(frames.sender.run)
+            nursery.start_soon(frames.run)
             nursery.start_soon(push)
             while (message := await frames.receive()) is not None:
                 if isinstance(message, ControlRequest):
@@ -416,7 +368,7 @@ async def serve_control(
                     await limit.acquire_on_behalf_of(borrower)
                     nursery.start_soon(answer, message, borrower)
                 elif isinstance(message, ControlReply):
-                    caller.on_reply(message)
+                    caller.resolve(message.id, message)
             nursery.cancel_scope.cancel()
     finally:
         caller.close()

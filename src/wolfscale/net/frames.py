@@ -9,10 +9,14 @@ from collections.abc import Iterable, Iterator
 
 import trio
 
-from wolfscale.node.errors import FrameError
+from wolfscale.errors import WolfScaleError
 
 HEADER = struct.Struct(">I")
 MAX_HELLO_BYTES = 64 * 1024
+
+
+class FrameError(WolfScaleError):
+    """A peer sent bytes that are no valid frame or message, so its stream is closed."""
 
 
 def build_frame(payload: bytes) -> bytes:
