@@ -14,16 +14,18 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
 from wolfscale.proxy.backend.spare_connections import SpareConnections
 from wolfscale.proxy.cluster.bounds import Bounds
+from wolfscale.proxy.cluster.consistency import SessionConsistency
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.relay.fast_path import FastPath
-from wolfscale.proxy.relay.verdict import Verdict
+from wolfscale.proxy.relay.response_path import Verdict
+from wolfscale.proxy.routing import Route, route
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Kind, Statement
-from wolfscale.proxy.state.routing import RoutingFacts
+from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 from wolfscale.proxy.statistics import Statistics
 from wolfscale.sockets import NonblockingStream
@@ -59,7 +61,7 @@ class Following:
 
     def begin(self, connection: BackendConnection, statement: Statement, command: int) -> None:
         """Have a command of any kind under way, as if it had been let through."""
-        self.fast_path.begin(command, statement, connection)
+        self.fast_path.begin(command, statement, connection, b"")
 
     async def run(self, *_: object) -> None:
         """Nothing here is waited for."""
@@ -117,7 +119,6 @@ def following(
         prepared=PreparedStatements(Executor(runner), runner),
         classifier=classifier,
         statistics=statistics,
-        views=views,
     )
     return Following(fast_path, runner, classifier, statistics, views, reader, writer)
 
@@ -156,6 +157,12 @@ class _Nothing(trio.abc.Stream):
 
     async def aclose(self) -> None:
         pass
+
+
+def route_on_follower(statement: Statement, facts: RoutingFacts) -> Route:
+    """Route a statement on a follower that is up to date."""
+    views = Views(View(term=1, writable=True, database_ready=True))
+    return route(statement, facts, SessionConsistency(), views, Bounds())
 
 
 PLAIN_READ = Statement(kind=Kind.READ, reason="")

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers, shared_memory
+from wolfscale.proxy.routing import Wait, wait_for_replica
 
 SEQUENCES = st.integers(0, (1 << 63) - 1)
 
@@ -69,11 +70,11 @@ def test_only_the_nodes_level_waits_for_other_sessions_writes(level: Level) -> N
     writer, reader = SessionConsistency(level, acknowledged), SessionConsistency(level, acknowledged)
     writer.on_written(5)
     assert (writer.bound, reader.bound) == (5, 5 if level is Level.NODE else 0)
-    assert reader.allows(5) is (level in (Level.NODE, Level.SESSION, Level.EVENTUAL))
+    assert wait_for_replica(reader, 4) is (Wait.APPLY if level is Level.NODE else Wait.NOTHING)
     reader.hint = Level.NODE
     assert reader.bound == 5
-    assert reader.is_behind(4)
-    assert not reader.is_behind(5)
+    assert wait_for_replica(reader, 4) is Wait.APPLY
+    assert wait_for_replica(reader, 5) is Wait.NOTHING
 
 
 def test_a_cluster_that_is_gone_holds_no_reads_back() -> None:

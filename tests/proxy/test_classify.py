@@ -3,13 +3,15 @@
 import string
 
 import pytest
+from fast_path_session import route_on_follower
 from hypothesis import given
 from hypothesis import strategies as st
 
+from wolfscale.proxy.routing import Target
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.sql.lexer import LexerMode, tokenize
-from wolfscale.proxy.state.routing import RoutingFacts, Target, route
+from wolfscale.proxy.state.facts import RoutingFacts
 
 MODE = LexerMode()
 LOCAL, LEADER, EITHER, PREVIOUS = Target.LOCAL, Target.LEADER, Target.EITHER, Target.PREVIOUS
@@ -277,7 +279,7 @@ REFUSED = (
 @pytest.mark.parametrize("sql", PLAIN_READS)
 def test_plain_read_stays_local(sql: str) -> None:
     statement = classified(sql)
-    assert route(statement, RoutingFacts()).target is LOCAL, statement.reason
+    assert route_on_follower(statement, RoutingFacts()).target is LOCAL, statement.reason
     assert not statement.intent
     assert statement.refusal is None
 
@@ -285,7 +287,7 @@ def test_plain_read_stays_local(sql: str) -> None:
 @pytest.mark.parametrize(("sql", "intent"), LEADERS)
 def test_anything_else_goes_to_the_leader(sql: str, intent: bool) -> None:
     statement = classified(sql)
-    assert route(statement, RoutingFacts()).target is LEADER, statement.reason
+    assert route_on_follower(statement, RoutingFacts()).target is LEADER, statement.reason
     assert statement.intent is intent, statement.reason
     assert statement.refusal is None
 
@@ -293,13 +295,13 @@ def test_anything_else_goes_to_the_leader(sql: str, intent: bool) -> None:
 @pytest.mark.parametrize("sql", SETTINGS)
 def test_session_settings_may_run_on_either(sql: str) -> None:
     statement = classified(sql)
-    assert route(statement, RoutingFacts()).target is EITHER, statement.reason
+    assert route_on_follower(statement, RoutingFacts()).target is EITHER, statement.reason
     assert not statement.intent
 
 
 @pytest.mark.parametrize("sql", DIAGNOSTICS)
 def test_diagnostics_follow_the_previous_statement(sql: str) -> None:
-    assert route(classified(sql), RoutingFacts()).target is PREVIOUS
+    assert route_on_follower(classified(sql), RoutingFacts()).target is PREVIOUS
 
 
 @pytest.mark.parametrize("sql", REFUSED)
@@ -335,7 +337,7 @@ def test_variable_of_an_oracle_program_may_have_the_name_of_a_refused_statement(
     ],
 )
 def test_plain_read_in_a_bound_session_goes_to_the_leader(facts: RoutingFacts) -> None:
-    found = route(classified("SELECT 1"), facts)
+    found = route_on_follower(classified("SELECT 1"), facts)
     assert found.target is LEADER
     assert found.reason
 

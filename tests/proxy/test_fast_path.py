@@ -17,7 +17,7 @@ from wolfscale.mysql.results import Column, Ok, build_error, build_ok, build_tex
 from wolfscale.mysql.session_track import SessionChanges, build_session_changes
 from wolfscale.mysql.tracker import ResponseTracker
 from wolfscale.proxy.backend.response import Rewriter
-from wolfscale.proxy.relay.verdict import Verdict
+from wolfscale.proxy.relay.response_path import Verdict
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 
 sys.path.append(str(Path(__file__).parent.parent / "mysql"))
@@ -164,7 +164,6 @@ def test_read_goes_where_the_session_must_read() -> None:
     for change in ({"in_transaction": True}, {"autocommit": False}, {"effects": Effect.TEMPORARY_TABLES}):
         for name, value in change.items():
             setattr(facts, name, value)
-        session.fast_path.look_again()
         assert session.query(READ) is Verdict.SEND
         assert session.fast_path.connection is session.writer
         session.fast_path.response(result(TRACKING, b"x"))
@@ -180,7 +179,6 @@ def test_read_that_the_replica_is_not_fresh_enough_for_waits_in_the_task() -> No
     assert session.query(READ) is Verdict.SEND
     session.fast_path.response(result(TRACKING, b"x"))
     session.runner.consistency.leader_was_read = True
-    session.fast_path.look_again()
     assert session.query(READ) is Verdict.HAND_OVER
 
 

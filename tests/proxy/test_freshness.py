@@ -1,11 +1,13 @@
 """How long a read waits for the server beside the node, and that the next ones do not wait for the same."""
 
+from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
 import msgspec
 import pytest
 import trio
+from fast_path_session import PLAIN_READ
 
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.bounds import Bounds
@@ -14,6 +16,8 @@ from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.execution.freshness import Freshness
 from wolfscale.proxy.execution.waiting_read import ReadAwaitingLeader, ReplicaAvailable
 from wolfscale.proxy.execution.waits import Waits
+from wolfscale.proxy.routing import route, wait_for_replica
+from wolfscale.proxy.state.facts import RoutingFacts
 
 SECONDS = 5.0
 
@@ -37,10 +41,17 @@ def freshness_of(views: Views, consistency: SessionConsistency) -> Freshness:
     return Freshness(connections, backends, consistency, Bounds(replica_seconds=SECONDS))
 
 
+async def may_read(reads: Freshness) -> bool:
+    """Wait as the router says."""
+    return await reads.wait(
+        wait_for_replica(reads._consistency, reads._backends.views.progress.applied_sequence)
+    )
+
+
 async def waited(reads: Freshness) -> tuple[bool, float]:
     """What came of it, and how long it took."""
     began = trio.current_time()
-    return await reads.wait_applied(), trio.current_time() - began
+    return await may_read(reads), trio.current_time() - began
 
 
 @pytest.mark.autojump
@@ -96,8 +107,8 @@ async def test_write_that_the_local_log_lacks_is_not_given_up_while_the_leader_c
 ) -> None:
     views = Views(msgspec.structs.replace(at(12, committed=12), **changes))
     reads = freshness_of(views, beside_a_writer(13))
-    assert not await reads.wait_applied()
-    assert await reads.wait_applied() is read_here
+    assert not await may_read(reads)
+    assert await may_read(reads) is read_here
 
 
 @pytest.mark.autojump
@@ -113,6 +124,8 @@ async def test_read_that_loses_the_leader_goes_back_to_a_server_that_lacks_anoth
         failed_replicas=0,
         reselect_reader=reselect_reader,
     )
-    read = ReadAwaitingLeader(connections, beside_a_writer(13), Bounds(), 0)
+    consistency = beside_a_writer(13)
+    routed = partial(route, PLAIN_READ, RoutingFacts(), consistency, views, Bounds())
+    read = ReadAwaitingLeader(connections, consistency, routed, Bounds().leader_seconds, 0)
     with trio.fail_at(read.until), pytest.raises(ReplicaAvailable):
         await read.until_writable()

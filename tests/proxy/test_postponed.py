@@ -15,7 +15,7 @@ from wolfscale.mysql.constants import Command, Status
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import OK_HEADER, Ok, build_error, build_ok, parse_ok
 from wolfscale.proxy.backend.tracked_variables import TRACKED_VARIABLES
-from wolfscale.proxy.relay.verdict import Verdict
+from wolfscale.proxy.relay.response_path import Verdict
 
 servers = shared_servers
 

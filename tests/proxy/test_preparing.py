@@ -12,7 +12,7 @@ from wolfscale.mysql.client import DEFAULT_CAPABILITIES, Connection
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import build_error
-from wolfscale.proxy.relay.verdict import Verdict
+from wolfscale.proxy.relay.response_path import Verdict
 
 servers = shared_servers
 

@@ -4,11 +4,13 @@ import re
 from pathlib import Path
 
 import pytest
+from fast_path_session import route_on_follower
 
+from wolfscale.proxy.routing import Target
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Effect
 from wolfscale.proxy.sql.lexer import LexerMode
-from wolfscale.proxy.state.routing import RoutingFacts, Target, route
+from wolfscale.proxy.state.facts import RoutingFacts
 
 DOCS = Path(__file__).parents[2] / "docs"
 PAGES = ("routing.md", "refused.md")
@@ -47,7 +49,7 @@ def test_row_of_the_routing_table_holds(sql: str, where: str, intent: bool, why:
         assert re.search(f"{words}$", str(statement.refusal.error()))
         return
     facts = RoutingFacts(in_transaction=statement.commit or statement.rollback)
-    assert (where, why) == (_WORDS[route(statement, facts).target], statement.reason)
+    assert (where, why) == (_WORDS[route_on_follower(statement, facts).target], statement.reason)
     assert statement.intent is intent
 
 
@@ -70,4 +72,4 @@ def test_plain_read_is_the_leaders_in_such_a_session(sql: str, facts: RoutingFac
     statement = classifier().classify(sql.encode(), LexerMode())
     # A transaction that is begun does not depend on autocommit.
     begun = statement.read_only_start and not facts.autocommit
-    assert route(statement, facts).target is (Target.LOCAL if begun else Target.LEADER)
+    assert route_on_follower(statement, facts).target is (Target.LOCAL if begun else Target.LEADER)

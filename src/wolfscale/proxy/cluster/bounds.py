@@ -39,12 +39,6 @@ class Bounds:
     max_lag: int = 0
     staleness: Staleness = field(default_factory=Staleness)
 
-    @property
-    def limits_lag(self) -> bool:
-        """Whether `lags` can ever be true."""
-        return self.max_lag > 0 or self.staleness.max_seconds > 0
-
-    def lags(self, progress: Progress) -> bool:
-        """Whether the local MariaDB is too far behind to serve reads."""
-        applied = progress.applied_sequence
-        return 0 < self.max_lag < progress.committed_sequence - applied or self.staleness.is_exceeded(applied)
+    def exceeds_max_lag(self, progress: Progress) -> bool:
+        """Tell whether the local MariaDB lacks more transactions than `max_lag` allows."""
+        return self.max_lag > 0 and progress.committed_sequence - progress.applied_sequence > self.max_lag

@@ -69,20 +69,6 @@ class SessionConsistency:
             return max(self.required, self._acknowledged.newest())
         return self.required
 
-    def allows(self, applied_sequence: int) -> bool:
-        """Whether a local read may run at once, nothing being asked of anybody.
-
-        At the level NODE only until a session of the proxy is told of a newer commit: see `is_behind`.
-        """
-        level = self.now
-        if level is Level.NODE or level is Level.SESSION:
-            return not self.leader_was_read and applied_sequence >= self.required
-        return level is Level.EVENTUAL
-
-    def is_behind(self, applied_sequence: int) -> bool:
-        """Whether a session of this proxy was told of a commit that a server has not applied."""
-        return self._acknowledged.newest() > applied_sequence
-
     def on_written(self, sequence: int) -> None:
         """The session's own write got this sequence, and its client is told so from now on.
 

@@ -9,21 +9,17 @@ from wolfscale.proxy.cluster.shared_numbers import TERMS, SharedNumbers
 
 
 class Progress:
-    """The numbers, as one process sees them; the node's process writes them.
-
-    Attributes:
-        committed: `committed_sequence` as its only item, for who reads it at each statement.
-    """
+    """The numbers, as one process sees them; the node's process writes them."""
 
     __slots__ = (
         "_acknowledged",
         "_applied",
         "_clients",
+        "_committed",
         "_committed_by_term",
         "_newest_term",
         "_place",
         "_waiting",
-        "committed",
     )
 
     def __init__(self, numbers: SharedNumbers | None = None, place: int = 0) -> None:
@@ -34,7 +30,7 @@ class Progress:
             place: this process's; no other has it at the same time.
         """
         numbers = numbers or SharedNumbers()
-        self._applied, self.committed = numbers.applied, numbers.committed
+        self._applied, self._committed = numbers.applied, numbers.committed
         self._committed_by_term = numbers.committed_by_term
         self._newest_term = -1
         self._clients, self._acknowledged = numbers.clients, numbers.acknowledged
@@ -50,12 +46,12 @@ class Progress:
     @property
     def committed_sequence(self) -> int:
         """The newest GTID sequence that the log has committed, as the node knows."""
-        return self.committed[0]
+        return self._committed[0]
 
     @property
     def known_sequence(self) -> int:
         """The same, or what the node's clients were told if that is more: the node may hear of it later."""
-        return max(self.committed[0], *self._acknowledged)
+        return max(self._committed[0], *self._acknowledged)
 
     def is_committed(self, sequence: int, term: int) -> bool:
         """Whether a group that was written in this term is known to be committed.
@@ -77,7 +73,7 @@ class Progress:
             by_term[place] = 0
         if committed > by_term[place]:
             by_term[place] = committed
-        self.committed[0] = committed
+        self._committed[0] = committed
         self._applied[0] = applied
 
     def begin_waiting(self) -> None:

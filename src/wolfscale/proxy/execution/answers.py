@@ -10,13 +10,13 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import NotCarriedOut, Request
 from wolfscale.proxy.backend.response import ClientGone, Rewriter, without_error, without_tracking
 from wolfscale.proxy.cluster.backends import Backends
-from wolfscale.proxy.errors import PasswordExpired, TransactionLost, is_interruption, is_of_demoted
-from wolfscale.proxy.execution.connections import Connections
-from wolfscale.proxy.execution.declines import Decline, decline_of_replica
+from wolfscale.proxy.consequences import Consequences, Decline
+from wolfscale.proxy.errors import PasswordExpired, TransactionLost
+from wolfscale.proxy.execution.connections import Connections, Phase
 from wolfscale.proxy.execution.earlier_answers import EarlierAnswers
 from wolfscale.proxy.execution.outcomes import Outcomes
-from wolfscale.proxy.rules.statement import Effect, Kind, Statement
-from wolfscale.proxy.state.routing import RoutingFacts, beginning
+from wolfscale.proxy.rules.statement import Effect, Statement
+from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 from wolfscale.proxy.state.tracking import SettingsTracker
 from wolfscale.proxy.statistics import Statistics
@@ -27,7 +27,6 @@ class Answers:
 
     Attributes:
         misjudged: a query that a replica has refused, since it writes.
-        released: the newest statement has ended the session, as COMMIT RELEASE does.
     """
 
     def __init__(
@@ -45,7 +44,6 @@ class Answers:
         statistics: Statistics,
     ) -> None:
         self.misjudged: Statement | None = None
-        self.released = False
         self._client = client
         self._client_capabilities = client_capabilities
         self._rewrites = not client_capabilities & Capability.SESSION_TRACK
@@ -77,7 +75,7 @@ class Answers:
             connection: its tracker has seen the response.
             statement: what was answered.
             request: how it was sent.
-            sql: its text; b"" if it cannot begin a transaction.
+            sql: its text.
             data: the response's end.
             sent: whether the client has got what came before.
             rewriter: has been fed the response; None: nothing needs taking out, or only from its end.
@@ -90,10 +88,14 @@ class Answers:
         Raises: see `Executor.execute`.
         """
         error, once = connection.tracker.error, is_sent_once(request, connection)
+        if error is not None and error.errno == Errno.NET_PACKET_TOO_LARGE:
+            # The server has not even read it.
+            statement = replace(statement, effects=Effect.NONE)
+        due = self._outcomes.of_response(connection, statement)
         if error is not None:
             if connection.runs_again and error.errno == Errno.CANT_EXECUTE_IN_READ_ONLY_TRANSACTION:
                 await self._outcomes.on_lost(statement, error)
-            if (sent or resumed) and connection.leader and self.is_passed_on(connection, error):
+            if (sent or resumed) and due.decline is Decline.DEMOTED:
                 rest = without_error(data, error)
                 if rest is not None:
                     # Behind the part that the client gets it is told what happened, and only it can go on.
@@ -101,21 +103,19 @@ class Answers:
                     await self._send(data)
                     sent, once, may_decline = False, True, not self._facts.dies_with_connection
             if not sent and await self._is_declined(
-                connection, statement, error, may_decline=may_decline, once=once
+                connection, statement, error, due.decline, may_decline=may_decline, once=once
             ):
                 return False
             if error.errno == Errno.NO_DB_ERROR and self._lacks_settings(connection):
                 raise PasswordExpired
-            if error.errno == Errno.NET_PACKET_TOO_LARGE:
-                # The server has not even read it.
-                statement = replace(statement, effects=Effect.NONE)
         if self._rewrites and rewriter is None and request.command != Command.STMT_PREPARE:
             # The proxy's own questions, which may follow, have the tracker forget this response.
             data = without_tracking(connection, data, self._client_capabilities)
         self._earlier.note(connection, statement, prepares=request.command == Command.STMT_PREPARE)
-        await self._apply(connection, statement, request.command, sql, sent=sent)
+        await self._apply(connection, statement, request.command, sql, due, sent=sent)
         await self._send(request.on_response(connection, data))
-        self.released = error is None and self._is_released(connection, statement)
+        if error is None and self._is_released(connection, statement):
+            self._connections.phase = Phase.RELEASED
         return True
 
     async def _is_declined(
@@ -123,6 +123,7 @@ class Answers:
         connection: BackendConnection,
         statement: Statement,
         error: ServerError,
+        decline: Decline | None,
         *,
         may_decline: bool,
         once: bool,
@@ -134,7 +135,7 @@ class Answers:
             TransactionLost: it was part of a transaction that is lost.
             ProxyError: see `Outcomes.check_nothing_committed`.
         """
-        reason = self._decline(connection, error) if may_decline else None
+        reason = decline if may_decline else None
         if reason is Decline.DEMOTED:
             await self._outcomes.check_nothing_committed(connection, statement, error)
             if not statement.one_result:
@@ -147,7 +148,7 @@ class Answers:
             if once:
                 raise NotCarriedOut("The cluster's leader is giving up its role") from error
             return True
-        if self._facts.in_transaction and connection.leader and self.is_passed_on(connection, error):
+        if self._facts.in_transaction and decline is Decline.DEMOTED:
             await self._outcomes.check_nothing_committed(connection, statement, error)
             # The old leader did not wait for its end. Only from its beginning can it run on another.
             self._facts.in_transaction = False
@@ -164,18 +165,23 @@ class Answers:
         return settings.get(b"completion_type") == b"RELEASE"
 
     async def _apply(
-        self, connection: BackendConnection, statement: Statement, command: int, sql: bytes, *, sent: bool
+        self,
+        connection: BackendConnection,
+        statement: Statement,
+        command: int,
+        sql: bytes,
+        due: Consequences,
+        *,
+        sent: bool,
     ) -> None:
         """Draw the response's consequences for the session."""
         if connection.leader:
             self._statistics.leader_statements += 1
             if command != Command.STMT_PREPARE:
-                known = command == Command.QUERY and sql and statement.kind is Kind.TRANSACTION
-                begins = beginning(statement, bytes((command,)) + sql) if known else None
-                await self._outcomes.apply(connection, statement, sql, sent=sent, begins=begins)
+                await self._outcomes.apply(connection, statement, command, sql, due, sent=sent)
         else:
             self._statistics.local_statements += 1
-            if connection.tracker.error is None and statement.kind is Kind.SETTINGS:
+            if due.changes_session:
                 await self._settings.on_statement(connection, statement, sql)
 
     async def _send(self, data: bytes | bytearray) -> None:
@@ -187,29 +193,6 @@ class Answers:
     def _lacks_settings(self, connection: BackendConnection) -> bool:
         """Whether a server has taken no default schema, as before an expired password is changed."""
         return connection.applied_settings != self._journal.last_number and bool(self._journal.schema)
-
-    def is_passed_on(self, writer: BackendConnection, error: ServerError) -> bool:
-        """Whether a leader did not carry a statement out since it stops being one, so that the next one may.
-
-        It is read-only by then, or its node has interrupted what took too long.
-        """
-        view = self._backends.views.current
-        return is_of_demoted(error) or (
-            is_interruption(error)
-            and writer.interrupted < writer.used
-            and not (view.writable and view.term == writer.term)
-        )
-
-    def _decline(self, connection: BackendConnection, error: ServerError) -> Decline | None:
-        """Why another server is to run what this one refused; None if the error is for the client."""
-        if connection.leader:
-            return Decline.DEMOTED if self.is_passed_on(connection, error) else None
-        reason = decline_of_replica(error)
-        if reason is Decline.MISSING_SCHEMA and not self._backends.views.current.writable:
-            return None
-        if reason is Decline.MISSING_TABLE and self._connections.writer is None:
-            return None
-        return reason
 
 
 def is_sent_once(request: Request, connection: BackendConnection) -> bool:

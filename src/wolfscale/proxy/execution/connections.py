@@ -3,6 +3,7 @@
 import contextlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from enum import Enum, auto
 
 import trio
 from msgspec.structs import replace
@@ -28,7 +29,7 @@ from wolfscale.proxy.errors import (
 from wolfscale.proxy.execution.leader_opening import LeaderOpening
 from wolfscale.proxy.execution.telling import tell_settings
 from wolfscale.proxy.execution.waits import RECEIVING, LeaderWait, Waits
-from wolfscale.proxy.state.routing import RoutingFacts
+from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 from wolfscale.proxy.statistics import Statistics
 from wolfscale.silent_machines import end_if_silent
@@ -46,13 +47,25 @@ LOG_IN_REFUSED = frozenset(
 """What a server says to credentials that have been good before; further attempts would be refused as well."""
 
 
+class Phase(Enum):
+    """A session is open until one of the other phases ends it."""
+
+    OPEN = auto()
+    DRAINING = auto()
+    """The proxy is stopping: the session may finish its transaction, and begins nothing else."""
+    RELEASED = auto()
+    """Its last statement has ended the session, as COMMIT RELEASE does."""
+    KILLED = auto()
+    """Another session has killed it: what it runs must not be begun again elsewhere."""
+
+
 class Connections:
     """Opens, keeps and gives up a session's connections.
 
     Attributes:
         reader: to the local MariaDB, read-only; None while there is none.
         writer: to the leader's of one term; None while there is none.
-        killed: the session is being ended: what it runs must not be begun again elsewhere.
+        phase: whether the session is open, or why it ends.
         reusable: the session has done only what a reset is known to undo, so its connections may be pooled.
         passing_on: a command is on its way to the leader, or runs there, that cannot be sent again.
         waits: what the session waits for.
@@ -76,7 +89,7 @@ class Connections:
         self.reader = None if first.leader else first
         self.writer = first if first.leader else None
         self.credentials = credentials
-        self.killed = False
+        self.phase = Phase.OPEN
         self.reusable = True
         self.passing_on = False
         self.failed_replicas = 0
@@ -104,7 +117,7 @@ class Connections:
         Raises:
             ConnectionKilled: it is.
         """
-        if self.killed:
+        if self.phase is Phase.KILLED:
             raise ConnectionKilled
 
     async def reselect_reader(self) -> bool:

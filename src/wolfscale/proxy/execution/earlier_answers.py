@@ -15,7 +15,7 @@ from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.rewrites.row_counts import StatementCounts
 from wolfscale.proxy.rules.earlier import Asked
 from wolfscale.proxy.rules.statement import Kind, Statement
-from wolfscale.proxy.state.routing import RoutingFacts
+from wolfscale.proxy.state.facts import RoutingFacts
 
 _NOT_BEGUN = "42"
 """How the states begin of errors that a statement gets before it is carried out: FOUND_ROWS() stands."""

@@ -1,16 +1,17 @@
 """Where a session's statements run: on the local MariaDB, on the leader's, or where the last one ran."""
 
+from functools import partial
+
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.proxy.backend.requests import Request
-from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.errors import DataTooOld, NoLeader
 from wolfscale.proxy.execution.read_only_transactions import LocalTransactions
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.waiting_read import ReadAwaitingLeader, ReplicaAvailable
+from wolfscale.proxy.routing import Target, wait_for_replica
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.sql.set_statement import Scope
-from wolfscale.proxy.state.routing import Target, route
 from wolfscale.proxy.state.settings_journal import belongs_to_leader
 
 
@@ -44,11 +45,11 @@ class Executor:
             and await self._local_transactions.run(statement, request, sql)
         ):
             return
-        target = route(statement, self._facts).target
-        level = self._consistency.now
-        if target is Target.LOCAL and level is Level.STRONG:
+        chosen = self._runner.route(statement)
+        target = chosen.target
+        if chosen.confirms:
             await self._runner.freshness.confirm()
-        if target is Target.LOCAL and level is not Level.LEADER:
+        if target is Target.LOCAL or target is Target.FALLBACK:
             await self._read(statement, request, sql)
             return
         if target is Target.PREVIOUS:
@@ -72,7 +73,11 @@ class Executor:
         failed_before, waiting = self._connections.failed_replicas, None
         while not await run_here(statement, request, sql):
             waiting = waiting or ReadAwaitingLeader(
-                self._connections, self._consistency, self._runner.bounds, failed_before
+                self._connections,
+                self._consistency,
+                partial(self._runner.route, statement),
+                self._runner.bounds.leader_seconds,
+                failed_before,
             )
             try:
                 await self._runner.run_on_leader(statement, request, sql, waiting)
@@ -105,7 +110,8 @@ class Executor:
         if connection is None:
             return False
         names_new = statement.schema or any(item.scope is Scope.ROLE for item in statement.assignments)
-        if names_new and not await self._runner.freshness.wait_applied():
+        wait = wait_for_replica(self._consistency, self._runner.views.progress.applied_sequence)
+        if names_new and not await self._runner.freshness.wait(wait):
             return False
         try:
             await self._connections.bring_up_to_date(connection)

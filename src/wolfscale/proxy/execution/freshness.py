@@ -8,9 +8,10 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.bounds import Bounds
-from wolfscale.proxy.cluster.consistency import Level, SessionConsistency, sequence_of
+from wolfscale.proxy.cluster.consistency import SessionConsistency, sequence_of
 from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.connections import Connections
+from wolfscale.proxy.routing import Wait
 
 CONFIRMATION = "Waiting for a majority to confirm what is committed"
 
@@ -43,17 +44,17 @@ class Freshness:
                 "try again, or read with wolfscale_consistency = 'node'",
             ) from error
 
-    async def wait_applied(self) -> bool:
-        """Whether the local MariaDB has applied what this session must see, waiting a bounded time.
+    async def wait(self, wait: Wait) -> bool:
+        """Carry out the wait of a local read, within a timeout; return whether the local MariaDB may be read.
 
         Not again, by any session, while it has not even applied what somebody has waited for in vain: it is
         minutes behind then, in the middle of a long ALTER TABLE.
         """
         consistency = self._consistency
         views = self._backends.views
-        if consistency.now is Level.EVENTUAL:
+        if wait is Wait.NOTHING:
             return True
-        if consistency.leader_was_read:
+        if wait is Wait.POSITION:
             consistency.on_position(await self._leader_position())
 
         bound = consistency.bound

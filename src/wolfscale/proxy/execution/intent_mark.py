@@ -14,7 +14,7 @@ from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.bounds import Bounds
 from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.connections import Connections
-from wolfscale.proxy.state.routing import RoutingFacts
+from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 
 GONE_SECONDS = 5.0

@@ -19,7 +19,7 @@ from wolfscale.proxy.cluster.bounds import Bounds
 from wolfscale.proxy.cluster.view import View
 from wolfscale.proxy.execution.telling import tell_settings
 from wolfscale.proxy.rules.statement import Statement
-from wolfscale.proxy.state.routing import RoutingFacts
+from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 
 LOGGING_IN = "Logging in to the leader"

@@ -9,7 +9,7 @@ from typing import NoReturn
 from msgspec.structs import replace
 
 from wolfscale import logs
-from wolfscale.mysql.constants import Status
+from wolfscale.mysql.constants import Command, Status
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.own_queries import select
@@ -18,6 +18,7 @@ from wolfscale.proxy.backend.requests import CommandCutShort, NotCarriedOut
 from wolfscale.proxy.backend.response import PartlySent
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.consistency import SessionConsistency, sequence_of
+from wolfscale.proxy.consequences import Consequences, consequences, is_committed
 from wolfscale.proxy.errors import (
     ControlLost,
     CutInTwo,
@@ -32,28 +33,13 @@ from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.rules.global_variables import is_default, variable_name
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.sql.set_statement import Scope
-from wolfscale.proxy.state.routing import RoutingFacts
+from wolfscale.proxy.state.facts import RoutingFacts, beginning
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 from wolfscale.proxy.state.tracking import SettingsTracker
 from wolfscale.proxy.statistics import Statistics
 
 log = logs.logger("wolfscale.proxy.leader_answers")
 
-MAY_ROLL_BACK = frozenset(
-    {
-        Errno.LOCK_WAIT_TIMEOUT,
-        Errno.LOCK_DEADLOCK,
-        Errno.CHECKREAD,
-        Errno.ERROR_DURING_COMMIT,
-        Errno.ERROR_DURING_ROLLBACK,
-        Errno.OPTION_PREVENTS_STATEMENT,
-        Errno.CANT_EXECUTE_IN_READ_ONLY_TRANSACTION,
-        Errno.STATEMENT_TIMEOUT,
-        Errno.QUERY_INTERRUPTED,
-        Errno.XA_RBDEADLOCK,
-    }
-)
-"""Errors after which a transaction may be gone: lock wait, deadlock, snapshot conflict, interruption."""
 _OTHER_ACCOUNT = "SET SESSION AUTHORIZATION holds for one connection"
 WAITS_FOR_MAJORITY = "Waiting for a majority to hold the commit"
 
@@ -69,7 +55,6 @@ _GONE_WITH_CONNECTION = (
     | Effect.NAMED_STATEMENTS
     | Effect.HANDLERS
 )
-_STATE_CHANGED = int(Status.SESSION_STATE_CHANGED)
 _IN_TRANS = int(Status.IN_TRANS)
 _AUTOCOMMIT = int(Status.AUTOCOMMIT)
 
@@ -106,36 +91,71 @@ class Outcomes:
         self._consistency = consistency
         self._statistics = statistics
 
+    def of_response(self, connection: BackendConnection, statement: Statement) -> Consequences:
+        """Decide what the response that a connection has just received means for this session."""
+        has_writer = self._connections.writer is not None
+        return consequences(
+            connection, statement, self._settings, self._backends.views, has_writer=has_writer
+        )
+
     async def apply(
         self,
         writer: BackendConnection,
         statement: Statement,
+        command: int,
         sql: bytes,
+        due: Consequences,
         *,
         sent: bool,
-        begins: bytes | None,
     ) -> None:
-        """The leader has answered: draw the consequences before the client gets the end of it.
+        """Draw the consequences of the leader's response, before the client gets the end of it.
 
         Args:
-            writer: the connection; its tracker has seen the whole answer.
-            statement: what was answered.
-            sql: its text.
-            sent: whether the client has got some of the answer.
-            begins: the command, if it may have begun a transaction; see `beginning`.
+            writer: its tracker has seen the whole response.
+            statement: the classification of what was sent.
+            command: the command's first byte.
+            sql: the statement's text.
+            due: what `of_response` has decided.
+            sent: the client has got a part of the response.
 
         Raises:
-            ProxyError: what the client is to be told instead.
+            ProxyError: the client gets this error instead.
             PartlySent: likewise, but it is too late for that.
         """
-        tracker = writer.tracker
-        status, error = tracker.status, tracker.error
-        # Before a question of the proxy's own has the tracker forget it.
+        # A query of the proxy's own makes the tracker forget the response.
+        error, gtid = writer.tracker.error, writer.tracker.gtid
+        self.note_status(writer, statement, command, sql)
+        if due.changes_session:
+            await self._note_changes(writer, statement, sql)
+        if due.asks_transaction:
+            await self._ask_transaction(writer)
+        if writer.forbidden_changes:
+            await self.end_diverging_session(writer, sent=sent)
+        if statement.sets_globals and (error is None or not statement.one_result):
+            await self._spread_globals(writer, statement, sent=sent)
+        if due.asks_gtid:
+            gtid = await self._ask_gtid(writer)
+        if gtid is not None and not is_committed(writer, gtid, self._backends.views.progress):
+            await self._wait_committed(sequence_of(gtid), writer.term, sent=sent)
+        self.note_committed(writer, statement, gtid, error)
+
+    def note_status(self, writer: BackendConnection, statement: Statement, command: int, sql: bytes) -> None:
+        """Note what the leader's response says of the session's transaction and its last insert id."""
+        tracker, facts = writer.tracker, self._facts
         writer.last_insert_id = tracker.last_insert_id or writer.last_insert_id
-        self.note_transaction(status, error, begins)
-        if error is None and (statement.prepares or not statement.one_result):
-            self._facts.prepared = statement.prepares
-        gtid = tracker.gtid
+        facts.autocommit = bool(tracker.status & _AUTOCOMMIT)
+        if tracker.error is not None:
+            facts.unused_begin = ()
+            return
+        may_begin = statement.kind is Kind.TRANSACTION and command == Command.QUERY and sql
+        begins = beginning(statement, bytes((command,)) + sql) if may_begin else None
+        facts.note_transaction(bool(tracker.status & _IN_TRANS), begins)
+        if statement.prepares or not statement.one_result:
+            facts.prepared = statement.prepares
+
+    async def _note_changes(self, writer: BackendConnection, statement: Statement, sql: bytes) -> None:
+        """Note what a statement has set in the session, or left on its connection."""
+        error = writer.tracker.error
         if error is None and statement.effects & Effect.NEW_ACCOUNT:
             await self._begin_anew(writer)
         elif error is None or not statement.one_result:
@@ -147,50 +167,6 @@ class Outcomes:
                 await self._connections.drop(reader)
         else:
             self._settings.on_failed(writer, statement)
-        # An error does not tell it. What ran before it in a text or procedure may have begun a transaction.
-        if error is not None and (
-            not statement.one_result
-            or (self._facts.in_transaction and (statement.intent or error.errno in MAY_ROLL_BACK))
-        ):
-            await self._ask_transaction(writer)
-        if writer.forbidden_changes:
-            await self.end_diverging_session(writer, sent=sent)
-        if statement.sets_globals and (error is None or not statement.one_result):
-            await self._spread_globals(writer, statement, sent=sent)
-        if gtid is None and statement.may_write and status & _STATE_CHANGED and error is None:
-            # A response with rows has no room for it; the flag says that something changed.
-            gtid = await self._ask_gtid(writer)
-        if gtid is not None and not self.is_committed(writer, gtid):
-            await self._wait_committed(sequence_of(gtid), writer.term, sent=sent)
-        self.note_committed(writer, statement, gtid, error)
-
-    def note_transaction(self, status: int, error: ServerError | None, begins: bytes | None) -> None:
-        """Whether the session is in a transaction now, as far as the answer tells; see `apply`."""
-        self._facts.autocommit = bool(status & _AUTOCOMMIT)
-        if error is not None:
-            self._facts.unused_begin = ()
-            return
-        self._facts.note_transaction(bool(status & _IN_TRANS), begins)
-
-    def note_uncommitted(self, writer: BackendConnection, committed_sequence: int) -> None:
-        """All that follows from an answer within a transaction that tells no change of the session.
-
-        Args:
-            writer: has answered.
-            committed_sequence: what the log is known to have committed.
-        """
-        writer.last_insert_id = writer.tracker.last_insert_id or writer.last_insert_id
-        self._facts.unused_begin = ()
-        self._consistency.on_leader_read(committed_sequence)
-
-    def is_committed(self, writer: BackendConnection, gtid: str) -> bool:
-        """The second lock: whether a majority is known to hold what the leader has written."""
-        sequence = sequence_of(gtid)
-        return (
-            gtid == writer.last_gtid
-            or self._backends.views.progress.is_committed(sequence, writer.term)
-            or writer.committed_sequence >= sequence
-        )
 
     def note_committed(
         self, writer: BackendConnection, statement: Statement, gtid: str | None, error: ServerError | None

@@ -20,11 +20,11 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import Request
-from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.routing import Target
 from wolfscale.proxy.rules.statement import Kind, Statement, leaves_next_transaction
-from wolfscale.proxy.state.routing import REPEATABLE_READ, Snapshot
+from wolfscale.proxy.state.facts import REPEATABLE_READ, Snapshot
 from wolfscale.proxy.state.settings_journal import belongs_to_leader
 
 _IN_TRANS = int(Status.IN_TRANS)
@@ -93,10 +93,10 @@ class LocalTransactions:
         if kind is Kind.SETTINGS and not belongs_to_leader(statement.assignments):
             await self._run_here(reader, statement, request, sql)
             return True
-        if kind is Kind.READ and runner.consistency.now is not Level.LEADER:
+        if kind is Kind.READ and runner.route(statement).target is not Target.LEADER:
             # SELECT 1 and the like see no table, and so take no snapshot.
             sees = runner.facts.snapshot is not Snapshot.TAKEN and not leaves_next_transaction(statement, sql)
-            if sees and not await self._may_see():
+            if sees and not await self._may_see(statement):
                 if runner.facts.snapshot is Snapshot.NEXT_READ:
                     await self._move_to_leader()
                     return False
@@ -107,14 +107,13 @@ class LocalTransactions:
         await self._run_beside(statement, request, sql)
         return True
 
-    async def _may_see(self) -> bool:
+    async def _may_see(self, read: Statement) -> bool:
         """Whether the local MariaDB has applied what a read that begins now must see."""
         runner = self._runner
-        if runner.consistency.now is Level.STRONG:
+        if runner.route(read).confirms:
             await runner.freshness.confirm()
-        if not await runner.freshness.wait_applied():
-            return False
-        return not runner.bounds.staleness.is_exceeded(runner.views.progress.applied_sequence)
+        chosen = runner.route(read)
+        return chosen.target is Target.LOCAL and await runner.freshness.wait(chosen.wait)
 
     async def _move_to_leader(self) -> None:
         """Begin anew on the leader what has not read anything here."""

@@ -40,9 +40,10 @@ from wolfscale.proxy.execution.second_runs import may_write_twice, reading_only
 from wolfscale.proxy.execution.table_checks import TableChecks
 from wolfscale.proxy.execution.user_variable_reads import UserVariableReads
 from wolfscale.proxy.execution.waits import LeaderWait
-from wolfscale.proxy.rules.statement import RUNS_PROGRAMS, Effect, Kind, Statement
+from wolfscale.proxy.routing import Route, Target, Wait, route, wait_for_leader
+from wolfscale.proxy.rules.statement import RUNS_PROGRAMS, Effect, Statement
+from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.reuse import is_reusable_after
-from wolfscale.proxy.state.routing import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 from wolfscale.proxy.state.tracking import SettingsTracker
 from wolfscale.proxy.statistics import Statistics
@@ -179,13 +180,18 @@ class Runner:
         """What the cluster looks like, and the server for the session's reads."""
         return self._backends.views
 
+    def route(self, statement: Statement) -> Route:
+        """Decide where a statement of this session runs now."""
+        return route(statement, self.facts, self.consistency, self._backends.views, self.bounds)
+
     async def run_locally(self, statement: Statement, request: Request, sql: bytes) -> bool:
         """Run a read on the local MariaDB; false when the leader has to."""
         while (connection := await self.connections.local()) is not None:
-            if self.bounds.lags(self.views.progress):
-                self._statistics.lagging_reads += 1
+            chosen = self.route(statement)
+            if chosen.target is not Target.LOCAL:
+                self._statistics.lagging_reads += chosen.lags
                 return False
-            if not await self.freshness.wait_applied():
+            if not await self.freshness.wait(chosen.wait):
                 self._statistics.stale_reads += 1
                 return False
             try:
@@ -242,7 +248,7 @@ class Runner:
         runs_again, self.runs_again = self.runs_again, False
         pipelined = read is None and not runs_again and may_follow_login(statement, request)
         while True:
-            if self.views.current.ending and self._begins_transaction(statement):
+            if wait_for_leader(statement, self.facts, self.views.current) is Wait.SUCCESSOR:
                 await self.connections.wait_for_successor()
             term = self.views.current.term
             writer = await self.connections.leader(
@@ -301,20 +307,6 @@ class Runner:
                 )
             if scope.cancelled_caught:
                 raise NoLeader(self.bounds.leader_seconds, "the leader's MariaDB is read-only")
-
-    def _begins_transaction(self, statement: Statement) -> bool:
-        """Whether it may leave one open, or a named lock, or is as hard to repeat: a procedure, DDL."""
-        facts = self.facts
-        if facts.is_pinned_by_transaction:
-            return False
-        return (
-            statement.kind is Kind.TRANSACTION
-            or statement.begins
-            or statement.intent
-            or facts.in_transaction
-            or not facts.autocommit
-            or bool(statement.effects & Effect.USER_LOCKS and not facts.effects & Effect.USER_LOCKS)
-        )
 
     async def run_on(
         self,
@@ -418,7 +410,7 @@ class Runner:
             response = relay_response(connection, self._client, rewriter, first=data, sent=sent)
             data, sent = await self.keeping.while_away(response, connection)
             await self.answers.finish(
-                connection, statement, request, b"", data, sent=sent, rewriter=rewriter, resumed=True
+                connection, statement, request, sql, data, sent=sent, rewriter=rewriter, resumed=True
             )
         except (ConnectionLost, RemoteProtocolError) as error:
             connection.closed = True

@@ -11,7 +11,7 @@ from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.rules.statement import Statement
-from wolfscale.proxy.state.routing import RoutingFacts
+from wolfscale.proxy.state.facts import RoutingFacts
 
 _QUERY = bytes((Command.QUERY,))
 

@@ -5,7 +5,7 @@ from wolfscale.mysql.errors import ServerError
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.errors import SettingsRefused
 from wolfscale.proxy.sql.variable_names import utf8_around
-from wolfscale.proxy.state.routing import RoutingFacts
+from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 
 

@@ -4,11 +4,13 @@ It waits since none could when it began: the server was down or behind, or was l
 be over before the cluster has a leader, which without a majority never comes.
 """
 
+from collections.abc import Callable
+
 import trio
 
-from wolfscale.proxy.cluster.bounds import Bounds
-from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
+from wolfscale.proxy.cluster.consistency import SessionConsistency
 from wolfscale.proxy.execution.connections import Connections
+from wolfscale.proxy.routing import Route, Target, Wait
 
 LOOK_SECONDS = 0.2
 """How often the servers are chosen among while they tell nothing: one that has failed may be chosen again."""
@@ -30,20 +32,26 @@ class ReadAwaitingLeader:
     """
 
     def __init__(
-        self, connections: Connections, consistency: SessionConsistency, bounds: Bounds, failed_before: int
+        self,
+        connections: Connections,
+        consistency: SessionConsistency,
+        route: Callable[[], Route],
+        timeout: float,
+        failed_before: int,
     ) -> None:
         """Begin to wait.
 
         Args:
             connections: the session's.
             consistency: what its reads must have seen.
-            bounds: how long it waits, and how old what it reads may be.
+            route: decides where the read would run now.
+            timeout: how many seconds it waits in all.
             failed_before: `connections.failed_replicas` when the read began.
         """
-        self.until = trio.current_time() + bounds.leader_seconds
+        self.until = trio.current_time() + timeout
         self._connections = connections
         self._consistency = consistency
-        self._bounds = bounds
+        self._route = route
         self._failed_before = failed_before
 
     async def until_writable(self) -> None:
@@ -68,16 +76,10 @@ class ReadAwaitingLeader:
             served = served and serves
 
     def _serves(self) -> bool:
-        connections, consistency = self._connections, self._consistency
-        view, progress = connections.backends.views.current, connections.backends.views.progress
+        connections, chosen = self._connections, self._route()
         return (
-            view.database_ready
+            chosen.target is Target.LOCAL
+            and chosen.wait is not Wait.APPLY
             and connections.may_read
             and connections.failed_replicas - self._failed_before < MOST_SERVERS
-            and not self._bounds.lags(progress)
-            and (
-                consistency.now is Level.EVENTUAL
-                or consistency.leader_was_read
-                or progress.applied_sequence >= consistency.bound
-            )
         )

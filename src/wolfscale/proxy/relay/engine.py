@@ -36,9 +36,9 @@ class Arrival(Enum):
     GONE = auto()
     """The client is gone."""
     RESPONSE = auto()
-    """A response goes on in the session's task: `taking_over.go_on`."""
+    """A response goes on in the session's task: `ResponsePath.resume`."""
     UNKNOWN = auto()
-    """The leader did not answer a command, which is the client's next again: `taking_over.answer_lost`."""
+    """The leader did not answer a command, which is the client's next again: `ResponsePath.answer_lost`."""
     BROKEN = auto()
     """A response cannot be completed; the session ends."""
     IDLE = auto()

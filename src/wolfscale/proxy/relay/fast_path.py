@@ -1,26 +1,23 @@
-"""The fast path: decides which traffic of a session is only passed on, without input or output.
+"""The fast path decides which commands the relay passes on without the session's task. It does no I/O.
 
-A `FastPath` is asked about each command that a client sends and about each chunk of what a server answers. It
-lets through what the session's task would only have passed on: plain reads that go to the local connection as
-it is, statements for the leader's that need nothing before and nothing after, executions of what is prepared
-there, pings. Everything else is the task's: then the fast path says so, and has changed nothing.
+It takes a statement whose digest is known, whose route has nothing to wait for, and whose connection is open
+and up to date. It hands everything else over to the task, and has changed nothing of the session by then.
 """
 
 import struct
 from time import monotonic
 
 from wolfscale.mysql.constants import Command
-from wolfscale.proxy.cluster.view import Views
+from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.execution.connections import Phase
 from wolfscale.proxy.execution.prepared import PreparedStatements, preparing
 from wolfscale.proxy.execution.prepared_requests import executed_in_place
 from wolfscale.proxy.execution.runner import Runner
-from wolfscale.proxy.relay.destinations import NO_TEXTS, Destinations
 from wolfscale.proxy.relay.postponed import LONGEST_SET_BYTES, PostponedAnswers, Postponing, ok_packet
-from wolfscale.proxy.relay.response_path import ResponsePath
-from wolfscale.proxy.relay.verdict import DONE, HAND_OVER, SEND, Verdict
+from wolfscale.proxy.relay.response_path import DONE, HAND_OVER, SEND, ResponsePath, Verdict
+from wolfscale.proxy.routing import LOCAL, NO_WAIT, route
 from wolfscale.proxy.rules.classifier import Classifier
-from wolfscale.proxy.rules.statement import RUNS_PROGRAMS, Kind
-from wolfscale.proxy.state.routing import beginning
+from wolfscale.proxy.rules.statement import RUNS_PROGRAMS, Kind, Statement
 from wolfscale.proxy.statistics import Statistics
 
 _QUERY = int(Command.QUERY)
@@ -28,25 +25,17 @@ _STMT_EXECUTE = int(Command.STMT_EXECUTE)
 _STMT_PREPARE = int(Command.STMT_PREPARE)
 _STMT_CLOSE = int(Command.STMT_CLOSE)
 _PING = int(Command.PING)
-_READ = Kind.READ
-_TRANSACTION = Kind.TRANSACTION
-_SETTINGS = Kind.SETTINGS
+_OPEN = Phase.OPEN
+_READ, _TRANSACTION = Kind.READ, Kind.TRANSACTION
+_A_SETTING = Statement(kind=Kind.SETTINGS, reason="")
 _WITH_ID = struct.Struct("<5xI")
-"""A command about a prepared statement, from its header to that one's id."""
+"""This is a command about a prepared statement, from its header to the statement's id."""
 
 
 class FastPath(ResponsePath):
-    """The decisions for one session."""
+    """A fast path decides about the commands of one session."""
 
-    __slots__ = (
-        "_classifier",
-        "_consistency",
-        "_destinations",
-        "_journal",
-        "_may_lag",
-        "_postponing",
-        "_prepared",
-    )
+    __slots__ = ("_classifier", "_postponing")
 
     def __init__(
         self,
@@ -56,143 +45,135 @@ class FastPath(ResponsePath):
         prepared: PreparedStatements,
         classifier: Classifier,
         statistics: Statistics,
-        views: Views,
     ) -> None:
         super().__init__(
-            client_capabilities=client_capabilities,
-            runner=runner,
-            prepared=prepared,
-            statistics=statistics,
-            views=views,
+            client_capabilities=client_capabilities, runner=runner, prepared=prepared, statistics=statistics
         )
-        self._journal = runner.journal
-        self._consistency = runner.consistency
-        self._prepared = prepared
         self._classifier = classifier
-        self._destinations = Destinations(runner, classifier)
-        self._may_lag = runner.bounds.limits_lag
         self._postponing = Postponing(runner, client_capabilities)
 
-    def look_again(self) -> None:
-        """Something may have changed beside the fast path: the session's task has run, a connection broke."""
-        self._seen = None
-        # The task may have chosen another server to read from, which has views of its own.
-        self._views = self._runner.views
-
     def request(self, data: bytes) -> Verdict:
-        """A command has come.
+        """Decide about a command.
 
         Args:
             data: one whole packet with its header, shorter than `MAX_PACKET_PAYLOAD`.
 
         Returns:
-            SEND: `data` goes to `connection`; DONE: it is the answer; HAND_OVER.
+            SEND if `data` goes to `connection`, DONE if `data` is the response, or HAND_OVER.
         """
-        # A command's number is 0; the session's task puts right what is not.
-        if len(data) < 5 or data[3]:
+        # A command's sequence number is 0; the session's task deals with any other.
+        if len(data) < 5 or data[3] or self._runner.connections.phase is not _OPEN:
             return HAND_OVER
-        if self._views.current is not self._seen:
-            self._look()
-        destinations = self._destinations
         code = data[4]
-        prepared = None
-        if code == _QUERY:
-            statement = destinations.texts.find(data[5:])
-            if statement is None:
-                return self._set(data[5:])
-            self._classifier.hits += 1
-        elif code == _STMT_EXECUTE:
-            prepared = self._prepared.passable.get(data[5:9])
-            if prepared is None:
-                return HAND_OVER
-            statement = prepared.statement
-        elif code == _STMT_PREPARE and destinations.texts is not NO_TEXTS:
-            statement = destinations.preparable.find(data[5:])
-            if statement is None:
-                return HAND_OVER
-            self._classifier.hits += 1
-        elif code == _STMT_CLOSE and len(data) == _WITH_ID.size:
+        if code in (_QUERY, _STMT_PREPARE):
+            return self._text(code, data)
+        if code == _STMT_EXECUTE:
+            return self._execute(data)
+        if code == _STMT_CLOSE and len(data) == _WITH_ID.size:
             self.data = b""
-            closed = self._prepared.close_at_once(_WITH_ID.unpack(data)[0])
-            return DONE if closed else HAND_OVER
-        elif code == _PING and len(data) == 5:
-            return self._pong()
-        else:
-            return HAND_OVER
-        if destinations.found_rows_kept and (statement.asks or not statement.keeps_found_rows):
-            return HAND_OVER
-        kind = statement.kind
-        if kind is not _READ:
-            connection = destinations.writer if statement.relayable else None
-        else:
-            if self._turned or (self._wrote and not destinations.leader_reads):
-                self._look()
-            if destinations.leader_reads:
-                connection = destinations.writer if statement.relayable else None
-            else:
-                connection = destinations.reader
-                progress = self._views.progress
-                if destinations.follows and self._consistency.is_behind(progress.applied_sequence):
-                    return HAND_OVER
-                if self._may_lag and self._runner.bounds.lags(progress):
-                    return HAND_OVER
+            return DONE if self._prepared.close_at_once(_WITH_ID.unpack(data)[0]) else HAND_OVER
+        return self._ping() if code == _PING and len(data) == 5 else HAND_OVER
+
+    def _text(self, code: int, data: bytes) -> Verdict:
+        """Decide about COM_QUERY or COM_STMT_PREPARE."""
+        settings, sql = self._runner.settings, data[5:]
+        if settings.character_set:
+            return HAND_OVER  # No digests are kept in a character set that needs care.
+        statement = self._classifier.find(sql, settings.mode, prepared=code == _STMT_PREPARE)
+        if statement is None or statement.kind is Kind.SETTINGS:
+            return self._set_autocommit(sql) if code == _QUERY else HAND_OVER
+        connection = self._connection_for(statement)
         if connection is None:
-            return self._set(data[5:]) if kind is _SETTINGS and code == _QUERY else HAND_OVER
-        self._begins = None
+            return HAND_OVER
         if code == _STMT_PREPARE:
-            if not self._preparing.begin(statement, data[5:]):
+            if not self._begin_preparing(statement, sql):
                 return HAND_OVER
             statement = preparing(statement)
-        elif kind is _TRANSACTION:
-            if not self._facts.in_transaction:
-                text = data[5:] if prepared is None else prepared.sql
-                ok = self._postponing.control(connection, statement, text)
-                if ok is not None:
-                    self._note_turn()
-                    self._count(connection)
-                    return self._answer(ok)
-            if prepared is None:
-                self._begins = beginning(statement, data[4:])
-        if kind is not _READ:
-            connection.committed_before = self._views.progress.committed[0]
-            connection.may_have_run_programs |= kind in RUNS_PROGRAMS
-        if prepared is None:
-            self._asked = self.data = data
+        elif statement.kind is _TRANSACTION and self._defers(connection, statement, sql):
+            return DONE
+        return self._send(code, statement, connection, sql, data)
+
+    def _execute(self, data: bytes) -> Verdict:
+        """Decide about COM_STMT_EXECUTE."""
+        prepared = self._prepared.passable.get(data[5:9])
+        if prepared is None or (connection := self._connection_for(prepared.statement)) is None:
+            return HAND_OVER
+        statement = prepared.statement
+        if statement.kind is _TRANSACTION and self._defers(connection, statement, prepared.sql):
+            return DONE
+        executed = executed_in_place(data, prepared, connection)
+        if executed is None:
+            return HAND_OVER
+        return self._send(_STMT_EXECUTE, statement, connection, prepared.sql, executed)
+
+    def _connection_for(self, statement: Statement) -> BackendConnection | None:
+        """Return the connection that can take a statement at once, or None if the task has work first."""
+        runner = self._runner
+        reads = runner.user_variable_reads
+        if reads.is_active and (
+            statement.asks or not (statement.keeps_found_rows and reads.keeps_only_found_rows)
+        ):
+            return None  # The proxy holds FOUND_ROWS() or the like, which this statement reads or replaces.
+        facts, connections, views = runner.facts, runner.connections, runner.views
+        chosen = route(statement, facts, runner.consistency, views, runner.bounds)
+        if chosen.wait is not NO_WAIT or chosen.confirms:
+            return None
+        if chosen.target is LOCAL:
+            moves = views.current.crowded and connections.credentials.reopens and not facts.local_transaction
+            connection = connections.reader if statement.kind is _READ and not moves else None
         else:
-            executed = executed_in_place(data, prepared, connection)
-            if executed is None:
-                return HAND_OVER
-            self._asked, self.data = prepared.sql, executed
-        self.begin(code, statement, connection)
+            connection = connections.writer
+            if (
+                connection is None
+                or not (statement.relayable or statement is _A_SETTING)
+                or facts.local_transaction
+                or connection.term != views.current.term
+                or connection.variables.get(b"completion_type") == b"RELEASE"
+            ):
+                return None
+        return connection if connection and connection.is_passable(runner.journal.last_number) else None
+
+    def _send(
+        self,
+        code: int,
+        statement: Statement,
+        connection: BackendConnection,
+        sql: bytes,
+        data: bytes | bytearray,
+    ) -> Verdict:
+        if statement.kind is not _READ:
+            connection.committed_before = self._runner.views.progress.committed_sequence
+            connection.may_have_run_programs |= statement.kind in RUNS_PROGRAMS
+        self.begin(code, statement, connection, sql)
+        self.data = data
         if connection.postponed:
             self._postponed_answers = PostponedAnswers(connection, len(connection.postponed))
-            self.data = connection.take_postponed() + self.data
+            self.data = connection.take_postponed() + data
         return SEND
 
-    def _look(self) -> None:
-        self._seen = self._views.current
-        self._wrote = self._turned = False
-        self._destinations.look(self._views)
+    def _defers(self, writer: BackendConnection, statement: Statement, sql: bytes) -> bool:
+        """Respond to BEGIN, or to a COMMIT or ROLLBACK that ends nothing, if it can be deferred."""
+        ok = self._postponing.control(writer, statement, sql)
+        if ok is not None:
+            self._count(writer)
+            self._respond(ok)
+        return ok is not None
 
-    def _pong(self) -> Verdict:
-        """The proxy is alive; of what lives on the leader's server, that has to say so itself."""
-        if self._facts.is_pinned_by_transaction or self._journal.lives_on_leader:
+    def _set_autocommit(self, sql: bytes) -> Verdict:
+        writer = self._connection_for(_A_SETTING) if len(sql) < LONGEST_SET_BYTES else None
+        if writer is None or (ok := self._postponing.set_autocommit(writer, sql)) is None:
             return HAND_OVER
-        return self._answer(ok_packet(self._settings.status, self._capabilities))
+        self._count(writer)
+        return self._respond(ok)
 
-    def _set(self, sql: bytes) -> Verdict:
-        destinations = self._destinations
-        connection = destinations.writer
-        if connection is None or destinations.texts is NO_TEXTS or len(sql) >= LONGEST_SET_BYTES:
+    def _ping(self) -> Verdict:
+        """Respond to a ping, unless the session has something on the leader: then that must respond."""
+        runner = self._runner
+        if runner.facts.is_pinned_by_transaction or runner.journal.lives_on_leader:
             return HAND_OVER
-        ok = self._postponing.set_autocommit(connection, sql)
-        if ok is None:
-            return HAND_OVER
-        self._seen = None
-        self._count(connection)
-        return self._answer(ok)
+        return self._respond(ok_packet(runner.settings.status, self._capabilities))
 
-    def _answer(self, ok: bytes) -> Verdict:
+    def _respond(self, ok: bytes) -> Verdict:
         self.since = monotonic()
         self.data = ok
         return DONE

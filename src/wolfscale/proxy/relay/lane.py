@@ -1,6 +1,14 @@
-"""One session in the relay engine."""
+"""A lane carries one session's bytes in the relay, and is always in one `State`.
+
+TASK -> COMMAND -> RESPONSE -> COMMAND           a command is passed on, and its response
+                   RESPONSE -> HELD -> COMMAND   the end of the response waits for its commit
+                   RESPONSE <-> BLOCKED          the client has no room for a part of the response
+COMMAND, RESPONSE, HELD -> ENDING -> COMMAND     the client has no room for its end
+any state -> TASK                                the session's task is needed
+"""
 
 from collections.abc import Callable
+from enum import Enum, auto
 from select import EPOLLIN, EPOLLOUT
 
 import trio
@@ -10,12 +18,32 @@ from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.relay.engine import CHUNK_BYTES, LONGEST_COMMAND_BYTES, Arrival, BackendSocket, Engine
 from wolfscale.proxy.relay.fast_path import FastPath
-from wolfscale.proxy.relay.verdict import BROKEN, DONE, HAND_OVER, HOLD, REPLAY, SEND, UNKNOWN, Verdict
+from wolfscale.proxy.relay.response_path import BROKEN, DONE, HAND_OVER, HOLD, REPLAY, SEND, UNKNOWN, Verdict
 from wolfscale.sockets import NOT_NOW, NonblockingStream
 
 
+class State(Enum):
+    """A state names what a lane waits for."""
+
+    TASK = auto()
+    """The session's task has the session, and the relay watches none of its sockets."""
+    COMMAND = auto()
+    """The lane waits for the client's next command."""
+    RESPONSE = auto()
+    """A server has a command, and the lane waits for its response."""
+    HELD = auto()
+    """The response is complete, but the log has not committed its GTID yet."""
+    BLOCKED = auto()
+    """The client has no room for a part of the response, so the server is not read."""
+    ENDING = auto()
+    """The client has no room for the end of the response."""
+
+
+_TASK, _COMMAND, _RESPONSE, _HELD, _BLOCKED, _ENDING = State
+
+
 class Lane:
-    """One session in the engine."""
+    """A lane relays one session while its task has nothing to do."""
 
     __slots__ = (
         "_arrival",
@@ -28,23 +56,20 @@ class Lane:
         "_engine",
         "_failure",
         "_fast_path",
-        "_holding",
         "_inbound",
         "_listening",
         "_outbound",
         "_receive",
         "_request",
         "_send",
+        "_state",
         "_task",
-        "hands_over",
     )
 
     def __init__(self, engine: Engine, client: PacketStream, fast_path: FastPath) -> None:
         """Make a lane for a client whose stream is a `NonblockingStream`."""
         stream = client.stream
         assert isinstance(stream, NonblockingStream)
-        self.hands_over = False
-        """Each command is the session's task's."""
         self._engine = engine
         self._client = client
         self._fast_path = fast_path
@@ -66,8 +91,7 @@ class Lane:
         """What the client had no room for."""
         self._listening = False
         """Whether what the client sends is waited for."""
-        self._holding = False
-        """The command is answered, but the log does not hold yet what the answer promises."""
+        self._state = _TASK
         self._task: trio.lowlevel.Task | None = None
         self._arrival: Arrival | None = None
         self._failure: Exception | None = None
@@ -75,7 +99,7 @@ class Lane:
     @property
     def is_sending(self) -> bool:
         """Whether the client has not taken all of an answer."""
-        return bool(self._outbound)
+        return self._state in (_BLOCKED, _ENDING)
 
     async def relay_until_needed(self) -> Arrival:
         """Leave the session to the engine until its task is needed.
@@ -84,7 +108,6 @@ class Lane:
         nothing of the session is in the engine any more, and both of its connections may be in the middle of
         something: close them.
         """
-        self._fast_path.look_again()
         self._fast_path.connection = None
         self._inbound = self._client.take_buffered()
         try:
@@ -118,7 +141,7 @@ class Lane:
             end.stream.on_closing = None
         self._ends.clear()
         self._end = None
-        self._holding = False
+        self._state = _TASK
         self._command = self._request = self._outbound = b""
         if self._inbound:
             self._client.unread(self._inbound)
@@ -135,7 +158,7 @@ class Lane:
 
     def call_idle_task(self) -> None:
         """Wake the session's task if nothing at all is under way."""
-        if self._task is not None and self._end is None and not self._inbound and not self._outbound:
+        if self._state is _COMMAND and not self._inbound:
             self._arrive(Arrival.IDLE)
 
     def _fail(self, error: Exception) -> None:
@@ -167,9 +190,9 @@ class Lane:
             data = b""
         try:
             size = len(data) - 4
-            if size > 0 and self._end is None and not self._inbound and read_header(data)[0] == size:
+            if size > 0 and self._state is _COMMAND and not self._inbound and read_header(data)[0] == size:
                 self._take(data)  # one whole command, as nearly always
-            elif self._end is not None:
+            elif self._state is not _COMMAND:
                 # It sends on while its command is under way; or it has closed its side, and may still read.
                 self._inbound += data
                 self._ended = not data
@@ -184,7 +207,7 @@ class Lane:
 
     def _next(self) -> None:
         """Nothing is under way: go on with what the client has sent."""
-        self._end = None
+        self._state, self._end = _COMMAND, None
         while data := self._inbound:
             if len(data) < 4:
                 break
@@ -205,7 +228,7 @@ class Lane:
     def _take(self, command: bytes) -> bool:
         """Do with a command what is decided; whether it is answered, so that the next one may follow."""
         fast_path = self._fast_path
-        verdict = HAND_OVER if self.hands_over else fast_path.request(command)
+        verdict = fast_path.request(command)
         if verdict is DONE:
             return self._deliver(done=True)
         self._command = command
@@ -221,7 +244,7 @@ class Lane:
                 self._answer(REPLAY)
                 return False
             end = self._ends[connection] = BackendSocket(connection, self.on_closing)
-        self._end = end
+        self._state, self._end = _RESPONSE, end
         data, send = fast_path.data, end.send
         try:
             sent = send(data)
@@ -245,7 +268,7 @@ class Lane:
 
     def on_backend(self, end: BackendSocket) -> None:
         """A back end's socket is readable; or writable, if that was waited for."""
-        if end is not self._end or self._holding:
+        if end is not self._end or self._state is not _RESPONSE:
             # Nothing was asked: it says that it closes. Its next use finds out what that means.
             self._part_with(end)
             return
@@ -260,22 +283,7 @@ class Lane:
             data = b""
         fast_path = self._fast_path
         try:
-            verdict = fast_path.response(data) if data else fast_path.lost()
-            # The usual end of a response, without the calls that the others take.
-            if verdict is DONE and self._listening and not self._inbound:
-                answer, send = fast_path.data, self._send
-                try:
-                    sent = send(answer)
-                except NOT_NOW:
-                    sent = 0
-                if sent == len(answer):
-                    self._end = None
-                else:
-                    self._block(bytes(answer[sent:]), done=True)
-            else:
-                self._answer(verdict)
-        except OSError:
-            self._arrive(Arrival.GONE)
+            self._answer(fast_path.response(data) if data else fast_path.lost())
         except Exception as error:
             self._fail(error)
 
@@ -297,12 +305,11 @@ class Lane:
         self._engine.forget(end.descriptor)
         end.watched = False
         end.connection.closed = True
-        self._fast_path.look_again()
 
     def on_closing(self, end: BackendSocket) -> None:
         """Another task closes this connection."""
         self._part_with(end)
-        if end is self._end and not self._holding:
+        if end is self._end and self._state is not _HELD:
             self._guarded(lambda: self._answer(self._fast_path.lost()))
 
     def on_view(self) -> None:
@@ -313,7 +320,6 @@ class Lane:
         verdict = self._fast_path.release()
         if verdict is not HOLD:
             self._engine.let_go(self)
-            self._holding = False
             self._answer(verdict)
 
     def _guarded(self, step: Callable[[], None]) -> None:
@@ -330,7 +336,7 @@ class Lane:
         elif verdict is SEND:
             self._deliver(done=False)
         elif verdict is HOLD:
-            self._holding = True
+            self._state = _HELD
             self._engine.hold(self)
             # The node may have heard of the commit just before it could see that somebody waits.
             self._release()
@@ -373,37 +379,30 @@ class Lane:
         if end is not None and end.watched:
             self._engine.forget(end.descriptor)
             end.watched = False
-        if done:
-            self._end = None
+        self._state, self._end = (_ENDING, None) if done else (_BLOCKED, end)
         self._listening = False
-        self._engine.watch(self._descriptor, EPOLLOUT, self._on_room_at_the_end if done else self._on_room)
-
-    def _send_outbound(self) -> bool:
-        """Whether the client has taken everything now."""
-        try:
-            sent = self._send(self._outbound)
-        except NOT_NOW:
-            return False
-        except OSError:
-            self._arrive(Arrival.GONE)
-            return False
-        self._outbound = self._outbound[sent:]
-        return not self._outbound
+        self._engine.watch(self._descriptor, EPOLLOUT, self._on_room)
 
     def _on_room(self) -> None:
-        """The client takes more; the response goes on."""
-        if not self._send_outbound():
+        """Send the client what it had no room for; once it has all of that, continue."""
+        try:
+            self._outbound = self._outbound[self._send(self._outbound) :]
+        except NOT_NOW:
             return
-        # What it sends meanwhile is read when the response has ended, or now if nothing has come yet.
+        except OSError:
+            self._arrive(Arrival.GONE)
+            return
+        if self._outbound:
+            return
+        if self._state is _ENDING:
+            self._turn_away()
+            self._guarded(self._next)
+            return
+        # What the client sends meanwhile is read when the response has ended, or now if nothing has come yet.
         if self._inbound or self._ended:
             self._turn_away()
         else:
             self._listen()
-        end = self._end
-        assert end is not None
-        self._watch(end)
-
-    def _on_room_at_the_end(self) -> None:
-        if self._send_outbound():
-            self._turn_away()
-            self._guarded(self._next)
+        assert self._end is not None
+        self._state = _RESPONSE
+        self._watch(self._end)

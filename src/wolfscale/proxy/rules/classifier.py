@@ -74,6 +74,12 @@ class Classifier:
         digests.remember(digest, statement, entries=self._entries)
         return statement
 
+    def find(self, sql: bytes, mode: LexerMode, *, prepared: bool) -> Statement | None:
+        """Return a statement's classification if it is cached and the relay may go by it."""
+        statement = self.digests(mode, prepared=prepared).find(sql)
+        self.hits += statement is not None
+        return statement
+
     async def classify_apart(
         self, sql: bytes, mode: LexerMode, *, prepared: bool = False, character_set: str = ""
     ) -> Statement:

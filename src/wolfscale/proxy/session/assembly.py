@@ -26,7 +26,7 @@ from wolfscale.proxy.session.kill import Killing
 from wolfscale.proxy.session.process_lists import ProcessLists
 from wolfscale.proxy.session.proxy_answers import ProxyAnswers
 from wolfscale.proxy.session.queries import QueryHandler
-from wolfscale.proxy.state.routing import RoutingFacts
+from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 from wolfscale.proxy.statistics import Statistics
 from wolfscale.sockets import NonblockingStream
@@ -120,13 +120,12 @@ def assemble(
         prepared=prepared,
         classifier=classifier,
         statistics=statistics,
-        views=backends.views,
     )
     lane = Lane(worker.engine, client, fast_path) if isinstance(client.stream, NonblockingStream) else None
     killing = Killing(runner=runner, backends=backends, session_id=session_id)
     process_lists = ProcessLists(runner, backends)
     proxy_answers = ProxyAnswers(
-        runner=runner, classifier=classifier, backends=backends, statistics=statistics, bounds=bounds
+        runner=runner, classifier=classifier, backends=backends, statistics=statistics
     )
     queries = QueryHandler(
         client,

@@ -13,7 +13,7 @@ import trio
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import ControlLost
-from wolfscale.proxy.execution.connections import Connections
+from wolfscale.proxy.execution.connections import Connections, Phase
 from wolfscale.proxy.execution.leader_opening import LOGGING_IN
 from wolfscale.proxy.execution.waits import RECEIVING
 
@@ -81,7 +81,7 @@ class Interruption:
             await self._until_past(LOGGING_IN)
         if waiting.cancelled_caught:
             return False
-        self._connections.killed = True
+        before, self._connections.phase = self._connections.phase, Phase.KILLED
         if self._connections.waits.end():
             with trio.move_on_after(LAST_WORD_SECONDS):
                 await self.ended.wait()
@@ -89,10 +89,13 @@ class Interruption:
             return True
         command = self._command()
         done = await self._interrupt(command, connection=True)
-        self._connections.killed = done
         if done:
+            self._connections.phase = Phase.KILLED
             await self._has_ended(command, LAST_WORD_SECONDS)
             self.scope.cancel()
+        else:
+            # Another KILL may be under way, which marks the session again if it succeeds.
+            self._connections.phase = Phase.OPEN if before is Phase.KILLED else before
         return done
 
     async def _interrupt(self, command: _Command | None, *, connection: bool) -> bool:

@@ -4,14 +4,13 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.proxy.cluster.backends import Backends
-from wolfscale.proxy.cluster.bounds import Bounds
-from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.node_link import NodeLink
 from wolfscale.proxy.cluster.processes import SPARE
 from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.rewrites.new_ids import id_template
 from wolfscale.proxy.rewrites.process_tables import judged, mentions_processes, with_process_table
+from wolfscale.proxy.routing import Target
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.session.kill import may_see_others
@@ -27,7 +26,6 @@ from wolfscale.proxy.session.proxy_statements import (
     ShowStatus,
     is_like,
 )
-from wolfscale.proxy.state.routing import Target, route
 from wolfscale.proxy.statistics import Statistics
 
 SESSION_COLUMNS = (
@@ -58,13 +56,11 @@ class ProxyAnswers:
         classifier: Classifier,
         backends: Backends,
         statistics: Statistics,
-        bounds: Bounds,
     ) -> None:
         self._runner = runner
         self._classifier = classifier
         self._backends = backends
         self._statistics = statistics
-        self._bounds = bounds
 
     async def answer(self, asked: Question) -> Rows:
         """What was asked for.
@@ -144,47 +140,24 @@ class ProxyAnswers:
     def _target(self, statement: Statement) -> tuple[str, str]:
         if statement.refusal is not None:
             return "nowhere", str(statement.refusal.error())
-        chosen = route(statement, self._runner.facts)
-        view = self._backends.views.current
-        match chosen.target:
-            case Target.LOCAL:
-                return self._local_or_not(chosen.reason)
-            case Target.PREVIOUS:
-                knows = self._runner.earlier.who_knows(statement.asks)
-                return ("leader" if knows.leader else self._here), chosen.reason
-            case Target.EITHER:
-                return "both" if statement.kind is Kind.SETTINGS else "either", chosen.reason
-        if not view.writable:
-            return "leader", f"{chosen.reason}; no leader takes statements now, so it would wait"
-        return "leader", chosen.reason
+        chosen, view = self._runner.route(statement), self._backends.views.whole()
+        if chosen.target is Target.PREVIOUS:
+            knows = self._runner.earlier.who_knows(statement.asks)
+            return ("leader" if knows.leader else self._here), chosen.reason
+        if chosen.target is Target.EITHER:
+            return "both" if statement.kind is Kind.SETTINGS else "either", chosen.reason
+        remark = chosen.remark.format(
+            here=self._here,
+            lag=view.committed_sequence - view.applied_sequence,
+            required=self._runner.consistency.bound,
+        )
+        return self._here if chosen.target is Target.LOCAL else "leader", chosen.reason + remark
 
     @property
     def _here(self) -> str:
         """The node that the session reads at, as its client may call it."""
         view = self._backends.views.current
         return node_name(view.node) if view.elsewhere else "this node"
-
-    def _local_or_not(self, reason: str) -> tuple[str, str]:
-        view, here = self._backends.views.whole(), self._here
-        consistency = self._runner.consistency
-        if consistency.now is Level.LEADER:
-            return "leader", "wolfscale_consistency is 'leader'"
-        if view.elsewhere and (view.is_leader or not view.database_ready):
-            return "leader", f"{reason}, but no follower serves and keeps up"
-        if view.is_leader and view.writable:
-            return "leader", f"{reason}, and this node leads"
-        if not view.database_ready:
-            return "leader", f"{reason}, but this node's MariaDB does not serve"
-        if self._bounds.staleness.is_exceeded(view.applied_sequence):
-            return "leader", f"{reason}, but the data of {here} may be too old (max_staleness_seconds)"
-        if self._bounds.lags(self._backends.views.progress):
-            lag = view.committed_sequence - view.applied_sequence
-            return "leader", f"{reason}, but this node's MariaDB is {lag} transactions behind (max_lag)"
-        if consistency.now is Level.STRONG:
-            return here, f"{reason}, once it has applied what a majority confirms as committed"
-        if consistency.now is not Level.EVENTUAL and view.applied_sequence < consistency.bound:
-            return here, f"{reason}, once it has applied transaction {consistency.bound}"
-        return here, reason
 
     def _status(self) -> list[Sequence[str]]:
         view, consistency = self._backends.views.whole(), self._runner.consistency

@@ -15,6 +15,7 @@ from wolfscale.proxy.backend.requests import TextRequest
 from wolfscale.proxy.backend.upload import LongRequest, Upload
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import ProxyError
+from wolfscale.proxy.execution.connections import Phase
 from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.runner import Runner
@@ -169,7 +170,7 @@ class QueryHandler:
         """Run one of several statements; false when the session ends with it."""
         await self._runner.user_variable_reads.after_command()
         await self._run_query(_QUERY + sql, sql)
-        return not self._runner.answers.released
+        return self._runner.connections.phase is not Phase.RELEASED
 
     async def _kill_first(self, statement: Statement, sql: bytes) -> tuple[Statement, bytes]:
         """Carry out the KILL that a text of several statements begins with; the text without it.

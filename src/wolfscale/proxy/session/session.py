@@ -15,11 +15,11 @@ from wolfscale.proxy.backend.upload import HEAD_BYTES, Upload
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.kill_calls import KillCall
 from wolfscale.proxy.errors import ConnectionKilled, ProxyError, ProxyStopping
+from wolfscale.proxy.execution.connections import Phase
 from wolfscale.proxy.execution.release import ConnectionRelease
 from wolfscale.proxy.login.compression import CompressedStream
 from wolfscale.proxy.login.login import LoggedIn
 from wolfscale.proxy.relay.engine import Arrival
-from wolfscale.proxy.relay.taking_over import answer_lost, go_on
 from wolfscale.proxy.session.assembly import Worker, assemble
 from wolfscale.proxy.session.client import Client
 from wolfscale.proxy.session.lifetime import Lifetime
@@ -60,7 +60,6 @@ class Session:
         self._activity = parts.activity
         self._release = ConnectionRelease(parts.runner, parts.prepared, worker.sequences)
         self._held_connections = worker.held_connections
-        self._leaving = False
         self._lane = parts.lane
         self._lifetime = Lifetime(
             runner=self._runner,
@@ -106,15 +105,15 @@ class Session:
                 elif command[:1] == b"\x01":
                     return True
                 else:
-                    if self._leaving and not self._lifetime.in_transaction:
+                    if self.connections.phase is Phase.DRAINING and not self._lifetime.in_transaction:
                         raise ProxyStopping
                     self._activity.begin(command)
                     await self._commands.run(command)
-                    if self._runner.answers.released:
+                    if self.connections.phase is Phase.RELEASED:
                         return False
                 await self._runner.user_variable_reads.after_command()
             except ProxyError as error:
-                if isinstance(error, ConnectionKilled) and self._runner.connections.killed:
+                if isinstance(error, ConnectionKilled) and self.connections.phase is Phase.KILLED:
                     return False  # by another session: MariaDB ends it without a word then
                 if error.errno == Errno.LOCK_DEADLOCK:
                     # Drivers send no ROLLBACK after it, and the BEGIN of their retry would commit.
@@ -136,9 +135,8 @@ class Session:
         The next command is answered with an error that says that it was not run. A client that asks for
         nothing is not waited for.
         """
-        self._leaving = True
-        if self._lane is not None:
-            self._lane.hands_over = True
+        if self.connections.phase is Phase.OPEN:
+            self.connections.phase = Phase.DRAINING
         self._lifetime.end_if_quiet(LEAVE_SECONDS)
 
     def _end_idle(self) -> None:
@@ -230,10 +228,10 @@ class Session:
             if arrival is Arrival.COMMAND:
                 break
             if arrival is Arrival.RESPONSE:
-                await go_on(self._fast_path, self._runner)
+                await self._fast_path.resume()
             elif arrival is Arrival.UNKNOWN:
                 command = await client.read()
-                if not await answer_lost(self._fast_path, self._runner):
+                if not await self._fast_path.answer_lost():
                     return command
             elif arrival is Arrival.IDLE:
                 if not await self._release.release(self._activity.since):

@@ -18,7 +18,7 @@ from wolfscale.proxy.sql.lexer import LexerMode, decode_sql, tokenize
 from wolfscale.proxy.sql.set_statement import Assignment, Scope
 from wolfscale.proxy.sql.variable_names import literal_variables
 from wolfscale.proxy.state.dialect import dialect
-from wolfscale.proxy.state.routing import REPEATABLE_READ, RoutingFacts
+from wolfscale.proxy.state.facts import REPEATABLE_READ, RoutingFacts
 from wolfscale.proxy.state.settings_journal import ONE_SHOT_VARIABLES, SettingsJournal, names_of
 from wolfscale.proxy.state.user_variable_values import KEPT_BYTES
 

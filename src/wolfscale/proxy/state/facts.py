@@ -1,24 +1,9 @@
-"""Where a statement runs: a pure function of what it is and what its session has open."""
+"""`RoutingFacts` holds what a session has open, as far as it decides where statements run."""
 
 from dataclasses import dataclass
 from enum import Enum, auto
 
-import msgspec
-
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
-
-
-class Target(Enum):
-    """Which of a session's two connections takes a statement."""
-
-    LOCAL = auto()
-    """The node's own MariaDB, once it has applied what the session must see."""
-    LEADER = auto()
-    PREVIOUS = auto()
-    """Whichever ran the statement before."""
-    EITHER = auto()
-    """The leader's if it is open, else the local one: session settings, which the other one learns later."""
-
 
 REPEATABLE_READ, SERIALIZABLE = b"REPEATABLE-READ", b"SERIALIZABLE"
 
@@ -31,13 +16,6 @@ class Snapshot(Enum):
     NEXT_READ = auto()
     """The first read decides for all, and has not come yet."""
     TAKEN = auto()
-
-
-class Route(msgspec.Struct, frozen=True):
-    """A target and why."""
-
-    target: Target
-    reason: str
 
 
 @dataclass(slots=True, kw_only=True)
@@ -131,58 +109,3 @@ def beginning(statement: Statement, payload: bytes) -> bytes | None:
     if statement.kind is not Kind.TRANSACTION or not statement.one_result or b"SNAPSHOT" in payload.upper():
         return None
     return payload
-
-
-_PINNED = int(Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES | Effect.TABLE_LOCKS)
-_LEADER = Route(Target.LEADER, "only plain reads leave the leader")
-_LOCAL = Route(Target.LOCAL, "a plain read outside a transaction")
-_OWN = Route(Target.LOCAL, "a read-only transaction is open on this node")
-_NEXT = Route(Target.LEADER, "the next transaction's properties are set, on the leader")
-# Rows that are locked on a follower could not be changed by the log.
-_LOCKS = Route(Target.LEADER, "its reads lock rows, since the session is SERIALIZABLE")
-_PREVIOUS = Route(Target.PREVIOUS, "asks about the session's previous statement")
-_EITHER = Route(Target.EITHER, "session settings hold on both connections")
-# Pools send one when they take a connection back. A session that only reads needs no leader for it.
-_ENDS_NOTHING = Route(Target.EITHER, "no transaction is open that it could end")
-
-
-def route(statement: Statement, facts: RoutingFacts) -> Route:
-    """Decide where a statement runs."""
-    kind = statement.kind
-    if kind is Kind.READ and facts.local_transaction:
-        return _OWN
-    if kind is Kind.READ or statement.read_only_start:
-        if facts.next_transaction:
-            return _NEXT
-        if statement.read_only_start and facts.isolation == SERIALIZABLE:
-            return _LOCKS
-        # Without autocommit a read begins a transaction that may go on to write. This one may not.
-        if not facts.in_transaction and (facts.autocommit or statement.read_only_start):
-            if not (
-                int(facts.effects) & _PINNED
-                or facts.system_schema
-                or facts.foreign_syntax
-                or facts.log_in
-                or facts.profiles
-            ):
-                return _LOCAL
-            return Route(Target.LEADER, _why_pinned(facts))
-        return Route(Target.LEADER, "a transaction is open" if facts.in_transaction else "autocommit is off")
-    if kind is Kind.DIAGNOSTICS:
-        return _PREVIOUS
-    if kind is Kind.SETTINGS:
-        return _EITHER
-    ends = statement.commit or statement.rollback
-    if ends and facts.autocommit and not (facts.in_transaction or facts.next_transaction):
-        return _ENDS_NOTHING
-    return _LEADER
-
-
-def _why_pinned(facts: RoutingFacts) -> str:
-    if facts.effects & (Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES):
-        return "the session has, or may have, a temporary table"
-    if facts.effects & Effect.TABLE_LOCKS:
-        return "the session has locked tables"
-    if facts.system_schema:
-        return "the default schema is a system schema"
-    return facts.foreign_syntax or facts.log_in or "the session profiles its statements"

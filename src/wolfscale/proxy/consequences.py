@@ -1,0 +1,144 @@
+"""`consequences` decides what a complete response means for its session.
+
+The relay and the session's task both call it before the client gets the end of a response. It changes
+nothing. The relay finishes the response if at most a commit is awaited, and leaves all else to the task.
+"""
+
+from enum import Enum, auto
+
+import msgspec
+
+from wolfscale.mysql.constants import Status
+from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.errors import ServerError
+from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.cluster.consistency import sequence_of
+from wolfscale.proxy.cluster.progress import Progress
+from wolfscale.proxy.cluster.view import View, Views
+from wolfscale.proxy.errors import is_interruption, is_of_demoted
+from wolfscale.proxy.rules.statement import Kind, Statement
+from wolfscale.proxy.state.tracking import SettingsTracker
+
+MAY_ROLL_BACK = frozenset(
+    {
+        Errno.LOCK_WAIT_TIMEOUT,
+        Errno.LOCK_DEADLOCK,
+        Errno.CHECKREAD,
+        Errno.ERROR_DURING_COMMIT,
+        Errno.ERROR_DURING_ROLLBACK,
+        Errno.OPTION_PREVENTS_STATEMENT,
+        Errno.CANT_EXECUTE_IN_READ_ONLY_TRANSACTION,
+        Errno.STATEMENT_TIMEOUT,
+        Errno.QUERY_INTERRUPTED,
+        Errno.XA_RBDEADLOCK,
+    }
+)
+"""After these errors a transaction may be gone: lock wait, deadlock, snapshot conflict, interruption."""
+_READ_ONLY = frozenset(
+    {Errno.OPTION_PREVENTS_STATEMENT, Errno.CANT_EXECUTE_IN_READ_ONLY_TRANSACTION, Errno.READ_ONLY_MODE}
+)
+_STATE_CHANGED = int(Status.SESSION_STATE_CHANGED)
+_NO_BACKSLASH_ESCAPES = int(Status.NO_BACKSLASH_ESCAPES)
+
+
+class Decline(Enum):
+    """A server declines a statement for one of these reasons, and another server can run it."""
+
+    DEMOTED = auto()
+    """The server is about to stop being the leader."""
+    EXPIRED_PASSWORD = auto()
+    """The account's password can be changed on the leader only, so this connection is of no more use."""
+    MISJUDGED = auto()
+    """The statement writes, although it was classified as a plain read."""
+    MISSING_SCHEMA = auto()
+    """Another node's client may just have created the schema."""
+    MISSING_TABLE = auto()
+    """A temporary table that a function or trigger created exists on the leader only."""
+
+
+class Consequences(msgspec.Struct, frozen=True):
+    """The consequences list what must be done before the client gets the end of a response.
+
+    Attributes:
+        decline: why another server should run the statement instead; None: the response counts.
+        changes_session: the statement has set something, or left something on its connection.
+        asks_transaction: the server must be asked whether a transaction is open, since an error does not say.
+        asks_gtid: the server must be asked for the GTID, since a result set has no room for it.
+        awaits_commit: the response carries a GTID that the log is not known to have committed.
+    """
+
+    decline: Decline | None = None
+    changes_session: bool = False
+    asks_transaction: bool = False
+    asks_gtid: bool = False
+    awaits_commit: bool = False
+
+
+def consequences(
+    connection: BackendConnection,
+    statement: Statement,
+    settings: SettingsTracker,
+    views: Views,
+    *,
+    has_writer: bool,
+) -> Consequences:
+    """Decide what a response means.
+
+    Args:
+        connection: its tracker has seen the whole response.
+        statement: the classification of what was sent.
+        settings: the session, as it was before the statement.
+        views: who leads, and what is committed.
+        has_writer: the session has a connection to the leader.
+    """
+    tracker, facts = connection.tracker, settings.facts
+    error, changes, status = tracker.error, tracker.changes, tracker.status
+    decline = None if error is None else decline_of(connection, error, views.current, has_writer=has_writer)
+    if not connection.leader:
+        return Consequences(decline, error is None and statement.kind is Kind.SETTINGS)
+    changes_session = (
+        not statement.relayable
+        or bool(facts.next_transaction)
+        or (changes is not None and (changes.schema is not None or bool(changes.variables)))
+        or (error is None and bool(status & _NO_BACKSLASH_ESCAPES) == settings.mode.backslash_escapes)
+    )
+    # What ran before an error, in a procedure or among several statements, may have begun a transaction.
+    asks_transaction = error is not None and (
+        not statement.one_result
+        or (facts.in_transaction and (statement.intent or error.errno in MAY_ROLL_BACK))
+    )
+    gtid = None if changes is None else changes.gtid
+    asks_gtid = gtid is None and error is None and statement.may_write and bool(status & _STATE_CHANGED)
+    awaits_commit = gtid is not None and not is_committed(connection, gtid, views.progress)
+    return Consequences(decline, changes_session, asks_transaction, asks_gtid, awaits_commit)
+
+
+def is_committed(writer: BackendConnection, gtid: str, progress: Progress) -> bool:
+    """Tell whether a majority is known to hold what the leader has written. No client gets an OK before."""
+    sequence = sequence_of(gtid)
+    return (
+        gtid == writer.last_gtid
+        or progress.is_committed(sequence, writer.term)
+        or writer.committed_sequence >= sequence
+    )
+
+
+def decline_of(
+    connection: BackendConnection, error: ServerError, view: View, *, has_writer: bool
+) -> Decline | None:
+    """Return why another server should run what ended with an error, or None if the client gets the error."""
+    if connection.leader:
+        # A leader that steps down is read-only, or its node has interrupted what took too long.
+        interrupted_by_node = (
+            is_interruption(error)
+            and connection.interrupted < connection.used
+            and not (view.writable and view.term == connection.term)
+        )
+        return Decline.DEMOTED if is_of_demoted(error) or interrupted_by_node else None
+    if error.errno == Errno.MUST_CHANGE_PASSWORD:
+        return Decline.EXPIRED_PASSWORD
+    if error.errno in _READ_ONLY:
+        return Decline.MISJUDGED
+    if error.errno == Errno.BAD_DB_ERROR and view.writable:
+        return Decline.MISSING_SCHEMA
+    return Decline.MISSING_TABLE if error.errno == Errno.NO_SUCH_TABLE and has_writer else None

@@ -1,0 +1,200 @@
+"""`route` decides where a statement runs and what it must wait for first.
+
+It is the only router: the relay, the session's task and WOLFSCALE EXPLAIN all call it. It reads the session
+and the cluster, and changes nothing. The relay carries a statement only if there is nothing to wait for.
+"""
+
+from enum import Enum, auto
+
+import msgspec
+
+from wolfscale.proxy.cluster.bounds import Bounds
+from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
+from wolfscale.proxy.cluster.view import View, Views
+from wolfscale.proxy.rules.statement import Effect, Kind, Statement
+from wolfscale.proxy.state.facts import SERIALIZABLE, RoutingFacts, Snapshot
+
+
+class Target(Enum):
+    """A target names the connection of a session that takes a statement."""
+
+    LOCAL = auto()
+    """The MariaDB server beside the node runs it."""
+    LEADER = auto()
+    """Only the leader's server may run it."""
+    FALLBACK = auto()
+    """The leader's server runs this read, unless the local one becomes able to while there is no leader."""
+    PREVIOUS = auto()
+    """The server that ran the previous statement runs it."""
+    EITHER = auto()
+    """The leader's server runs it if that connection is open, else the local one. The other is told later."""
+
+
+class Wait(Enum):
+    """A wait names what must happen before a statement is sent to its target."""
+
+    NOTHING = auto()
+    APPLY = auto()
+    """The local server must apply what the session must see."""
+    POSITION = auto()
+    """The leader must first say what that is, since the session has read there."""
+    REPLICA = auto()
+    """The session must first look for another replica, if it has a choice."""
+    LEADER = auto()
+    """A leader must take writes."""
+    SUCCESSOR = auto()
+    """The next leader must take over: this one is stepping down, and the statement is hard to repeat."""
+
+
+class Route(msgspec.Struct, frozen=True):
+    """A route is the decision about one statement.
+
+    Attributes:
+        target: the connection that takes it.
+        reason: why, for people.
+        wait: what must happen first.
+        confirms: a majority must confirm the commit index before anything else, as for a strong read.
+        remark: continues `reason`. EXPLAIN fills in `{here}`, `{lag}` and `{required}`.
+        lags: the local server would run it if it were not too far behind.
+    """
+
+    target: Target
+    reason: str
+    wait: Wait = Wait.NOTHING
+    confirms: bool = False
+    remark: str = ""
+    lags: bool = False
+
+
+# Looking a member up in its enum costs as much as a rule.
+LOCAL, LEADER, FALLBACK, PREVIOUS, EITHER = Target
+NO_WAIT = Wait.NOTHING
+_READ = Kind.READ
+_PINNED = int(Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES | Effect.TABLE_LOCKS)
+_TOO_OLD = ", but the data of {here} may be too old (max_staleness_seconds)"
+_TOO_FAR = ", but this node's MariaDB is {lag} transactions behind (max_lag)"
+_NO_LEADER = "; no leader takes statements now, so it would wait"
+
+
+def route(
+    statement: Statement, facts: RoutingFacts, consistency: SessionConsistency, views: Views, bounds: Bounds
+) -> Route:
+    """Decide where a statement runs.
+
+    Args:
+        statement: its classification.
+        facts: what its session has open.
+        consistency: what the session's reads must see.
+        views: who leads, and how far the local server is.
+        bounds: how far that server may lag.
+    """
+    view = views.current
+    target, reason = _by_session(statement, facts)
+    if target is LOCAL and consistency.now is Level.LEADER:
+        target, reason = LEADER, "wolfscale_consistency is 'leader'"
+    if target is not LOCAL:
+        wait = wait_for_leader(statement, facts, view)
+        return Route(target, reason, wait, remark="" if view.writable else _NO_LEADER)
+    if facts.local_transaction and facts.snapshot is Snapshot.TAKEN:
+        return Route(LOCAL, reason)
+
+    confirms, progress = consistency.now is Level.STRONG, views.progress
+    remark = "" if facts.local_transaction else _why_not_local(view)
+    lags = False
+    if not remark:
+        if bounds.staleness.is_exceeded(progress.applied_sequence):
+            remark, lags = _TOO_OLD, True
+        elif not facts.local_transaction and bounds.exceeds_max_lag(progress):
+            remark, lags = _TOO_FAR, True
+    if remark:
+        wait = wait_for_leader(statement, facts, view) if view.is_leader and view.writable else Wait.REPLICA
+        return Route(FALLBACK, reason, wait, confirms, remark, lags)
+
+    wait = wait_for_replica(consistency, progress.applied_sequence)
+    if confirms:
+        remark = ", once it has applied what a majority confirms as committed"
+    elif wait is not NO_WAIT and progress.applied_sequence < consistency.bound:
+        remark = ", once it has applied transaction {required}"
+    if wait is NO_WAIT and facts.local_transaction and facts.snapshot is Snapshot.NEXT_READ:
+        wait = Wait.APPLY  # The task must note that this read takes the snapshot.
+    return Route(LOCAL, reason, wait, confirms, remark)
+
+
+def wait_for_replica(consistency: SessionConsistency, applied_sequence: int) -> Wait:
+    """Decide what a session waits for before it may see the data of a server that has applied so much."""
+    if consistency.now is Level.EVENTUAL:
+        return NO_WAIT
+    if consistency.leader_was_read:
+        return Wait.POSITION
+    return Wait.APPLY if applied_sequence < consistency.bound else NO_WAIT
+
+
+def wait_for_leader(statement: Statement, facts: RoutingFacts, view: View) -> Wait:
+    """Decide what a statement waits for before the leader gets it. An open transaction waits for nothing."""
+    if (view.writable and not view.ending) or facts.is_pinned_by_transaction:
+        return NO_WAIT
+    if view.ending and _is_hard_to_repeat(statement, facts):
+        return Wait.SUCCESSOR
+    return NO_WAIT if view.writable else Wait.LEADER
+
+
+def _by_session(statement: Statement, facts: RoutingFacts) -> tuple[Target, str]:
+    """Choose a target by the statement and its session alone, whatever the servers are doing."""
+    kind = statement.kind
+    if kind is _READ and facts.local_transaction:
+        return LOCAL, "a read-only transaction is open on this node"
+    if kind is _READ or statement.read_only_start:
+        reason = _why_on_leader(statement, facts)
+        return (LEADER, reason) if reason else (LOCAL, "a plain read outside a transaction")
+    if kind is Kind.DIAGNOSTICS:
+        return PREVIOUS, "asks about the session's previous statement"
+    if kind is Kind.SETTINGS:
+        return EITHER, "session settings hold on both connections"
+    ends = statement.commit or statement.rollback
+    if ends and facts.autocommit and not (facts.in_transaction or facts.next_transaction):
+        # Pools send one when they take a connection back. A session that only reads needs no leader for it.
+        return EITHER, "no transaction is open that it could end"
+    return LEADER, "only plain reads leave the leader"
+
+
+def _why_on_leader(read: Statement, facts: RoutingFacts) -> str:
+    """Return what keeps a session's read on the leader, or "" if nothing does."""
+    if facts.next_transaction:
+        return "the next transaction's properties are set, on the leader"
+    if read.read_only_start and facts.isolation == SERIALIZABLE:
+        # Rows that are locked on a follower could not be changed by the log.
+        return "its reads lock rows, since the session is SERIALIZABLE"
+    if facts.in_transaction:
+        return "a transaction is open"
+    # Without autocommit a read begins a transaction that may go on to write. A read-only one may not.
+    if not (facts.autocommit or read.read_only_start):
+        return "autocommit is off"
+    if int(facts.effects) & _PINNED:
+        if facts.effects & (Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES):
+            return "the session has, or may have, a temporary table"
+        return "the session has locked tables"
+    if facts.system_schema:
+        return "the default schema is a system schema"
+    profiles = "the session profiles its statements" if facts.profiles else ""
+    return facts.foreign_syntax or facts.log_in or profiles
+
+
+def _why_not_local(view: View) -> str:
+    """Return why no replica can serve the session's reads now, or "" if one can."""
+    if view.elsewhere and (view.is_leader or not view.database_ready):
+        return ", but no follower serves and keeps up"
+    if view.is_leader and view.writable:
+        return ", and this node leads"
+    return "" if view.database_ready else ", but this node's MariaDB does not serve"
+
+
+def _is_hard_to_repeat(statement: Statement, facts: RoutingFacts) -> bool:
+    """Tell whether a statement may leave a transaction or a named lock open, or is a procedure or DDL."""
+    return (
+        statement.kind is Kind.TRANSACTION
+        or statement.begins
+        or statement.intent
+        or facts.in_transaction
+        or not facts.autocommit
+        or bool(statement.effects & Effect.USER_LOCKS and not facts.effects & Effect.USER_LOCKS)
+    )

@@ -1,0 +1,75 @@
+"""The router's decisions for a plain read and for a write, by the state of the session and the cluster."""
+
+import msgspec
+import pytest
+from fast_path_session import PLAIN_READ, PLAIN_WRITE
+
+from wolfscale.proxy.cluster.bounds import Bounds
+from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
+from wolfscale.proxy.cluster.view import View, Views
+from wolfscale.proxy.routing import Target, Wait, route
+from wolfscale.proxy.rules.statement import Kind, Statement
+from wolfscale.proxy.state.facts import RoutingFacts, Snapshot
+
+FOLLOWER = View(term=1, writable=True, database_ready=True, committed_sequence=9, applied_sequence=5)
+BEGIN = Statement(kind=Kind.TRANSACTION, reason="", begins=True)
+
+
+def routed(statement=PLAIN_READ, *, level=Level.NODE, wrote=0, facts=None, max_lag=0, **view):
+    consistency = SessionConsistency(level)
+    consistency.on_written(wrote)
+    views = Views(msgspec.structs.replace(FOLLOWER, **view))
+    return route(statement, facts or RoutingFacts(), consistency, views, Bounds(max_lag=max_lag))
+
+
+@pytest.mark.parametrize(
+    ("given", "target", "wait"),
+    [
+        ({}, Target.LOCAL, Wait.NOTHING),
+        ({"wrote": 6}, Target.LOCAL, Wait.APPLY),
+        ({"wrote": 6, "level": Level.EVENTUAL}, Target.LOCAL, Wait.NOTHING),
+        ({"writable": False}, Target.LOCAL, Wait.NOTHING),
+        ({"level": Level.LEADER}, Target.LEADER, Wait.NOTHING),
+        ({"level": Level.LEADER, "writable": False}, Target.LEADER, Wait.LEADER),
+        ({"is_leader": True}, Target.FALLBACK, Wait.NOTHING),
+        ({"database_ready": False}, Target.FALLBACK, Wait.REPLICA),
+        ({"max_lag": 3}, Target.FALLBACK, Wait.REPLICA),
+        ({"max_lag": 4}, Target.LOCAL, Wait.NOTHING),
+    ],
+)
+def test_plain_read_follows_the_cluster(given, target, wait):
+    chosen = routed(**given)
+    assert (chosen.target, chosen.wait, chosen.confirms) == (target, wait, False)
+
+
+@pytest.mark.parametrize("view", [{}, {"is_leader": True}, {"database_ready": False}])
+def test_strong_read_is_confirmed_wherever_it_runs(view):
+    assert routed(level=Level.STRONG, **view).confirms
+
+
+@pytest.mark.parametrize(
+    ("snapshot", "wrote", "wait"),
+    [
+        (Snapshot.TAKEN, 6, Wait.NOTHING),
+        (Snapshot.NEXT_READ, 0, Wait.APPLY),
+        (Snapshot.EACH_READ, 0, Wait.NOTHING),
+        (Snapshot.EACH_READ, 6, Wait.APPLY),
+    ],
+)
+def test_local_transaction_stays_local_and_waits_until_it_has_its_snapshot(snapshot, wrote, wait):
+    facts = RoutingFacts(local_transaction=True, snapshot=snapshot)
+    chosen = routed(facts=facts, wrote=wrote, max_lag=1, is_leader=True)
+    assert (chosen.target, chosen.wait) == (Target.LOCAL, wait)
+
+
+@pytest.mark.parametrize(
+    ("statement", "facts", "wait"),
+    [
+        (PLAIN_WRITE, RoutingFacts(), Wait.NOTHING),
+        (BEGIN, RoutingFacts(), Wait.SUCCESSOR),
+        (PLAIN_WRITE, RoutingFacts(autocommit=False), Wait.SUCCESSOR),
+        (PLAIN_WRITE, RoutingFacts(in_transaction=True), Wait.NOTHING),
+    ],
+)
+def test_leader_that_steps_down_gets_no_new_transaction(statement, facts, wait):
+    assert routed(statement, facts=facts, ending=True).wait is wait
