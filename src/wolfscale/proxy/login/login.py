@@ -17,10 +17,14 @@ from msgspec.structs import replace
 
 from wolfscale.mysql.auth import new_salt
 from wolfscale.mysql.constants import NATIVE_PASSWORD, Capability
+from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.handshake import (
+    Greeting,
+    HandshakeResponse,
     build_greeting,
     build_handshake_response,
+    is_tls_request,
     parse_greeting,
     parse_handshake_response,
 )
@@ -51,9 +55,8 @@ from wolfscale.proxy.login.authentication import (
     prove_certificate,
     server_word,
 )
-from wolfscale.proxy.login.client_tls import ClientTls, is_secure
+from wolfscale.proxy.login.client_tls import ClientTls, InsecureTransport, is_secure, secure
 from wolfscale.proxy.login.compression import begin_compression
-from wolfscale.proxy.login.greeting import hear, shown_greeting
 from wolfscale.proxy.login.recent_accounts import RecentAccounts
 from wolfscale.proxy.login.restrictions import leader_only, refuse_node_account
 
@@ -90,6 +93,33 @@ class LoggedIn(msgspec.Struct, frozen=True, kw_only=True):
     database: bytes
 
 
+class _Handshake(msgspec.Struct, frozen=True, kw_only=True):
+    """A handshake is the greeting that a client got, and its response.
+
+    Attributes:
+        greeting: as the client got it.
+        response: as a server gets it: without what is not relayed, and with session tracking.
+        client_capabilities: those that hold between the client and the proxy.
+        compresses: the client has asked for compression.
+        fingerprint: of the certificate that the client was shown; empty without TLS.
+        proxy_header: tells a server the client's address.
+    """
+
+    greeting: Greeting
+    response: HandshakeResponse
+    client_capabilities: int
+    compresses: bool
+    fingerprint: bytes
+    proxy_header: bytes
+
+    def proof(self) -> Proof:
+        """Return the client's first auth response; a dialogue with the server updates it."""
+        proof = Proof(self.greeting.salt, self.response.answer)
+        if self.response.plugin:
+            proof.plugin = self.response.plugin.decode(errors="replace")
+        return proof
+
+
 async def relay_log_in(
     client: PacketStream,
     backends: Backends,
@@ -117,219 +147,210 @@ async def relay_log_in(
         ConnectionLost: the client or the server went away.
         RemoteProtocolError: the client sent nonsense; to be answered with its errno.
     """
-    log_in = _LogIn(client, backends, proxy_header, recent_accounts, spare_connections)
-    try:
-        await log_in.greet(tls, session_id)
-        logged_in = await log_in.take_over()
-        if logged_in is not None:
-            return logged_in
-        await log_in.answer_server()
-        ok, proof = await log_in.authenticate()
-        return await log_in.finish(ok, proof)
-    except BaseException:
-        await log_in.aclose()
-        raise
+    async with contextlib.AsyncExitStack() as on_failure:
 
+        async def connect() -> AnsweringServer:
+            opened = await _connect(client, backends, proxy_header)
+            on_failure.push_async_callback(opened.packets.aclose_forcefully)
+            return opened
 
-class _LogIn:
-    """One log-in, step by step."""
-
-    def __init__(
-        self,
-        client: PacketStream,
-        backends: Backends,
-        proxy_header: bytes,
-        recent_accounts: RecentAccounts,
-        spare_connections: SpareConnections,
-    ) -> None:
-        self._client = client
-        self._recent_accounts = recent_accounts
-        self._spare_connections = spare_connections
-        self._backends = backends
-        self._proxy_header = proxy_header
-        self._packets: PacketStream | None = None
-        self._accounts: Sequence[Account] | None = None
-        self._tls_account = False
-
-    async def aclose(self) -> None:
-        """It came to nothing: close the connection to the server."""
-        if self._packets is not None:
-            await self._packets.aclose_forcefully()
-
-    async def greet(self, tls: ClientTls | None, session_id: int) -> None:
-        """Let the client answer a server's greeting."""
-        client, recent = self._client, self._recent_accounts.greeting
-        client.max_payload_bytes = MAX_LOG_IN_BYTES
-        if recent is not None and await self._may_find_spare():
-            # To a challenge that was used before, whoever has listened could repeat the answer.
-            greeting = replace(recent, salt=new_salt())
+        # Greet the client. If a pooled connection may serve it, no server is needed for that.
+        server, greeting = None, recent_accounts.greeting
+        if greeting is not None and spare_connections.has_local(proxy_header) and await _is_current(backends):
+            # Whoever has listened could repeat the response to a challenge that was used before.
+            greeting = replace(greeting, salt=new_salt())
         else:
-            await self._connect()
-            greeting = self._server.greeting
-        offered = self._offered = greeting.capabilities & ~NOT_RELAYED
-        self._greeting = shown_greeting(greeting, offered, tls, session_id)
-        await client.write(build_greeting(self._greeting), sequence=0)
-        said, self._fingerprint = await hear(client, tls)
-        response = self._response = parse_handshake_response(said)
-        self._compresses = bool(response.capabilities & Capability.COMPRESS)
-        refuse_node_account(self._backends, response.user_name)
-        self._shared = response.capabilities & (offered | Capability.MYSQL | Capability.CONNECT_WITH_DB)
-        self._asked = replace(response, capabilities=int(self._shared | Capability.SESSION_TRACK))
+            server = await connect()
+            greeting = server.greeting
+        handshake = await _shake_hands(client, greeting, tls, session_id, proxy_header)
+        response, proof, encrypted = handshake.response, handshake.proof(), is_secure(client)
+        user = response.user_name
+        refuse_node_account(backends, user)
 
-    async def _may_find_spare(self) -> bool:
-        """Tell whether the server beside the node can answer the login, and has a pooled connection."""
-        if not self._spare_connections.has_local(self._proxy_header):
-            return False
-        views = self._backends.views
-        needed = await wait_for_accounts(views)
-        return needed <= views.progress.applied_sequence and views.current.database_ready
+        if server is None:
+            # Log in on a pooled connection of the same account, if the password can be checked here.
+            known = recent_accounts.checked(user, proof, greeting, secure=encrypted)
+            if known and (pooled := await _log_in_pooled(handshake, known, backends, spare_connections)):
+                connection, ok = pooled
+                on_failure.push_async_callback(connection.abort)
+                logged_in = await _admit(client, handshake, connection, ok, proof, known, tls_account=False)
+                on_failure.pop_all()
+                return logged_in
+            # Otherwise a new connection gets the client's response, made anew for its own challenge.
+            server = await connect()
+            if greeting.capabilities & ~NOT_RELAYED & ~server.greeting.capabilities:
+                raise ConnectionLost("another server answers than the one that the client was greeted for")
+            kept = KeptChallenge(greeting.salt, user, backends)
+            response = replace(response, answer=await kept.answer(proof, server.greeting.salt))
 
-    async def _connect(self) -> None:
-        """Connect to a server, and read its greeting."""
-        while True:
-            packets, leader, term = await open_server(self._backends, self._proxy_header)
-            self._packets = packets
-            try:
-                greeting = parse_greeting(await server_word(packets))
-                break
-            except ServerError as error:
-                await self._client.write(build_error(error.errno, error.sqlstate, error.message))
-                raise LogInRefused from error
-            except ConnectionLost:
-                if leader or not self._backends.reject_reader():
-                    raise
-                await packets.aclose_forcefully()
-        self._server = AnsweringServer(packets, leader, term, greeting)
+        # Send the server the response. It must know that the client came by TLS if the account requires that.
+        accounts: Sequence[Account] = ()
+        if encrypted and server.greeting.capabilities & Capability.SSL:
+            accounts = await find_accounts(backends, user)
+        tls_account = any(account.tls for account in accounts)
+        await _send_response(server, response, tls=tls_account)
 
-    async def take_over(self) -> LoggedIn | None:
-        """Log in on the spare connection, if there is one.
-
-        Returns:
-            None where a server has greeted, and can be answered with what the client has said. That is so too
-            where the client cannot have the spare connection: a new one says why, if it is refused.
-        """
-        if self._packets is not None:
-            return None
-        asked, proof, known, view = self._asked, self._proof(), self._known(), self._backends.views.current
-        if known is not None and view.database_ready:
-            spare = self._spare_connections.take_local(self._proxy_header, asked, view)
-            if spare is not None:
-                credentials = self._credentials(known, proof, spare.connection)
-                try:
-                    connection, ok = await log_in_again(spare, credentials, database=asked.database)
-                except (ConnectionLost, ServerError, RemoteProtocolError):
-                    pass
-                else:
-                    return await self._let_in(ok, connection, known, credentials)
-        await self._connect()
-        if self._offered & ~self._server.greeting.capabilities:
-            raise ConnectionLost("another server answers than the one that the client was greeted for")
-        kept = KeptChallenge(self._greeting.salt, self._response.user_name, self._backends)
-        self._asked = replace(asked, answer=await kept.answer(proof, self._server.greeting.salt))
-        return None
-
-    async def answer_server(self) -> None:
-        """Answer the server's greeting with the client's words."""
-        server, asked, flag = self._server, self._asked, 0
-        if is_secure(self._client) and server.greeting.capabilities & Capability.SSL:
-            # MariaDB must know that the client came by TLS where the account asks for it.
-            self._accounts = await find_accounts(self._backends, asked.user_name)
-            self._tls_account = any(account.tls for account in self._accounts)
-            flag = await begin_tls(server.packets, server.greeting, asked) if self._tls_account else 0
-        # Each side counts its own packets, so that the client may be one ahead. A server that turns the
-        # client's address away has said so by now, and reads no more.
-        with contextlib.suppress(ConnectionLost):
-            answer = replace(asked, capabilities=int(asked.capabilities | flag))
-            await server.packets.write(build_handshake_response(answer))
-
-    async def authenticate(self) -> tuple[bytes, Proof]:
-        """Have the dialogue, with the leader's server if it has to be; the OK, and what the client said."""
-        client, server, proof = self._client, self._server, self._proof()
-        encrypted = is_secure(client)
+        # Relay the plugin's dialogue. If that holds for one connection only, it must be the leader's.
         try:
             ok = await authenticate(client, server.packets, proof, secure=encrypted, final=server.leader)
         except LeaderWanted as wanted:
-            moved = await ask_leader(self._backends, self._proxy_header, self._asked, tls=self._tls_account)
-            if moved is None:
-                first = wanted.payload
-            else:
+            first = wanted.payload
+            if (leader := await ask_leader(backends, proxy_header, response, tls=tls_account)) is not None:
+                on_failure.push_async_callback(leader.packets.aclose_forcefully)
                 await server.packets.aclose_forcefully()
-                self._server = server = moved
-                self._packets = moved.packets
-                first = await past_refused(server.packets, proof)
+                server, first = leader, await past_refused(leader.packets, proof)
             ok = await authenticate(client, server.packets, proof, secure=encrypted, final=True, first=first)
-        return ok, proof
 
-    def _known(self) -> Proven | None:
-        """What the client's answer proves by accounts as of just now, if the server will ask no more."""
-        user, recent = self._response.user_name, self._recent_accounts
-        secure = is_secure(self._client)
-        if self._greeting.plugin != NATIVE_PASSWORD or not recent.have_passwords_only(user, secure=secure):
-            return None
-        return recent.proven(user, self._proof())
-
-    def _proof(self) -> Proof:
-        """What the client has answered to the greeting."""
-        response = self._response
-        proof = Proof(self._greeting.salt, response.answer)
-        if response.plugin:
-            proof.plugin = response.plugin.decode(errors="replace")
-        return proof
-
-    def _connection(self, status: int) -> BackendConnection:
-        server = self._server
-        connection = BackendConnection(
-            server.packets,
-            capabilities=self._asked.capabilities,
-            status=status,
-            connection_id=server.greeting.connection_id,
-            term=server.term,
-            leader=server.leader,
-            server_version=server.greeting.server_version,
-        )
-        connection.challenge = server.greeting.salt
-        return connection
-
-    async def finish(self, ok: bytes, proof: Proof) -> LoggedIn:
-        """Find out what was proved, make the connection the session's, and let the client in."""
-        user = self._response.user_name
-        connection = self._connection(parse_ok(ok, self._asked.capabilities).status)
+        # Check what the client has proved: on its unix socket, the server's OK is not enough.
+        connection = _connection_to(server, response, ok)
         try:
-            proven = self._recent_accounts.proven(user, proof)
+            proven = recent_accounts.proven(user, proof)
             if proven is None:
-                accounts = self._accounts or await find_accounts(self._backends, user)
-                self._recent_accounts.note(user, accounts)
-                view = self._backends.views.current
-                if not self._server.leader or view.is_leader:
-                    self._recent_accounts.note_greeting(self._server.greeting)
-                proven = await prove(self._backends, connection, user, proof, accounts)
+                accounts = accounts or await find_accounts(backends, user)
+                recent_accounts.note(user, accounts)
+                if not server.leader or backends.views.current.is_leader:
+                    recent_accounts.note_greeting(server.greeting)
+                proven = await prove(backends, connection, user, proof, accounts)
             await connection.setup()
         except ServerError as error:
             raise ProxyError(error.errno, error.sqlstate, error.message, fatal=True) from error
-        return await self._let_in(ok, connection, proven, self._credentials(proven, proof, connection))
 
-    def _credentials(self, proven: Proven, proof: Proof, connection: BackendConnection) -> Credentials:
-        return Credentials(
-            response=self._asked,
-            proxy_header=self._proxy_header,
-            client_capabilities=int(self._shared),
-            sha1_password=proven.sha1_password,
-            clear_password=proven.clear_password,
-            reopens=proven.reopens,
-            tls=self._tls_account,
-            leader_only=leader_only(proven, proof, connection),
-            challenge=proof.salt if proof.plugin == NATIVE_PASSWORD else self._greeting.salt,
+        logged_in = await _admit(client, handshake, connection, ok, proof, proven, tls_account=tls_account)
+        on_failure.pop_all()
+        return logged_in
+
+
+async def _is_current(backends: Backends) -> bool:
+    """Wait briefly for the server beside the node to have all accounts; return whether it has, and serves."""
+    views = backends.views
+    needed = await wait_for_accounts(views)
+    return needed <= views.progress.applied_sequence and views.current.database_ready
+
+
+async def _connect(client: PacketStream, backends: Backends, proxy_header: bytes) -> AnsweringServer:
+    """Connect to a server and read its greeting. If it sends an error instead, the client gets that."""
+    while True:
+        packets, leader, term = await open_server(backends, proxy_header)
+        try:
+            return AnsweringServer(packets, leader, term, parse_greeting(await server_word(packets)))
+        except BaseException as error:
+            await packets.aclose_forcefully()
+            if isinstance(error, ServerError):
+                await client.write(build_error(error.errno, error.sqlstate, error.message))
+                raise LogInRefused from error
+            if leader or not isinstance(error, ConnectionLost) or not backends.reject_reader():
+                raise
+
+
+async def _shake_hands(
+    client: PacketStream, greeting: Greeting, tls: ClientTls | None, session_id: int, proxy_header: bytes
+) -> _Handshake:
+    """Send the client a server's greeting, change to TLS if it asks for that, and read its response."""
+    offered = greeting.capabilities & ~NOT_RELAYED
+    shown = offered | Capability.COMPRESS | (0 if tls is None else Capability.SSL)
+    greeting = replace(greeting, capabilities=shown, connection_id=session_id)
+    client.max_payload_bytes = MAX_LOG_IN_BYTES
+    await client.write(build_greeting(greeting), sequence=0)
+    payload, fingerprint = await client.read(), b""
+    if is_tls_request(payload):
+        if tls is None:
+            raise ProxyError(
+                Errno.HANDSHAKE_ERROR,
+                "08S01",
+                "This proxy does not take TLS ([proxy] tls = false): connect without it (mariadb --skip-ssl)",
+                fatal=True,
+            )
+        fingerprint = await secure(client, tls)
+        payload = await client.read()
+    elif tls is not None and tls.required:
+        raise InsecureTransport
+    response = parse_handshake_response(payload)
+    shared = int(response.capabilities & (offered | Capability.MYSQL | Capability.CONNECT_WITH_DB))
+    return _Handshake(
+        greeting=greeting,
+        response=replace(response, capabilities=int(shared | Capability.SESSION_TRACK)),
+        client_capabilities=shared,
+        compresses=bool(response.capabilities & Capability.COMPRESS),
+        fingerprint=fingerprint,
+        proxy_header=proxy_header,
+    )
+
+
+async def _log_in_pooled(
+    handshake: _Handshake, proven: Proven, backends: Backends, pool: SpareConnections
+) -> tuple[BackendConnection, bytes] | None:
+    """Return a pooled connection that has logged in as the client, and its OK packet.
+
+    None means that there is none, or that it refuses. A new connection then tells the client why.
+    """
+    view, response = backends.views.current, handshake.response
+    spare = pool.take_local(handshake.proxy_header, response, view) if view.database_ready else None
+    if spare is not None:
+        credentials = _credentials(handshake, spare.connection, handshake.proof(), proven, tls_account=False)
+        with contextlib.suppress(ConnectionLost, ServerError, RemoteProtocolError):
+            return await log_in_again(spare, credentials, database=response.database)
+    return None
+
+
+async def _send_response(server: AnsweringServer, response: HandshakeResponse, *, tls: bool) -> None:
+    flag = await begin_tls(server.packets, server.greeting, response) if tls else 0
+    # Each side counts its own packets, so that the client may be one ahead. A server that turns the client's
+    # address away has said so by now, and reads no more.
+    with contextlib.suppress(ConnectionLost):
+        response = replace(response, capabilities=int(response.capabilities | flag))
+        await server.packets.write(build_handshake_response(response))
+
+
+def _connection_to(server: AnsweringServer, response: HandshakeResponse, ok: bytes) -> BackendConnection:
+    connection = BackendConnection(
+        server.packets,
+        capabilities=response.capabilities,
+        status=parse_ok(ok, response.capabilities).status,
+        connection_id=server.greeting.connection_id,
+        term=server.term,
+        leader=server.leader,
+        server_version=server.greeting.server_version,
+    )
+    connection.challenge = server.greeting.salt
+    return connection
+
+
+def _credentials(
+    handshake: _Handshake, connection: BackendConnection, proof: Proof, proven: Proven, *, tls_account: bool
+) -> Credentials:
+    return Credentials(
+        response=handshake.response,
+        proxy_header=handshake.proxy_header,
+        client_capabilities=handshake.client_capabilities,
+        sha1_password=proven.sha1_password,
+        clear_password=proven.clear_password,
+        reopens=proven.reopens,
+        tls=tls_account,
+        leader_only=leader_only(proven, proof, connection),
+        challenge=proof.salt if proof.plugin == NATIVE_PASSWORD else handshake.greeting.salt,
+    )
+
+
+async def _admit(
+    client: PacketStream,
+    handshake: _Handshake,
+    connection: BackendConnection,
+    ok: bytes,
+    proof: Proof,
+    proven: Proven,
+    *,
+    tls_account: bool,
+) -> LoggedIn:
+    """Send the client the server's OK, which ends the login."""
+    response = handshake.response
+    credentials = _credentials(handshake, connection, proof, proven, tls_account=tls_account)
+    if is_secure(client):
+        ok = prove_certificate(
+            ok, response.capabilities, proven, credentials.challenge, handshake.fingerprint
         )
-
-    async def _let_in(
-        self, ok: bytes, connection: BackendConnection, proven: Proven, credentials: Credentials
-    ) -> LoggedIn:
-        asked, response = self._asked, self._response
-        if is_secure(self._client):
-            ok = prove_certificate(ok, asked.capabilities, proven, credentials.challenge, self._fingerprint)
-        await self._client.write(rewrite_ok(ok, asked.capabilities, self._shared))
-        if self._compresses:
-            begin_compression(self._client)
-        has_database = response.capabilities & Capability.CONNECT_WITH_DB
-        database = response.text(response.database).encode() if has_database else b""
-        return LoggedIn(connection=connection, credentials=credentials, database=database)
+    await client.write(rewrite_ok(ok, response.capabilities, handshake.client_capabilities))
+    if handshake.compresses:
+        begin_compression(client)
+    has_database = response.capabilities & Capability.CONNECT_WITH_DB
+    database = response.text(response.database).encode() if has_database else b""
+    return LoggedIn(connection=connection, credentials=credentials, database=database)

@@ -53,6 +53,12 @@ class RecentAccounts:
             for method in account.methods
         )
 
+    def checked(self, user: str, proof: Proof, greeting: Greeting, *, secure: bool) -> Proven | None:
+        """Return what an auth response proves, but only if a server would ask the client nothing more."""
+        if greeting.plugin != NATIVE_PASSWORD or not self.have_passwords_only(user, secure=secure):
+            return None
+        return self.proven(user, proof)
+
     def proven(self, user: str, proof: Proof) -> Proven | None:
         """What an answer proves by them; None: they are too old, or it is not by a native password."""
         since, accounts = self._known.get(user, (0.0, ()))
