@@ -77,15 +77,17 @@ def with_counts(sql: bytes, mode: LexerMode, counts: StatementCounts) -> bytes:
         raise FoundRowsLost
     if counts.row_count is not None and (assignments := _diagnostics(sql, mode, counts)):
         return assignments
+    statements = split_statements(tokenize(sql.decode("latin-1"), mode).tokens)
     given, start = b"", 0
-    for part in split_statements(tokenize(sql.decode("latin-1"), mode).tokens):
-        text = sql[start : part[-1].end]
+    for part in statements:
+        text = sql if len(statements) == 1 else sql[start : part[-1].end]
+        end = start + len(text)
         if not start:
             text = _put_in(text, mode, "ROW_COUNT", counts.row_count)
             text = _put_in(text, mode, "@@WARNING_COUNT", counts.warnings)
             text = _put_in(text, mode, "@@ERROR_COUNT", counts.errors)
         given += _put_in(text, mode, "FOUND_ROWS", counts.found_rows)
-        start = part[-1].end
+        start = end
         if not keeps_found_rows(part):
             break
     return given + sql[start:]

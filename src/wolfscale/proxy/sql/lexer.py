@@ -7,6 +7,7 @@ and is read as Latin-1: every byte is one character, and all that has a meaning 
 whose second bytes may be ASCII (gbk, big5, sjis, cp932) are decoded first, see `decode_sql`.
 """
 
+import functools
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -129,6 +130,8 @@ _TOKEN = {
     for backslash in (True, False)
     for ansi in (True, False)
 }
+MAX_SHARED_CHARACTERS = 1 << 16
+"""The tokens of longer SQL are not kept, since they take some fifty times its memory."""
 _VERSION = re.compile(r"[0-9]{5,6}")
 _KINDS = {
     "quoted": TokenKind.QUOTED,
@@ -163,12 +166,20 @@ class LexerMode(msgspec.Struct, frozen=True):
 
 
 def tokenize(text: str, mode: LexerMode) -> Tokens:
-    """Lex a text.
+    """Return the tokens of a statement.
+
+    The rewrites, the classifier and the session's bookkeeping all ask for the same statement in a row, and
+    share one scan. SQL that a rewrite has changed is scanned anew: it must be classified as the server will
+    read it.
 
     Args:
         text: from `decode_sql`.
         mode: how the session's server reads it.
     """
+    return _shared_scan(text, mode) if len(text) <= MAX_SHARED_CHARACTERS else _scan(text, mode)
+
+
+def _scan(text: str, mode: LexerMode) -> Tokens:
     match = _TOKEN[mode.backslash_escapes, mode.ansi_quotes].match
     tokens: list[Token] = []
     position, end = 0, len(text)
@@ -219,6 +230,10 @@ def tokenize(text: str, mode: LexerMode) -> Tokens:
         executable_comment=executable,
         complete=complete and not inside_executable,
     )
+
+
+# A second entry holds the statement that a PREPARE quotes, or the one before a rewrite.
+_shared_scan = functools.lru_cache(maxsize=2)(_scan)
 
 
 def _is_run(version: int, server_version: int, *, maria: bool) -> bool:
