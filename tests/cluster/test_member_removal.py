@@ -39,9 +39,11 @@ async def save_data_while_one_of_two_is_dead(cluster: ClusterUnderTest, leader: 
     cluster.kill(other)
     await cluster.wait_for(
         lambda statuses: (
-            (status := statuses[leader]) is not None and "must be known" in status.database.reason
+            (status := statuses[leader]) is not None
+            and status.leader is None
+            and status.database.state == "replica"
         ),
-        "the leader's MariaDB to wait for a majority",
+        "the leader's MariaDB to become a replica",
     )
     name = cluster.node(other).name
     code, _, errors = await wolfscale("remove", name, *config_of(cluster, leader))
@@ -52,7 +54,7 @@ async def save_data_while_one_of_two_is_dead(cluster: ClusterUnderTest, leader: 
     reader = BackupReader(io.BytesIO(backup), "the backup")
     assert list(reader.pieces())
     assert reader.end is not None
-    assert not reader.end.gtid
+    assert reader.end.gtid
     cluster.launch(other)
     await cluster.wait_serving(leader, other)
 

@@ -159,8 +159,14 @@ async def test_follower_that_applies_in_parallel_is_promoted_past_a_backup() -> 
                 await trio.to_thread.run_sync(backup.query, f"BACKUP STAGE {stage}")
             await write(rig, chance)
             await wait_busy(follower)
+            # Alive, the old leader would be given the leadership back, since it is current.
+            old = rig.leader
+            old.kill()
+            rig.log.depose()
+            await old.wait_dead()
             rig.log.elect(follower.number)
             await until(lambda: follower.lifecycle.writable, rig.describe)
+        old.start()
         assert await follower.database.value("SELECT @@slave_parallel_threads") == "0"
         await write(rig, chance, 100)
         await rig.level()

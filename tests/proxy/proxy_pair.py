@@ -253,7 +253,7 @@ class Cluster:
         return await self._open(self.local.socket_path, proxy_header)
 
     async def request_login(self, request: bytes, *, pipelined: bool) -> trio.abc.Stream | None:
-        if self.link is None:
+        if self.link is None or not self.link.takes_channels:
             return None
         stream = self.link.open(b"", ConfirmedChannel)
         self.leader_streams.append(stream)

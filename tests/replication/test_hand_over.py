@@ -1,6 +1,9 @@
 """A planned change of leadership whose leader's server had to be killed first."""
 
+from dataclasses import replace
+
 import pytest
+import trio
 
 from wolfscale.changes import Changes
 from wolfscale.replication.lifecycle.hand_over import HandOver
@@ -49,3 +52,15 @@ async def test_hand_over_without_a_server_goes_to_whoever_can_lead(
     assert cluster.heir == heir
     # It must be able to become primary again where nobody else can.
     assert cluster.is_leader == (heir is None)
+
+
+@pytest.mark.autojump
+@pytest.mark.parametrize(("wanted", "applied", "waits"), [("2", 0, True), ("2", 7, False), (None, 0, False)])
+async def test_only_a_named_successor_that_lags_is_waited_for(wanted, applied, waits) -> None:
+    cluster = LedCluster(DatabaseState.REPLICA)
+    [peer] = cluster.peers()
+    cluster.peers()[0] = replace(peer, notice=MemberNotice(state=peer.notice.state, applied_sequence=applied))
+    hand_over = HandOver(cluster, Changes())  # type: ignore[arg-type]
+    hand_over.plan(wanted)
+    await hand_over.wait_caught_up(7)
+    assert (trio.current_time() > 0) is waits

@@ -126,6 +126,13 @@ def test_leader_that_is_slower_than_it_says_gives_way_and_is_given_more_time_whe
     assert succession.choose(leading(own, other, now=12.1, term=7)).heir == other
 
 
+def test_leader_whose_switch_over_nobody_took_is_given_time_to_promote_again() -> None:
+    succession, own, other = Succession(), member("a"), member("b")
+    assert succession.choose(leading(own, other)) == PROMOTE
+    assert succession.choose(leading(own, other, now=60, is_bound=True)).heir is None
+    assert succession.choose(leading(own, other, now=60.1)) == PROMOTE
+
+
 def test_leader_without_a_server_asks_each_member_in_turn_and_again() -> None:
     succession, outlook = Succession(), leading(member("a", state=CLONING), member("b"), member("c", 5))
     heirs = [succession.choose(outlook).heir for _ in range(4)]

@@ -337,9 +337,8 @@ class ProxyConfig(Section):
         default=15_000,
         ge=0,
         le=3_600_000,
-        description="How long a statement waits for a leader, in milliseconds. The wait for a turn, where "
-        "hundreds of sessions connect to it at once, does not count. A node that has reached no leader for "
-        "so long refuses writes at once.",
+        description="How long a statement waits for a leader, in milliseconds. Queueing to connect to it "
+        "does not count. A node that has reached no leader for so long refuses writes at once.",
     )
     read_wait_ms: int = Field(
         default=1000,

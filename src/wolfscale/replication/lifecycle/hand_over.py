@@ -10,6 +10,8 @@ from wolfscale.replication.members.ranking import successor
 log = logs.logger("wolfscale.replication.lifecycle")
 
 HAND_OVER_SECONDS = 5.0
+CATCH_UP_SECONDS = 3.0
+"""A named successor has this long to apply what was committed while the primary was drained."""
 
 
 class HandOver:
@@ -35,6 +37,19 @@ class HandOver:
         self._heir = heir
         self.planned = True
         self._changes.notify()
+
+    async def wait_caught_up(self, sequence: int) -> None:
+        """Wait briefly until a named successor has applied the log up to a GTID sequence.
+
+        Elected earlier, it would pass the leadership on to a member that happens to be further.
+        """
+
+        def is_behind() -> bool:
+            heir = successor(self._cluster.peers(), self._heir) if self._heir is not None else None
+            return heir is not None and heir.notice.applied_sequence < sequence
+
+        with trio.move_on_after(CATCH_UP_SECONDS):
+            await self._cluster.changes.wait_until(lambda: not (self._cluster.is_leader and is_behind()))
 
     async def run(self) -> None:
         """Ask for a change of leadership, and end the plan whether somebody takes it or not."""

@@ -84,11 +84,12 @@ class LeaderChoice:
         )
 
     async def _wait(self, deadline: float) -> None:
-        """Wait until a deadline, or until the term, the role or the database's state is another one."""
+        """Wait until a deadline, or until the term, a role or the database's state has changed."""
         cluster, condition = self._context.cluster, self._condition
 
         def standing() -> object:
-            return cluster.term, cluster.is_leader, condition.state
+            has_primary = any(peer.notice.writable for peer in cluster.peers())
+            return cluster.term, cluster.is_leader, condition.state, has_primary
 
         before = standing()
         scope = trio.CancelScope(deadline=deadline)

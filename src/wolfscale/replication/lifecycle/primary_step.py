@@ -168,6 +168,7 @@ class PrimaryStep:
         self._context.statistics.demotions_planned += 1
         log.info("MariaDB is primary no longer, as planned", term=role.term, seconds=seconds)
         async with self._replica.running():
+            await self._hand_over.wait_caught_up(self._condition.committed.value)
             await self._hand_over.run()
 
     async def _cancel_at_end_of_term(self, term: int, scope: trio.CancelScope) -> None:

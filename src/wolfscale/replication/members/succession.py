@@ -98,6 +98,9 @@ class Succession:
         if not outlook.is_leader:
             return Choice(campaigns_late=_is_outranked(outlook.own, outlook.peers))
         self._note_term(outlook)
+        if outlook.is_bound:
+            # After a switch-over that nobody took, its server is promoted again and needs its time again.
+            self._committed_at = math.inf
         if outlook.is_bound or outlook.is_transferring:
             return Choice()
         peers = [peer for peer in outlook.peers if peer.id not in self._tried]
