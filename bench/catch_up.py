@@ -1,22 +1,22 @@
-"""How long a follower takes for a backlog, with one thread that applies and with several.
+"""This benchmark times a follower's backlog, with one thread that applies and with the default setting.
 
-Both replicas get the same log from a node's own feed, one after the other, and nothing else runs meanwhile.
+Two replicas get the same log from a node's binlog server, one after the other, while nothing else runs.
 """
 
 import os
-import statistics
-import subprocess
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
-from pathlib import Path
 from unittest.mock import patch
 
 import trio
 
-from bench.report import made_by
+from bench import page
+from bench.scale import Scale
+from bench.systems import Systems, compile_library
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.lifecycle.parallel_apply import ParallelApply
+from wolfscale.replication.log.fragments import sequence_of
 from wolfscale.replication.mariadb.applied import AppliedTracker
 from wolfscale.testing.single_server import OPTIONS, MemoryEntry, MemoryLog, Node, Primary, fresh_node
 
@@ -37,7 +37,7 @@ SCHEMA = (
 
 
 def _updates(table: str, rows: int, count: int) -> str:
-    """Statements that change random rows, in an order in which writers do not deadlock."""
+    """Return statements that change random rows, in an order in which writers do not deadlock."""
     share = rows // count
     return "".join(
         f"SET @id = {number * share + 1} + FLOOR(RAND() * {share}); "
@@ -48,37 +48,40 @@ def _updates(table: str, rows: int, count: int) -> str:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Backlog:
+    """A backlog repeats one transaction; `warm_up` reads what is to be in memory before it begins."""
+
     name: str
-    transactions: int
+    first_part: int
     statements: str
+    warm_up: str = "DO 0"
 
 
 BACKLOGS = (
+    Backlog(name="one INSERT", first_part=20_000, statements="INSERT INTO added (pad) VALUES (MD5(RAND()));"),
     Backlog(
-        name="one INSERT", transactions=80_000, statements="INSERT INTO added (pad) VALUES (MD5(RAND()));"
+        name="four UPDATEs, in memory",
+        first_part=4000,
+        statements=_updates("small", SMALL_ROWS, 4),
+        warm_up="SELECT MAX(pad), (SELECT SUM(k) FROM b.small FORCE INDEX (k)) FROM b.small",
     ),
-    Backlog(name="four UPDATEs, in memory", transactions=30_000, statements=_updates("small", SMALL_ROWS, 4)),
-    Backlog(
-        name="the same, and one of a row that all change",
-        transactions=15_000,
-        statements=_updates("small", SMALL_ROWS, 4) + _updates("small", 1, 1),
-    ),
-    Backlog(
-        name="four UPDATEs, read from disk", transactions=4_000, statements=_updates("large", LARGE_ROWS, 4)
-    ),
-    Backlog(
-        name="the same, and one of a row that all change",
-        transactions=2_000,
-        statements=_updates("large", LARGE_ROWS, 4) + _updates("small", 1, 1),
-    ),
+    Backlog(name="four UPDATEs, read from disk", first_part=400, statements=_updates("large", LARGE_ROWS, 4)),
 )
-
-Found = dict[Backlog, dict[int, list[float]]]
-"""Backlog -> `apply_threads` -> seconds of each round."""
 
 
 class _Log(MemoryLog):
-    """Gives a reader about as much at a time as a node's log does."""
+    """This log finds a transaction without a scan and limits each read, as a node's log does."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._indexes: dict[int, int] = {}
+
+    def propose(self, datas: Sequence[bytes], *, term: int) -> int:
+        for index, data in enumerate(datas, len(self.entries) + 1):
+            self._indexes[sequence_of(data)] = index
+        return super().propose(datas, term=term)
+
+    def find_sequence(self, sequence: int) -> int | None:
+        return self._indexes.get(sequence)
 
     def read(self, first: int, last: int, max_bytes: int) -> Sequence[MemoryEntry]:
         end = first
@@ -87,26 +90,36 @@ class _Log(MemoryLog):
         return self.entries[first - 1 : end]
 
 
-async def catch_up(directory: Path, rounds: int) -> Found:
-    """Measure each backlog with one thread, and with the default number."""
-    library = directory / "slow_read.so"
-    source = Path(__file__).with_name("slow_read.c")
-    await trio.run_process(["gcc", "-shared", "-fPIC", "-o", library, source], stdin=subprocess.DEVNULL)
-    found: Found = {}
+async def measure(systems: Systems, scale: Scale) -> page.Values:
+    """Time each backlog on a replica with one thread, and on one with the default number."""
+    await systems.stop()
+    library = compile_library("slow_read", systems.directory)
     log = _Log()
+    table = []
     async with AsyncExitStack() as stack:
         writer = await _started(stack, log, buffer_pool_mb=256)
-        with patch.dict(os.environ, LD_PRELOAD=str(library), SLOW_READ_US=str(READ_MICROSECONDS)):
-            replicas = [await _started(stack, log, buffer_pool_mb=32) for _ in range(2)]
-        replicas[0].database.apply_threads = 1
+        with patch.dict(os.environ, LD_PRELOAD=library, SLOW_READ_US=str(READ_MICROSECONDS)):
+            serial, default = [await _started(stack, log, buffer_pool_mb=32) for _ in range(2)]
+        serial.database.apply_threads = 1
         primary = await stack.enter_async_context(writer.primary(term=2))
-        for backlog in BACKLOGS * rounds:
-            await _write(primary, backlog)
-            for replica in replicas:
-                threads, seconds = replica.database.apply_threads, await _apply(replica)
-                found.setdefault(backlog, {}).setdefault(threads, []).append(seconds)
-                print(f"{backlog.name}, apply_threads = {threads}: {seconds:.1f} s", flush=True)
-    return found
+        for backlog in BACKLOGS:
+            for replica in (serial, default):
+                await replica.database.query(backlog.warm_up)
+            # The backlog grows until one thread has needed long enough, however fast the machine is.
+            transactions, serial_seconds, part = 0, 0.0, backlog.first_part // scale.backlog_divisor
+            while serial_seconds < scale.backlog_seconds:
+                transactions += await _write(primary, backlog, part)
+                serial_seconds += await _apply(serial)
+                part = int(transactions * (1.15 * scale.backlog_seconds / serial_seconds - 1))
+            seconds = await _apply(default)
+            cells = (f"{serial_seconds:.1f}", f"{seconds:.1f}", f"{serial_seconds / seconds:.1f}")
+            table.append([backlog.name, f"{transactions:,}", *cells])
+            print(*table[-1], flush=True)
+    return {
+        "rows": page.rows(table),
+        "threads": default.database.apply_threads,
+        "read_ms": READ_MICROSECONDS / 1000,
+    }
 
 
 async def _started(stack: AsyncExitStack, log: MemoryLog, *, buffer_pool_mb: int) -> Node:
@@ -123,14 +136,14 @@ async def _started(stack: AsyncExitStack, log: MemoryLog, *, buffer_pool_mb: int
     return node
 
 
-async def _write(primary: Primary, backlog: Backlog) -> None:
-    loop = (
-        f"FOR turn IN 1..{backlog.transactions // WRITERS} DO "
-        f"START TRANSACTION; {backlog.statements} COMMIT; END FOR"
-    )
+async def _write(primary: Primary, backlog: Backlog, transactions: int) -> int:
+    """Commit at least this many transactions, and return their number."""
+    each = transactions // WRITERS + 1
+    loop = f"FOR turn IN 1..{each} DO START TRANSACTION; {backlog.statements} COMMIT; END FOR"
     async with trio.open_nursery() as nursery:
         for _ in range(WRITERS):
             nursery.start_soon(primary.execute, "USE b", loop)
+    return each * WRITERS
 
 
 async def _apply(node: Node) -> float:
@@ -150,23 +163,3 @@ async def _apply(node: Node) -> float:
         nursery.cancel_scope.cancel()
     await database.replica.stop()
     return seconds
-
-
-def section(found: Found, rounds: int) -> str:
-    """The report's section."""
-    one, several = sorted(found[BACKLOGS[0]])
-    lines = ["## A follower catches up", ""]
-    lines += made_by(f"--only catch-up --rounds {rounds}", rounds)
-    lines += [
-        "Seconds for a backlog, by `[database] apply_threads`. The table on disk has five times the size of",
-        f"the buffer pool, and each read of a page takes {READ_MICROSECONDS / 1000:.0f} ms longer.",
-        "",
-        f"| each transaction | transactions | {one} thread | {several} threads | times as fast |",
-        "|---|--:|--:|--:|--:|",
-    ]
-    for backlog, seconds in found.items():
-        serial, parallel = seconds[one], seconds[several]
-        ratio = statistics.median(a / b for a, b in zip(serial, parallel, strict=True))
-        medians = f"{statistics.median(serial):.1f} | {statistics.median(parallel):.1f}"
-        lines.append(f"| {backlog.name} | {backlog.transactions:,} | {medians} | {ratio:.1f} |")
-    return "\n".join(lines) + "\n"

@@ -1,69 +1,114 @@
-"""The seconds without an acknowledged write while a node is killed or stopped."""
+"""This benchmark measures the seconds without an acknowledged write after a node is killed or stopped."""
 
 import itertools
+import signal
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
 
 import pymysql
+import trio
+
+from bench import page
+from bench.scale import Scale
+from bench.servers import wait_synced
+from bench.sysbench import Endpoint
+from bench.systems import Systems, leader_and_follower
 
 WRITERS = 4
-WARM_UP_SECONDS = 3.0
-WATCH_SECONDS = 15.0
-TABLE = (
-    "CREATE TABLE IF NOT EXISTS outage (id BIGINT AUTO_INCREMENT PRIMARY KEY, at DATETIME(6) DEFAULT NOW(6))"
-)
+WARM_UP_SECONDS = 1.0
+STALL_SECONDS = 0.5
+"""Writes count as stalled when none was acknowledged for this long."""
+TIMEOUT_SECONDS = 60
 
 
-def longest_gap(ports: Sequence[int], database: str, harm: Callable[[], None]) -> float:
-    """Write through `ports`, do the harm, and return the longest time without an OK after it, in seconds.
+async def measure(systems: Systems, scale: Scale) -> page.Values:
+    """Stop, and then kill, WolfScale's leader, a follower and a Galera node; then stop all systems."""
+    await systems.start(galera=True)
+    table = []
+    # The kill comes last, so that the Galera node need not be started again.
+    for harm in ("stopped", "killed"):
+        gaps = [await _harm_wolfscale(systems, scale, harm, role) for role in ("leader", "follower")]
+        gaps.append(await trio.to_thread.run_sync(_harm_galera, systems, scale, harm))
+        table.append([harm, *(f"{gap:.2f}" for gap in gaps)])
+        print(*table[-1], flush=True)
+    await systems.stop()
+    return {"rows": page.rows(table), "writers": WRITERS, "recovered_seconds": scale.recovered_seconds}
 
-    Args:
-        ports: loopback ports that stay alive; the writers share them.
-        database: where the table `outage` is made.
-        harm: what happens after the warm-up.
+
+async def _harm_wolfscale(systems: Systems, scale: Scale, harm: str, role: str) -> float:
+    cluster = systems.cluster
+    for number in cluster.numbers:
+        if not cluster.is_running(number):
+            cluster.launch(number)
+    await systems.wait_level()
+    leader, follower = await leader_and_follower(cluster)
+    victim = leader if role == "leader" else follower
+    others = _without(systems.wolfscale, cluster.node(victim).mysql_port)
+    hurt = partial(cluster.kill if harm == "killed" else cluster.pause, victim)
+    gap = await trio.to_thread.run_sync(_longest_gap, others, hurt, scale)
+    if harm == "stopped":
+        cluster.resume(victim)
+        await systems.wait_level()
+    return gap
+
+
+def _harm_galera(systems: Systems, scale: Scale, harm: str) -> float:
+    wait_synced(systems.galera_servers)
+    victim = systems.galera_servers[-1]
+    hurt = partial(victim.signal, signal.SIGKILL if harm == "killed" else signal.SIGSTOP)
+    gap = _longest_gap(_without(systems.galera, victim.port), hurt, scale)
+    if harm == "stopped":
+        victim.signal(signal.SIGCONT)
+        wait_synced(systems.galera_servers)
+    return gap
+
+
+def _without(endpoint: Endpoint, port: int) -> Endpoint:
+    return replace(endpoint, ports=tuple(other for other in endpoint.ports if other != port))
+
+
+def _longest_gap(endpoint: Endpoint, hurt: Callable[[], None], scale: Scale) -> float:
+    """Write to an endpoint, call `hurt`, and return the most seconds without an OK after that.
+
+    Raises:
+        RuntimeError: The writes did not recover within the timeout.
     """
-    with _connect(ports[0], database) as connection, connection.cursor() as cursor:
-        cursor.execute(TABLE)
+    endpoint.execute("CREATE TABLE IF NOT EXISTS outage (id BIGINT AUTO_INCREMENT PRIMARY KEY)")
     stop = threading.Event()
-    moments: list[float] = []
-    threads = [
-        threading.Thread(target=_write, args=(ports[n % len(ports)], database, stop, moments), daemon=True)
-        for n in range(WRITERS)
+    acknowledged = [time.monotonic()]
+    writers = [
+        threading.Thread(target=_write, args=(endpoint, client, stop, acknowledged), daemon=True)
+        for client in range(WRITERS)
     ]
-    for thread in threads:
-        thread.start()
-    time.sleep(WARM_UP_SECONDS)
-    harmed = time.monotonic()
-    harm()
-    time.sleep(WATCH_SECONDS)
-    ended = time.monotonic()
-    stop.set()
-    for thread in threads:
-        thread.join(timeout=60)
-    edges = [harmed, *sorted(at for at in moments if harmed <= at <= ended), ended]
-    return max(later - earlier for earlier, later in itertools.pairwise(edges))
+    for writer in writers:
+        writer.start()
+    try:
+        time.sleep(WARM_UP_SECONDS)
+        harmed = stalled = time.monotonic()
+        hurt()
+        while (now := time.monotonic()) < stalled + scale.recovered_seconds:
+            if now > harmed + TIMEOUT_SECONDS:
+                raise RuntimeError(f"writes to {endpoint.name} did not recover in {TIMEOUT_SECONDS} s")
+            if now - acknowledged[-1] > STALL_SECONDS:
+                stalled = now
+            time.sleep(0.1)
+    finally:
+        stop.set()
+    for writer in writers:
+        writer.join()
+    moments = [harmed, *sorted(moment for moment in acknowledged if harmed <= moment <= now), now]
+    return max(later - earlier for earlier, later in itertools.pairwise(moments))
 
 
-def _connect(port: int, database: str) -> "pymysql.Connection[pymysql.cursors.Cursor]":
-    return pymysql.connect(
-        host="127.0.0.1",
-        port=port,
-        user="app",
-        password="secret",
-        database=database,
-        autocommit=True,
-        connect_timeout=2,
-        read_timeout=30,
-    )
-
-
-def _write(port: int, database: str, stop: threading.Event, moments: list[float]) -> None:
+def _write(endpoint: Endpoint, client: int, stop: threading.Event, acknowledged: list[float]) -> None:
     while not stop.is_set():
         try:
-            with _connect(port, database) as connection, connection.cursor() as cursor:
+            with endpoint.connect(client) as connection:
                 while not stop.is_set():
-                    cursor.execute("INSERT INTO outage () VALUES ()")
-                    moments.append(time.monotonic())
+                    connection.query("INSERT INTO outage () VALUES ()")
+                    acknowledged.append(time.monotonic())
         except (pymysql.Error, OSError):
             stop.wait(0.02)

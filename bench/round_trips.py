@@ -1,4 +1,4 @@
-"""Round trips between nodes: how many of them a client waits for, with a delay before each peer port."""
+"""This benchmark counts the round trips between nodes that a client waits for, by delaying the links."""
 
 import contextlib
 import functools
@@ -9,24 +9,22 @@ import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
-from pathlib import Path
 
 import pymysql
 import trio
 
-from bench.connections import FOLLOWER, LEADER
-from bench.report import made_by
+from bench import page
+from bench.scale import Scale
 from bench.sysbench import Endpoint
+from bench.systems import Systems, proxies
 from wolfscale.app.node.database_access import admin_connection_info
 from wolfscale.demo.cluster import running_cluster
 from wolfscale.demo.conditions import level
 from wolfscale.demo.plan import LOOPBACK, ClusterPlan
 
 ROUND_TRIP_SECONDS = 0.020
-REPEATS = 10
-"""The fastest counts: a busy machine adds time, but no round trip."""
 TIMER_SECONDS = 0.001
-"""Trio's timers may be late by so much: the rest of a delay is spent polling."""
+"""Trio's timers may be this late, so the rest of a delay is spent polling."""
 CREATE = ("CREATE DATABASE IF NOT EXISTS sbtest", "CREATE TABLE sbtest.added (id SERIAL PRIMARY KEY)")
 READ = "SELECT MAX(id) FROM added"
 INSERT = "INSERT INTO added VALUES ()"
@@ -37,9 +35,6 @@ SETTINGS = (
     "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
 )
 
-Seconds = dict[tuple[str, str, bool], list[float]]
-"""Work, proxy, whether the nodes were delayed -> the seconds of each round."""
-
 
 def _run(connection: pymysql.Connection, statements: Sequence[str]) -> None:
     with connection.cursor() as cursor:
@@ -47,10 +42,10 @@ def _run(connection: pymysql.Connection, statements: Sequence[str]) -> None:
             cursor.execute(statement)
 
 
-def on_new_connections(statements: Sequence[str], endpoint: Endpoint) -> float:
-    """Measure the seconds from connecting to the last response; the least of several clients."""
+def on_new_connections(statements: Sequence[str], endpoint: Endpoint, tries: int) -> float:
+    """Return the fewest seconds that a client took from connecting to the last response."""
     taken = []
-    for _ in range(REPEATS):
+    for _ in range(tries):
         began = time.perf_counter()
         with endpoint.connect() as connection:
             _run(connection, statements)
@@ -58,19 +53,21 @@ def on_new_connections(statements: Sequence[str], endpoint: Endpoint) -> float:
     return min(taken)
 
 
-def on_open_connection(statements: Sequence[str], endpoint: Endpoint, *, first: Sequence[str] = ()) -> float:
-    """Measure the seconds that statements take on a connection that has run them before; the least."""
+def on_open_connection(
+    statements: Sequence[str], endpoint: Endpoint, tries: int, *, first: Sequence[str] = ()
+) -> float:
+    """Return the fewest seconds that statements took on a connection that has run them before."""
     taken = []
     with endpoint.connect() as connection:
         _run(connection, (*first, *statements))
-        for _ in range(REPEATS):
+        for _ in range(tries):
             began = time.perf_counter()
             _run(connection, statements)
             taken.append(time.perf_counter() - began)
     return min(taken)
 
 
-WORK: dict[str, Callable[[Endpoint], float]] = {
+WORK: dict[str, Callable[[Endpoint, int], float]] = {
     "connect and read": functools.partial(on_new_connections, [READ]),
     "connect and write": functools.partial(on_new_connections, [INSERT]),
     "connect, SETs, autocommit off, INSERT, COMMIT": functools.partial(
@@ -86,13 +83,13 @@ WORK: dict[str, Callable[[Endpoint], float]] = {
 
 
 class Distance:
-    """Relays TCP connections on loopback, and delays each direction by half of `round_trip_seconds`."""
+    """This class relays TCP connections, and delays each direction by half of `round_trip_seconds`."""
 
     def __init__(self) -> None:
         self.round_trip_seconds = 0.0
 
     async def relay(self, listener: socket.socket, port: int) -> None:
-        """Relay what comes to a listening socket to a port, until cancelled."""
+        """Relay the connections of a listening socket to a port, until cancelled."""
         listeners = [trio.SocketListener(trio.socket.from_stdlib_socket(listener))]
         await trio.serve_listeners(functools.partial(self._serve, port), listeners)
 
@@ -128,7 +125,7 @@ async def _deliver(
 
 @asynccontextmanager
 async def distant(plan: ClusterPlan) -> AsyncIterator[tuple[ClusterPlan, Distance]]:
-    """Put a relay before each peer port; yields the plan in which the nodes advertise the relays."""
+    """Put a relay before each peer port, and yield the plan in which the nodes advertise the relays."""
     distance, addresses = Distance(), {}
     async with trio.open_nursery() as nursery:
         for node in plan.nodes:
@@ -144,46 +141,28 @@ async def distant(plan: ClusterPlan) -> AsyncIterator[tuple[ClusterPlan, Distanc
         nursery.cancel_scope.cancel()
 
 
-async def round_trips(directory: Path, rounds: int) -> Seconds:
-    """Measure each kind of work through the leader and a follower, without and with the delay by turns."""
-    found: Seconds = {}
+async def measure(systems: Systems, scale: Scale) -> page.Values:
+    """Time each kind of work through the leader and a follower, without and with the delay by turns."""
+    await systems.stop()
+    table = []
     async with (
-        distant(ClusterPlan.with_free_ports(directory / "wolfscale-round-trips")) as (plan, distance),
+        distant(ClusterPlan.with_free_ports(systems.directory / "round-trips")) as (plan, distance),
         running_cluster(plan, access=admin_connection_info) as cluster,
     ):
         await cluster.on_writable(CREATE)
         await cluster.wait_for(level(*cluster.numbers), "all nodes to be level")
-        leader = await cluster.wait_writable()
-        follower = next(number for number in cluster.numbers if number != leader)
-        for _ in range(rounds):
-            for name, number in ((LEADER, leader), (FOLLOWER, follower)):
-                endpoint = Endpoint(name=name, host=LOOPBACK, port=cluster.node(number).mysql_port)
-                for what, work in WORK.items():
-                    for delayed in (False, True):
-                        distance.round_trip_seconds = ROUND_TRIP_SECONDS * delayed
-                        taken = await trio.to_thread.run_sync(work, endpoint)
-                        found.setdefault((what, name, delayed), []).append(taken)
-                        print(f"{what}, {name}{', delayed' * delayed}: {1000 * taken:.1f} ms", flush=True)
-    return found
-
-
-def section(found: Seconds, rounds: int) -> str:
-    """The report's section."""
-    lines = ["## Round trips between nodes", ""]
-    lines += made_by(f"--only round-trips --rounds {rounds}", rounds)
-    lines += [
-        f"Relays before the peer ports add {1000 * ROUND_TRIP_SECONDS:.0f} ms to a round trip between nodes.",
-        "The client is beside its node. A figure is the time with that delay less the time without it,",
-        f"each the fastest of {REPEATS} tries.",
-        "",
-        f"| round trips | {LEADER} | {FOLLOWER} |",
-        "|---|--:|--:|",
-    ]
-    for what in WORK:
-        cells = []
-        for name in (LEADER, FOLLOWER):
-            pairs = zip(found[what, name, False], found[what, name, True], strict=True)
-            longer = statistics.median(delayed - plain for plain, delayed in pairs)
-            cells.append(f"{max(0.0, longer) / ROUND_TRIP_SECONDS:.1f}")
-        lines.append(f"| {what} | {' | '.join(cells)} |")
-    return "\n".join(lines) + "\n"
+        endpoints = await proxies(cluster)
+        for label, work in WORK.items():
+            cells = [label]
+            for endpoint in endpoints:
+                counts = []
+                for _ in range(scale.rounds):
+                    distance.round_trip_seconds = 0.0
+                    near = await trio.to_thread.run_sync(work, endpoint, scale.delayed_tries)
+                    distance.round_trip_seconds = ROUND_TRIP_SECONDS
+                    far = await trio.to_thread.run_sync(work, endpoint, scale.delayed_tries)
+                    counts.append(max(0.0, far - near) / ROUND_TRIP_SECONDS)
+                cells.append(f"{statistics.median(counts):.1f}")
+            table.append(cells)
+            print(*cells, flush=True)
+    return {"rows": page.rows(table), "delay_ms": 1000 * ROUND_TRIP_SECONDS, "tries": scale.delayed_tries}

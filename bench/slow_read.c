@@ -1,4 +1,4 @@
-/* Preloaded into servers by bench/catch_up.py: each read of a page takes SLOW_READ_US microseconds longer. */
+/* This preloaded library delays each read of a page by SLOW_READ_US microseconds, for bench/catch_up.py. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <stdlib.h>

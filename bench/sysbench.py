@@ -1,90 +1,79 @@
-"""Runs Debian's sysbench against one MySQL address and reads its transactions per second."""
+"""This module runs sysbench against the ports of one system and reads its results."""
 
 import re
 import subprocess
-from collections.abc import Sequence
 from dataclasses import dataclass
 
 import pymysql
 
-TABLES = 4
-ROWS = 10_000
+HOST, USER, PASSWORD, DATABASE = "127.0.0.1", "app", "secret", "sbtest"
+TABLES, ROWS = 4, 10_000
+RETRIED_ERRORS = "1020,1062,1205,1213"
+"""These errors come from clients that change the same rows; Galera's certification conflict is 1213."""
+
+
+@dataclass(frozen=True, slots=True)
+class Endpoint:
+    """An endpoint names the ports on loopback over which a system's clients are spread."""
+
+    name: str
+    ports: tuple[int, ...]
+
+    def connect(self, client: int = 0) -> pymysql.Connection:
+        """Open a connection without TLS; clients get the ports in turn, by their number."""
+        return pymysql.connect(
+            host=HOST,
+            port=self.ports[client % len(self.ports)],
+            user=USER,
+            password=PASSWORD,
+            database=DATABASE,
+            autocommit=True,
+            ssl_disabled=True,
+            read_timeout=60,
+        )
+
+    def execute(self, *statements: str) -> None:
+        """Run statements on a new connection."""
+        with self.connect() as connection:
+            for statement in statements:
+                connection.query(statement)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Endpoint:
-    """An address that sysbench can load.
+class Result:
+    """A result holds the transactions a second that succeeded, and the share of attempts that did not."""
 
-    Attributes:
-        name: how the tables call it.
-        host: address, loopback.
-        port: TCP port.
-        database: the schema that holds sysbench's tables.
-    """
+    rate: float
+    retried_share: float
 
-    name: str
-    host: str
-    port: int
-    database: str = "sbtest"
-
-    def connect(self) -> pymysql.Connection:
-        """A connection of one's own, without TLS."""
-        return pymysql.connect(
-            host=self.host,
-            port=self.port,
-            user="app",
-            password="secret",
-            database=self.database,
-            autocommit=True,
-            ssl_disabled=True,
-            read_timeout=600,
-        )
+    def __str__(self) -> str:
+        return f"{self.rate:.0f}/s, {self.retried_share:.1%} retried"
 
 
-def command(endpoint: Endpoint, script: str, *options: str) -> list[str]:
-    """The arguments of sysbench for one script at an endpoint."""
-    return [
-        "sysbench",
-        script,
-        "--db-driver=mysql",
-        f"--mysql-host={endpoint.host}",
-        f"--mysql-port={endpoint.port}",
-        "--mysql-user=app",
-        "--mysql-password=secret",
-        f"--mysql-db={endpoint.database}",
-        f"--tables={TABLES}",
-        f"--table-size={ROWS}",
-        *options,
-    ]
+def _sysbench(endpoint: Endpoint, script: str, *arguments: str) -> str:
+    command = ["sysbench", script, f"--tables={TABLES}", f"--table-size={ROWS}", "--db-driver=mysql"]
+    command += [f"--mysql-host={HOST}", f"--mysql-port={','.join(map(str, endpoint.ports))}"]
+    command += [f"--mysql-user={USER}", f"--mysql-password={PASSWORD}", f"--mysql-db={DATABASE}"]
+    done = subprocess.run([*command, *arguments], capture_output=True, text=True, check=False, timeout=120)
+    if done.returncode != 0:
+        output = done.stdout + done.stderr
+        raise RuntimeError(f"sysbench {script} failed on {endpoint.name}:\n{output[-1500:]}")
+    return done.stdout
 
 
 def prepare(endpoint: Endpoint) -> None:
     """Create and fill sysbench's tables."""
-    subprocess.run(command(endpoint, "oltp_read_write", "prepare"), check=True, stdout=subprocess.DEVNULL)
+    _sysbench(endpoint, "oltp_read_write", "prepare")
 
 
-def run(endpoint: Endpoint, script: str, *, threads: int, seconds: int, options: Sequence[str] = ()) -> float:
-    """Run one script and return its transactions per second.
-
-    Args:
-        endpoint: where.
-        script: one of sysbench's own.
-        threads: clients at once.
-        seconds: how long.
-        options: more of sysbench's.
+def run(endpoint: Endpoint, *options: str, script: str, clients: int, seconds: int) -> Result:
+    """Run one script of sysbench.
 
     Raises:
         RuntimeError: sysbench failed; the message holds its last lines.
     """
-    done = subprocess.run(
-        command(endpoint, script, f"--threads={threads}", f"--time={seconds}", *options, "run"),
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    found = re.search(r"transactions:\s+\d+\s+\(([\d.]+) per sec", done.stdout)
-    if done.returncode != 0 or found is None:
-        raise RuntimeError(
-            f"sysbench {script} on {endpoint.name} failed:\n{(done.stdout + done.stderr)[-1500:]}"
-        )
-    return float(found[1])
+    options += (f"--threads={clients}", f"--time={seconds}", f"--mysql-ignore-errors={RETRIED_ERRORS}")
+    output = _sysbench(endpoint, script, *options, "run")
+    [(transactions, rate)] = re.findall(r"transactions:\s+(\d+)\s+\(([\d.]+) per sec", output)
+    [errors] = re.findall(r"ignored errors:\s+(\d+)", output)
+    return Result(rate=float(rate), retried_share=int(errors) / (int(transactions) + int(errors)))

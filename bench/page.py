@@ -1,0 +1,55 @@
+"""This module fills template.md with figures and writes it to docs/performance.md."""
+
+import re
+import statistics
+import textwrap
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+LINE_LENGTH = 100
+
+Values = dict[str, object]
+"""These are the values of one section's `{placeholders}`."""
+
+_INTRODUCTION, *_rest = re.split(
+    r"^## (.*)\n", (ROOT / "bench" / "template.md").read_text(encoding="utf-8"), flags=re.MULTILINE
+)
+_TEMPLATES = dict(zip(_rest[::2], _rest[1::2], strict=True))
+
+
+def section(heading: str, values: Values) -> str:
+    """Return one section of the page, with its values filled in and its prose wrapped again."""
+    paragraphs = [
+        text
+        if text.startswith("|")
+        else textwrap.fill(text, LINE_LENGTH, break_long_words=False, break_on_hyphens=False)
+        for text in _TEMPLATES[heading].format_map(values).strip().split("\n\n")
+    ]
+    return f"## {heading}\n" + "\n\n".join(paragraphs) + "\n"
+
+
+def write(sections: Mapping[str, str]) -> None:
+    """Write the whole page. A section that is missing keeps its heading, since other pages link to it."""
+    texts = (sections.get(heading, f"## {heading}\nThis benchmark failed.\n") for heading in _TEMPLATES)
+    (ROOT / "docs" / "performance.md").write_text(_INTRODUCTION + "\n".join(texts), encoding="utf-8")
+
+
+def rows(table: Iterable[Sequence[object]]) -> str:
+    """Return the rows of a table in Markdown."""
+    return "\n".join(f"| {' | '.join(map(str, cells))} |" for cells in table)
+
+
+def compared(systems: Sequence[Sequence[float]], form: str) -> list[str]:
+    """Return a cell with each system's median, and in brackets its median ratio to the baseline.
+
+    Args:
+        systems: This holds the rounds' figures of each system, the baseline's first.
+        form: The medians are written with this format specification.
+    """
+    baseline, *others = systems
+    cells = [format(statistics.median(baseline), form)]
+    for figures in others:
+        ratio = statistics.median(figure / base for figure, base in zip(figures, baseline, strict=True))
+        cells.append(f"{statistics.median(figures):{form}} ({ratio:.2f})")
+    return cells

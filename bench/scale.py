@@ -1,0 +1,64 @@
+"""This module holds the durations and sizes that decide how long a run takes."""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Scale:
+    """A scale says how long and how often the benchmarks measure.
+
+    Attributes:
+        rounds: Each figure is the median of this many measurements.
+        seconds: One run of sysbench takes this long.
+        slow_disk_seconds: One run of sysbench on a slowed disk takes this long.
+        dump_rows: The dump has this many rows.
+        schema_tables: The schema file creates this many tables.
+        recovered_seconds: An outage is over when writes have been acknowledged for this long.
+        backlog_seconds: One thread needs at least this long to apply a backlog.
+        backlog_divisor: The first part of each backlog is divided by this number.
+        delayed_tries: A count of round trips comes from the fastest of this many tries.
+        logins: This many clients connect one after another in a round.
+        sessions: This many sessions are open at once.
+    """
+
+    rounds: int
+    seconds: int
+    slow_disk_seconds: int
+    dump_rows: int
+    schema_tables: int
+    recovered_seconds: float
+    backlog_seconds: float
+    backlog_divisor: int
+    delayed_tries: int
+    logins: int
+    sessions: int
+
+
+FULL = Scale(
+    rounds=3,
+    seconds=2,
+    slow_disk_seconds=1,
+    dump_rows=100_000,
+    schema_tables=20,
+    recovered_seconds=3,
+    backlog_seconds=6,
+    backlog_divisor=1,
+    delayed_tries=5,
+    logins=100,
+    sessions=10_000,
+)
+"""A whole run at this scale must stay under nine minutes on two idle cores."""
+
+QUICK = Scale(
+    rounds=1,
+    seconds=1,
+    slow_disk_seconds=1,
+    dump_rows=1000,
+    schema_tables=2,
+    recovered_seconds=1,
+    backlog_seconds=0.3,
+    backlog_divisor=50,
+    delayed_tries=2,
+    logins=5,
+    sessions=100,
+)
