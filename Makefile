@@ -103,11 +103,11 @@ FUZZ_SEED = $(or $(filter-out random,$(SEED)),$$RANDOM)
 
 fuzz: setup ## Random hostile clients against the proxy (FUZZ_SECONDS=600 SEED=random)
 	@WOLFSCALE_CLIENT_FUZZ_SEED=$(FUZZ_SEED) WOLFSCALE_CLIENT_FUZZ_SECONDS=$${FUZZ_SECONDS:-600} \
-		$(BIN)/pytest -q -s tests/proxy/test_fuzz_clients.py
+		$(BIN)/pytest -q -s tests/proxy/hostile/test_fuzz_clients.py
 
 fuzz-api: setup ## Random requests against the HTTP API of a whole cluster (FUZZ_SECONDS=600 SEED=random)
 	@WOLFSCALE_API_FUZZ_SEED=$(FUZZ_SEED) WOLFSCALE_API_FUZZ_SECONDS=$${FUZZ_SECONDS:-600} \
-		$(BIN)/pytest -q tests/cluster/test_cluster_api_access.py -k schemathesis
+		$(BIN)/pytest -q tests/cluster/test_api_access.py -k schemathesis
 
 bench: setup ## Compare with a single MariaDB and with Galera; writes docs/performance.md
 	@$(BIN)/python -m bench
@@ -124,7 +124,7 @@ clean: ## Remove what the tools leave behind; the Python environment stays
 
 screenshots: setup browser-packages ## Take the dashboard's pictures in docs/images, of a real cluster (five minutes)
 	@docker/install-packages fonts-inter
-	@$(BIN)/python tests/dashboard/take_screenshots.py
+	@$(BIN)/python -m tests.dashboard.take_screenshots
 
 reference: .venv/installed ## Write the pages of docs/ that come from the code: configuration, metrics, command-line, errors
 	@for page in configuration metrics command-line errors; do \

@@ -14,11 +14,11 @@ import trio
 from bench import page
 from bench.scale import Scale
 from bench.systems import Systems, compile_library
+from tests.support.single_server import OPTIONS, MemoryEntry, MemoryLog, Node, Primary, fresh_node
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.lifecycle.parallel_apply import ParallelApply
 from wolfscale.replication.log.fragments import sequence_of
 from wolfscale.replication.mariadb.applied import AppliedTracker
-from wolfscale.testing.single_server import OPTIONS, MemoryEntry, MemoryLog, Node, Primary, fresh_node
 
 READ_MICROSECONDS = 1000
 WRITERS = 8

@@ -16,7 +16,7 @@ import trio
 import trio.testing
 from xdist.scheduler import LoadFileScheduling
 
-from wolfscale.testing.requirements import why_unmet
+from tests.support.requirements import why_unmet
 
 LIMIT_SECONDS = 3000.0 if os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos" else 600.0
 """No test takes longer; one that waits for what never comes must not take the whole run with it."""
@@ -63,8 +63,8 @@ MOUNTING = (
     "tests/faults/test_intent_marks.py",
     "tests/faults/test_loop_disk.py",
     "tests/faults/test_power_cuts.py",
-    "tests/replication/test_progress_mariadb.py",
-    "tests/replication/test_servers_on.py",
+    "tests/replication/mariadb/test_progress_mariadb.py",
+    "tests/replication/mariadb/test_servers_on.py",
     "tests/service/test_service.py",
 )
 """Tests of one process: a mount namespace that one of them makes keeps the others' disks mounted."""

@@ -2,11 +2,11 @@
 
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[1]
+from tests.support.paths import ROOT
+
 LIGHT_MODULES = ("wolfscale.config", "wolfscale.logs", "wolfscale.api.client", "wolfscale.cli")
 HEAVY = ("fastapi", "hypercorn", "sqlglot", "rich")
 

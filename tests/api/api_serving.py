@@ -9,10 +9,10 @@ from typing import Any
 import h11
 import trio
 
+from tests.support.statuses import node
 from wolfscale.api.models import NodeStatus
 from wolfscale.api.server import ServerOptions, bind_http, serve_http
 from wolfscale.api.services import Services
-from wolfscale.testing.statuses import node
 
 PATIENCE = 60.0
 

@@ -4,10 +4,10 @@ import logging
 
 import pytest
 import trio
-from api_serving import connect, exchange, serving
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.api.api_serving import connect, exchange, serving
 from wolfscale.api.server import ServerOptions
 
 PIECES = st.one_of(

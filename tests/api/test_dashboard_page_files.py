@@ -2,16 +2,15 @@
 
 import re
 import tomllib
-from pathlib import Path
 
 import pytest
-from api_serving import exchange, serving
 
+from tests.api.api_serving import exchange, serving
+from tests.support.paths import ROOT
 from wolfscale.api.access import AccessPolicy
 from wolfscale.api.routes.dashboard import page_paths
 from wolfscale.api.server import ServerOptions
 
-ROOT = Path(__file__).parents[2]
 FILES = ROOT / "src" / "wolfscale" / "api" / "dashboard"
 NAMES = sorted(path.name for path in FILES.iterdir())
 LOCKED = ServerOptions(policy=AccessPolicy(token_on_loopback=True))

@@ -4,8 +4,8 @@ import re
 from typing import Any
 
 import pytest
-from api_serving import Source, exchange, serving
 
+from tests.api.api_serving import Source, exchange, serving
 from wolfscale.api.app import build_app
 from wolfscale.api.scopes import needed_scope
 from wolfscale.api.services import Services

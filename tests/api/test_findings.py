@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.statuses import follower, member, node
 from wolfscale.api.dashboard_models import Event, Finding, History, HistorySeries, Severity
 from wolfscale.api.findings.checks import CHECKS, findings
 from wolfscale.api.findings.seen import Seen
@@ -20,7 +21,6 @@ from wolfscale.api.models import (
     RaftRole,
 )
 from wolfscale.node.links import LOSES_PACKETS
-from wolfscale.testing.statuses import follower, member, node
 
 NOW = 1_000_000.0
 DAY = 86400.0

@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 import trio
-from api_serving import Source, connect, exchange, is_closed, read_answer, serving
 from fastapi import APIRouter, FastAPI, Request
 from starlette.routing import Route
 
+from tests.api.api_serving import Source, connect, exchange, is_closed, read_answer, serving
+from tests.support.statuses import node
 from wolfscale.api import connection, gate, server
 from wolfscale.api.access import AccessPolicy
 from wolfscale.api.app import ROUTERS, build_app
@@ -21,7 +22,6 @@ from wolfscale.api.server import ServerOptions, bind_http, serve_http
 from wolfscale.api.services import Services
 from wolfscale.api.tokens import Token, TokenList
 from wolfscale.certificates import ServerCertificate, context_from_files
-from wolfscale.testing.statuses import node
 
 READ, WRITE = "read-token-0123456789", "write-token-0123456789"
 LOCKED = ServerOptions(

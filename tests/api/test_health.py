@@ -1,8 +1,8 @@
 import pytest
 
+from tests.support.statuses import follower, member, node
 from wolfscale.api.health import RecentPast, WantedRole, cluster_nodes, cluster_summary, health
 from wolfscale.api.models import DatabaseState, DatabaseStatus, NodeStatus, RaftRole
-from wolfscale.testing.statuses import follower, member, node
 
 
 @pytest.mark.parametrize("status", [node(), follower()])

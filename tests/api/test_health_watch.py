@@ -2,10 +2,10 @@
 
 import pytest
 
+from tests.support.statuses import LEADER, follower, member, node
 from wolfscale.api.health import WantedRole, cluster_nodes, health
 from wolfscale.api.health_watch import GRACE_SECONDS, HealthWatch
 from wolfscale.api.models import AppliedStatus, DatabaseState, LogStatus, MemberStatus, NodeStatus, RaftRole
-from wolfscale.testing.statuses import LEADER, follower, member, node
 
 
 class Balancer:

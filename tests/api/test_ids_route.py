@@ -1,8 +1,8 @@
 """`GET /ids` over a real socket."""
 
 import pytest
-from api_serving import Answer, Source, exchange, serving
 
+from tests.api.api_serving import Answer, Source, exchange, serving
 from wolfscale.api.services import Services
 from wolfscale.ids import MAX_COUNT, IdsUnavailable
 

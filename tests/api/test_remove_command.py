@@ -1,8 +1,8 @@
 """`wolfscale remove` and `leave` against a served HTTP side: what they ask for, say and end with."""
 
 import pytest
-from api_serving import Source, serving
 
+from tests.api.api_serving import Source, serving
 from wolfscale.api import client
 from wolfscale.api.client import remove_member
 from wolfscale.api.removal import MemberRemoved, RemovalFailed

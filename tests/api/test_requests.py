@@ -7,11 +7,11 @@ import pytest
 import trio
 from prometheus_client import CollectorRegistry, Counter
 
+from tests.support.statuses import node
 from wolfscale.api.client import Access, ask
 from wolfscale.api.requests import CountedRequests, RequestCounts
 from wolfscale.api.server import bind_http, serve_http
 from wolfscale.api.services import Services
-from wolfscale.testing.statuses import node
 
 
 class Source:

@@ -8,13 +8,13 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 
+from tests.support.statuses import follower, node
 from wolfscale.api.client import ask, fetch_cluster, fetch_diagnosis, fetch_status
 from wolfscale.api.dashboard_models import Severity
 from wolfscale.api.errors import ApiBindError, NodeAnswerError, NodeUnreachableError
 from wolfscale.api.models import DatabaseState, NodeStatus
 from wolfscale.api.server import bind_http, serve_http
 from wolfscale.api.services import Services
-from wolfscale.testing.statuses import follower, node
 
 
 class Source:

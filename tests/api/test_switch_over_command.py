@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 import pytest
 import trio
-from api_serving import Source, serving
 
+from tests.api.api_serving import Source, serving
 from wolfscale.api.client import switch_over
 from wolfscale.api.services import Services
 from wolfscale.api.switching import SwitchedOver, SwitchOverFailed

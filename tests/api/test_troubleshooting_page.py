@@ -1,18 +1,18 @@
 """docs/troubleshooting.md lists every state, role, reason, finding and event that a node can show."""
 
 import re
-from pathlib import Path
 
 import pytest
-from test_findings import ROWS, seen
 
+from tests.api.test_findings import ROWS, seen
+from tests.support.paths import ROOT
+from tests.support.statuses import node
 from wolfscale.api.dashboard_models import Event, HistorySeries, Severity
 from wolfscale.api.models import DatabaseState, RaftRole
 from wolfscale.app.observation.events import KINDS
 from wolfscale.replication.recovery.decision import CloneReason
-from wolfscale.testing.statuses import node
 
-PAGE = (Path(__file__).parents[2] / "docs" / "troubleshooting.md").read_text(encoding="utf-8")
+PAGE = (ROOT / "docs" / "troubleshooting.md").read_text(encoding="utf-8")
 NOW = 1_000_000.0
 
 

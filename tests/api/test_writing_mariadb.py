@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 import trio
 
+from tests.support.mariadb import ScratchMariaDB
 from wolfscale.api import idempotency
 from wolfscale.api.defining import define
 from wolfscale.api.gateway import LeaderSession, NoLeaderError, SqlGateway
@@ -18,7 +19,6 @@ from wolfscale.api.writing import Placed, Writer, Written
 from wolfscale.mysql.client import Connection, Result
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.proxy.rules.summary import StatementSummary, summarize
-from wolfscale.testing.mariadb import ScratchMariaDB
 
 pytestmark = pytest.mark.mariadb
 

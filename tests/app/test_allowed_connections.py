@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.single_server import fresh_node
 from wolfscale.app.node.database import build_server
 from wolfscale.config import load
 from wolfscale.replication.mariadb.managed import ManagedServer
 from wolfscale.replication.mariadb.process import Account
-from wolfscale.testing.single_server import fresh_node
 
 pytestmark = pytest.mark.mariadb
 

@@ -6,12 +6,12 @@ import pytest
 import trio
 import trio.testing
 
+from tests.support.mariadb import ScratchMariaDB
 from wolfscale.api.errors import ApiError
 from wolfscale.app.http.connection_pool import Pool
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.mariadb.process import Account
-from wolfscale.testing.mariadb import ScratchMariaDB
 
 pytestmark = pytest.mark.mariadb
 

@@ -1,10 +1,10 @@
 """Who could take over from the leader, and how soon."""
 
+from tests.support.statuses import LEADER, member
 from wolfscale.api.models import FailoverStatus, MemberStatus
 from wolfscale.app.http.status import failover_status
 from wolfscale.replication.members.notice import MemberNotice
 from wolfscale.replication.members.steps import DatabaseState
-from wolfscale.testing.statuses import LEADER, member
 
 CLONING = MemberNotice(state=DatabaseState.CLONING)
 

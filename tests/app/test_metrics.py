@@ -5,7 +5,6 @@ import re
 from collections.abc import Callable
 from dataclasses import fields
 from functools import partial
-from pathlib import Path
 
 import pytest
 from prometheus_client import generate_latest
@@ -14,6 +13,8 @@ from prometheus_client.openmetrics import parser as openmetrics_parser
 from prometheus_client.openmetrics.exposition import generate_latest as generate_openmetrics
 from prometheus_client.parser import text_string_to_metric_families
 
+from tests.support.paths import ROOT
+from tests.support.statuses import node
 from wolfscale.api.models import ProxyStatus
 from wolfscale.api.requests import RequestCounts
 from wolfscale.app.observation.metrics import database, process, proxy, raft, replication
@@ -27,9 +28,8 @@ from wolfscale.replication.capture.groups import CaptureStatistics
 from wolfscale.replication.lifecycle.statistics import LifecycleStatistics
 from wolfscale.replication.members.notice import HostNotice, MemberNotice
 from wolfscale.replication.members.steps import DatabaseState
-from wolfscale.testing.statuses import node
 
-DOCUMENT = Path(__file__).parents[2] / "docs" / "metrics.md"
+DOCUMENT = ROOT / "docs" / "metrics.md"
 
 
 def families(*samples: Sample, openmetrics: bool = False) -> dict[str, Family]:

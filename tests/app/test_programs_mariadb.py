@@ -5,10 +5,10 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from tests.support.single_server import Node, Primary, fresh_node
 from wolfscale import logs
 from wolfscale.app.node import stored_programs as programs
 from wolfscale.app.node.stored_programs import forbidden_programs
-from wolfscale.testing.single_server import Node, Primary, fresh_node
 
 pytestmark = pytest.mark.mariadb
 

@@ -12,7 +12,7 @@ import pytest
 import trio
 import trio.testing
 
-from dated_certificates import ENDS, certificate
+from tests.support.dated_certificates import ENDS, certificate
 from wolfscale import logs
 from wolfscale.api.models import ProxyStatus
 from wolfscale.app.node.announcement import Announcement

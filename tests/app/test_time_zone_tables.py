@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.mariadb import ScratchMariaDB
 from wolfscale.app.standalone_proxy import time_zones
 from wolfscale.app.standalone_proxy.time_zones import NoTimeZones, read_zones, statements
-from wolfscale.testing.mariadb import ScratchMariaDB
 
 FILES = Path("/usr/share/zoneinfo")
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 import trio
-from test_backup_files import BACKUP
 
+from tests.backup.test_backup_files import BACKUP
 from wolfscale.backup import archive as module
 from wolfscale.backup.archive import ArchiveWriter, archive_files, open_archive
 from wolfscale.backup.errors import ArchiveUnusable

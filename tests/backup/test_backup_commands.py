@@ -3,8 +3,8 @@
 from pathlib import Path
 
 import pytest
-from test_backup_files import BACKUP
 
+from tests.backup.test_backup_files import BACKUP
 from wolfscale.cli import main
 from wolfscale.cli.exits import Exit
 from wolfscale.cli.transfer import shown_size

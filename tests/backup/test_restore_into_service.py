@@ -5,8 +5,9 @@ from pathlib import Path
 
 import pytest
 import trio
-from test_backup_files import BACKUP
 
+from tests.backup.test_backup_files import BACKUP
+from tests.support.external_service import Service, external_service
 from wolfscale.backup.errors import BackupUnreadable, RestoreRefused
 from wolfscale.backup.reader import BackupReader
 from wolfscale.backup.replay import Until
@@ -16,7 +17,6 @@ from wolfscale.replication.mariadb.process import Account, open_connection
 from wolfscale.replication.mariadb.server_files import read_server_files
 from wolfscale.replication.recovery.node_record import DataState, RecordStore
 from wolfscale.replication.server_errors import AccountRefused
-from wolfscale.testing.external_service import Service, external_service
 
 pytestmark = pytest.mark.mariadb
 

@@ -12,6 +12,8 @@ import pytest
 import trio
 from rich.console import Console
 
+from tests.support.paths import ROOT
+from tests.support.statuses import follower, member, node
 from wolfscale.api.client import Access, Diagnosis
 from wolfscale.api.dashboard_models import Finding, Severity
 from wolfscale.api.errors import NodeUnreachableError
@@ -29,7 +31,6 @@ from wolfscale.cli.tables import member_table, node_table
 from wolfscale.config import configuration_reference
 from wolfscale.errors import InvariantError
 from wolfscale.replication.recovery.node_record import RECORD_FILE, DataState, RecordStore
-from wolfscale.testing.statuses import follower, member, node
 from wolfscale.wal import WalError
 
 VALID = '[node]\nid = "node-1"\n[api]\nbind_address = "0.0.0.0:9999"\n'
@@ -257,7 +258,7 @@ def test_reference_prints_the_documentation(capsys: pytest.CaptureFixture[str]) 
 
 def test_page_of_the_command_line_is_up_to_date(capsys: pytest.CaptureFixture[str]) -> None:
     assert run("reference", "command-line") == 0
-    page = Path(__file__).resolve().parents[2] / "docs" / "command-line.md"
+    page = ROOT / "docs" / "command-line.md"
     assert capsys.readouterr().out == page.read_text(encoding="utf-8"), "run: make reference"
 
 

@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.statuses import follower
 from wolfscale.api.client import Access, Diagnosis
 from wolfscale.api.errors import NodeUnreachableError, TokenRefusedError
 from wolfscale.api.models import NodeStatus
 from wolfscale.cli import main, status
 from wolfscale.cli.endpoint import access, target
 from wolfscale.cli.exits import CommandError, Exit
-from wolfscale.testing.statuses import follower
 
 
 def run(*arguments: str) -> int:

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.requirements import Requirement
 from wolfscale.cli.exits import Exit
-from wolfscale.testing.requirements import Requirement
 
 NOBODY = 65534
 STARTED = "started"

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from dated_certificates import ENDS, certificate
+from tests.support.dated_certificates import ENDS, certificate
 from wolfscale.cli import main
 from wolfscale.cli.exits import Exit
 

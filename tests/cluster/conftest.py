@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 import trio
-from cluster_logs import assert_no_secret
-from cluster_under_test import ClusterUnderTest
 
+from tests.support.cluster.logs import assert_no_secret
+from tests.support.cluster.under_test import ClusterUnderTest
 from wolfscale.demo.plan import Settings
 
 FAILED = pytest.StashKey[bool]()

@@ -7,10 +7,11 @@ from typing import NamedTuple
 
 import pytest
 import trio
-from cluster_under_test import PATIENCE, ClusterUnderTest
 from pymysqlreplication import BinLogStreamReader
 from pymysqlreplication.row_event import WriteRowsEvent
 
+from tests.support.cluster.under_test import PATIENCE, ClusterUnderTest
+from tests.support.mariadb import ScratchMariaDB
 from wolfscale.api.client import switch_over
 from wolfscale.demo.cluster import Part
 from wolfscale.mysql.binlog.dump import DumpDecoder
@@ -20,7 +21,6 @@ from wolfscale.mysql.client import Connection
 from wolfscale.mysql.commands import BinlogDump
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.lifecycle.first_database import password_hash, replica_statement
-from wolfscale.testing.mariadb import ScratchMariaDB
 
 # The library names PyMySQL's options as they were once called.
 pytestmark = [pytest.mark.cluster, pytest.mark.filterwarnings("ignore::DeprecationWarning")]

@@ -6,9 +6,9 @@ from collections import Counter
 import pymysql
 import pytest
 import trio
-from cluster_comparing import assert_identical
-from cluster_under_test import ClusterUnderTest
 
+from tests.support.cluster.comparing import assert_identical
+from tests.support.cluster.under_test import ClusterUnderTest
 from wolfscale.demo.cluster import Part
 from wolfscale.replication.lifecycle.definition_pace import MOST_WAITING
 

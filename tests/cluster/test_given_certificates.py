@@ -10,12 +10,12 @@ from pathlib import Path
 import pymysql
 import pytest
 import trio
-from cluster_under_test import ClusterUnderTest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
+from tests.support.cluster.under_test import ClusterUnderTest
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK, Settings
 

@@ -6,8 +6,9 @@ from typing import Any
 import pymysql
 import pytest
 import trio
-from cluster_clients import Client
-from cluster_under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+
+from tests.support.cluster.clients import Client
+from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
 
 pytestmark = pytest.mark.cluster
 

@@ -7,10 +7,10 @@ from typing import Any
 import pymysql
 import pytest
 import trio
-from cluster_comparing import assert_identical
-from cluster_http import Http, Reply
-from cluster_under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
 
+from tests.support.cluster.comparing import assert_identical
+from tests.support.cluster.http import Http, Reply
+from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
 from wolfscale.app.http.api_account import USER
 from wolfscale.demo.cluster import Part
 

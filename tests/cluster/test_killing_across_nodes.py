@@ -7,8 +7,9 @@ from typing import Any
 import pymysql
 import pytest
 import trio
-from cluster_clients import Client
-from cluster_under_test import PATIENCE, ClusterUnderTest
+
+from tests.support.cluster.clients import Client
+from tests.support.cluster.under_test import PATIENCE, ClusterUnderTest
 
 pytestmark = pytest.mark.cluster
 

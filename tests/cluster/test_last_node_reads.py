@@ -2,12 +2,12 @@
 
 import pytest
 import trio
-from cluster_comparing import assert_identical
-from cluster_http import Http
-from cluster_proxy import rows
-from cluster_under_test import ClusterUnderTest
-from cluster_writing import WriteKey, assert_nothing_lost, writers_running
 
+from tests.support.cluster.comparing import assert_identical
+from tests.support.cluster.http import Http
+from tests.support.cluster.proxy import rows
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.cluster.writing import WriteKey, assert_nothing_lost, writers_running
 from wolfscale.api.models import DatabaseState
 
 pytestmark = pytest.mark.cluster

@@ -11,9 +11,9 @@ from collections import Counter
 import pymysql
 import pytest
 import trio
-from cluster_clients import Client
-from cluster_under_test import ClusterUnderTest
 
+from tests.support.cluster.clients import Client
+from tests.support.cluster.under_test import ClusterUnderTest
 from wolfscale.demo.cluster import Part
 from wolfscale.mariadb_versions import parse_version
 

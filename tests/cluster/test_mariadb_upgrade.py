@@ -7,10 +7,10 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
-from cluster_comparing import assert_identical
-from cluster_under_test import PATIENCE, ClusterUnderTest
-from cluster_writing import assert_nothing_lost, writers_running
 
+from tests.support.cluster.comparing import assert_identical
+from tests.support.cluster.under_test import PATIENCE, ClusterUnderTest
+from tests.support.cluster.writing import assert_nothing_lost, writers_running
 from wolfscale.api.client import fetch_diagnosis, switch_over
 from wolfscale.api.models import NodeStatus
 from wolfscale.api.switching import SwitchOverFailed

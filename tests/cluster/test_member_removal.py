@@ -4,12 +4,12 @@ import io
 
 import pytest
 import trio
-from cluster_commands import config_of, wolfscale
-from cluster_comparing import assert_identical
-from cluster_http import Http
-from cluster_under_test import PATIENCE, ClusterUnderTest
-from cluster_writing import assert_nothing_lost, writers_running
 
+from tests.support.cluster.commands import config_of, wolfscale
+from tests.support.cluster.comparing import assert_identical
+from tests.support.cluster.http import Http
+from tests.support.cluster.under_test import PATIENCE, ClusterUnderTest
+from tests.support.cluster.writing import assert_nothing_lost, writers_running
 from wolfscale.backup.reader import BackupReader
 from wolfscale.cli.exits import Exit
 from wolfscale.demo.processes import wait_ended

@@ -4,11 +4,11 @@ import os
 
 import pytest
 import trio
-from cluster_clients import Client
-from cluster_http import Http
-from cluster_under_test import ClusterUnderTest
-from cluster_writing import assert_nothing_lost, writers_running
 
+from tests.support.cluster.clients import Client
+from tests.support.cluster.http import Http
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.cluster.writing import assert_nothing_lost, writers_running
 from wolfscale.proxy.cluster.consistency import sequence_of
 from wolfscale.proxy.session.ids import FIRST_ID, WORKERS
 

@@ -9,19 +9,19 @@ from pathlib import Path
 
 import pytest
 import trio
-from cluster_under_test import PATIENCE, ClusterUnderTest
-from cluster_writing import writers_running
 from pymysqlreplication import BinLogStreamReader
 from pymysqlreplication.event import MariadbGtidEvent, XidEvent
 from pymysqlreplication.row_event import WriteRowsEvent
 
+from tests.support.cluster.under_test import PATIENCE, ClusterUnderTest
+from tests.support.cluster.writing import writers_running
+from tests.support.mariadb import ScratchMariaDB
 from wolfscale.demo.accounts import PASSWORD as APP_PASSWORD
 from wolfscale.demo.cluster import Part
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.commands import BinlogDump
 from wolfscale.mysql.results import parse_error
 from wolfscale.replication.lifecycle.first_database import password_hash, replica_statement
-from wolfscale.testing.mariadb import ScratchMariaDB
 
 pytestmark = pytest.mark.cluster
 

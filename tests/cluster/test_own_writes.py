@@ -7,8 +7,9 @@ import time
 
 import pytest
 import trio
-from cluster_under_test import ClusterUnderTest
-from cluster_writing import assert_nothing_lost, writers_running
+
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.cluster.writing import assert_nothing_lost, writers_running
 
 pytestmark = pytest.mark.cluster
 

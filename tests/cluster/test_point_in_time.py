@@ -13,14 +13,14 @@ from pathlib import Path
 
 import pytest
 import trio
-from cluster_commands import cluster_from, config_of, run, wolfscale
-from cluster_under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
 
+from tests.support.cluster.commands import cluster_from, config_of, run, wolfscale
+from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.external_service import Service, external_service
 from wolfscale.backup.archive import archive_files
 from wolfscale.cli.exits import Exit
 from wolfscale.demo.cluster import Part
 from wolfscale.replication.recovery.clone_files import ASIDE
-from wolfscale.testing.external_service import Service, external_service
 
 pytestmark = pytest.mark.cluster
 

@@ -4,8 +4,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import pytest
-from cluster_under_test import ClusterUnderTest
 
+from tests.support.cluster.under_test import ClusterUnderTest
 from wolfscale.api.models import DatabaseState
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.conditions import writable_node

@@ -10,9 +10,9 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 import pymysql
 import pytest
 import trio
-from cluster_comparing import assert_identical
-from cluster_under_test import ClusterUnderTest
 
+from tests.support.cluster.comparing import assert_identical
+from tests.support.cluster.under_test import ClusterUnderTest
 from wolfscale.demo.cluster import Part
 
 pytestmark = pytest.mark.cluster

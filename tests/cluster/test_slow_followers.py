@@ -8,10 +8,10 @@ from contextlib import asynccontextmanager, suppress
 import pymysql
 import pytest
 import trio
-from cluster_comparing import assert_identical
-from cluster_under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
-from cluster_writing import assert_nothing_lost, writers_running
 
+from tests.support.cluster.comparing import assert_identical
+from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.writing import assert_nothing_lost, writers_running
 from wolfscale.api.client import fetch_diagnosis
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.conditions import Statuses

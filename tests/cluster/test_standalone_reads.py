@@ -10,10 +10,10 @@ from typing import TypeVar
 import pymysql
 import pytest
 import trio
-from cluster_clients import Client
-from cluster_proxy import StandaloneProxy, reads_at, rows, standalone_proxy, status
-from cluster_under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
 
+from tests.support.cluster.clients import Client
+from tests.support.cluster.proxy import StandaloneProxy, reads_at, rows, standalone_proxy, status
+from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.plan import LOOPBACK

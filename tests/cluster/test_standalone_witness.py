@@ -5,10 +5,10 @@ from contextlib import asynccontextmanager
 
 import pytest
 import trio
-from cluster_clients import Client
-from cluster_proxy import reads_at, rows, standalone_proxy, status
-from cluster_under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
 
+from tests.support.cluster.clients import Client
+from tests.support.cluster.proxy import reads_at, rows, standalone_proxy, status
+from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
 from wolfscale.demo.conditions import has_writable, level, serving
 
 pytestmark = pytest.mark.cluster

@@ -8,12 +8,12 @@ from dataclasses import dataclass, field
 import pymysql
 import pytest
 import trio
-from cluster_clients import Client
-from cluster_comparing import assert_identical
-from cluster_http import Http, Reply
-from cluster_logs import logged
-from cluster_under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
 
+from tests.support.cluster.clients import Client
+from tests.support.cluster.comparing import assert_identical
+from tests.support.cluster.http import Http, Reply
+from tests.support.cluster.logs import logged
+from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.mysql.client import Connection

@@ -1,9 +1,9 @@
 """A large change of a table without a key: followers are done soon, and one of them can lead."""
 
 import pytest
-from cluster_comparing import assert_identical
-from cluster_under_test import ClusterUnderTest
 
+from tests.support.cluster.comparing import assert_identical
+from tests.support.cluster.under_test import ClusterUnderTest
 from wolfscale.demo.cluster import Part
 
 pytestmark = pytest.mark.cluster

@@ -5,9 +5,9 @@ from typing import Any
 import pymysql
 import pytest
 import trio
-from cluster_clients import Client
-from cluster_under_test import ClusterUnderTest
 
+from tests.support.cluster.clients import Client
+from tests.support.cluster.under_test import ClusterUnderTest
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.plan import LOOPBACK

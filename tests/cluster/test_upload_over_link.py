@@ -5,8 +5,8 @@ from contextlib import asynccontextmanager
 
 import pytest
 import trio
-from cluster_under_test import ClusterUnderTest
 
+from tests.support.cluster.under_test import ClusterUnderTest
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.plan import LOOPBACK

@@ -4,10 +4,10 @@ import zlib
 
 import pytest
 import trio
-from cluster_http import Http
-from cluster_proxy import standalone_proxy
-from cluster_under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
 
+from tests.support.cluster.http import Http
+from tests.support.cluster.proxy import standalone_proxy
+from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.mysql.client import Connection

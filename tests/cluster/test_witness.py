@@ -8,15 +8,15 @@ from pathlib import Path
 
 import pytest
 import trio
-from cluster_http import Http
 
+from tests.support.cluster.http import Http
+from tests.support.forked_nodes import ForkedCluster
 from wolfscale.api.client import ask
 from wolfscale.api.dashboard_models import DashboardData
 from wolfscale.demo.cluster import DemoCluster
 from wolfscale.demo.conditions import Statuses, has_writable, level, serving
 from wolfscale.demo.plan import ClusterPlan
 from wolfscale.demo.writers import connect
-from wolfscale.testing.forked_nodes import ForkedCluster
 
 
 def is_witness(statuses: Statuses) -> bool:

@@ -6,7 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+from tests.support.paths import ROOT
+
 DIRECTORY = Path(os.environ.get("WOLFSCALE_COMPAT", ROOT / ".compat"))
 PYTHON = DIRECTORY / "venv" / "bin" / "python"
 NODE_DIRECTORY = DIRECTORY / "node"

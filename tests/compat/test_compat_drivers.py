@@ -5,9 +5,10 @@ import re
 import subprocess
 from pathlib import Path
 
-import compat_environment
 import pytest
-from compat_addresses import Address, Addresses
+
+from tests.compat import compat_environment
+from tests.compat.compat_addresses import Address, Addresses
 
 pytestmark = pytest.mark.cluster
 

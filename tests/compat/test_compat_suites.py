@@ -9,10 +9,11 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-import compat_environment
 import pytest
-from compat_addresses import Address, Addresses
-from test_compat_drivers import SCRIPTS
+
+from tests.compat import compat_environment
+from tests.compat.compat_addresses import Address, Addresses
+from tests.compat.test_compat_drivers import SCRIPTS
 
 pytestmark = pytest.mark.compat
 

@@ -3,10 +3,11 @@
 from dataclasses import replace
 from pathlib import Path
 
-import compat_environment
 import pytest
-from compat_addresses import Address, Addresses
-from test_compat_drivers import SCRIPTS, run
+
+from tests.compat import compat_environment
+from tests.compat.compat_addresses import Address, Addresses
+from tests.compat.test_compat_drivers import SCRIPTS, run
 
 pytestmark = pytest.mark.cluster
 

@@ -3,11 +3,12 @@
 import shutil
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 import trio
 
+from tests.support.mariadb import scratch_directory
+from tests.support.paths import ROOT
 from wolfscale.api.client import fetch_diagnosis
 from wolfscale.app.node.database_access import admin_connection_info
 from wolfscale.demo.accounts import DATABASE
@@ -16,12 +17,11 @@ from wolfscale.demo.comparison import compare_servers, judge, written_keys
 from wolfscale.demo.conditions import level, serving
 from wolfscale.demo.plan import ClusterPlan
 from wolfscale.demo.writers import CREATE_TABLE, Writers, connect
-from wolfscale.testing.mariadb import scratch_directory
 
 pytestmark = pytest.mark.compat
 
 RELEASED = ("7ecdba3", "44db14c")
-REPOSITORY = Path(__file__).parents[2]
+REPOSITORY = ROOT
 
 
 def source_of(commit, directory):

@@ -14,7 +14,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-ROOT: Final = Path(__file__).parents[2]
+from tests.support.paths import ROOT
+
 BASE: Final = "docker.io/library/debian:13-slim"
 IMAGE: Final = "docker.io/library/wolfscale:latest"
 MIRROR: Final = "http://deb.debian.org/debian"

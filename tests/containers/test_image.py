@@ -7,10 +7,10 @@ from typing import Any
 
 import pymysql
 import pytest
-from container_engine import IMAGE, ROOT, Engine, missing_programs
 
+from tests.containers.container_engine import IMAGE, ROOT, Engine, missing_programs
+from tests.support.requirements import Requirement
 from wolfscale.demo.plan import free_ports
-from wolfscale.testing.requirements import Requirement
 
 pytestmark = [
     pytest.mark.image,

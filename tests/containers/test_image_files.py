@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 import yaml
 
+from tests.support.paths import ROOT
 from wolfscale.config import parse, parse_address
 from wolfscale.container.variables import OTHERS, SHORT_NAMES, document, variable_names
 
-ROOT = Path(__file__).parents[2]
 DOCKERFILE = ROOT / "docker" / "Dockerfile"
 COMPOSE = ROOT / "docker" / "compose.yaml"
 NODES = ("node-1", "node-2", "node-3")

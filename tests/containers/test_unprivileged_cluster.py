@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pymysql
 import pytest
-from unprivileged_nodes import IMAGE_USER, Machine, UnprivilegedNode, wait_for
 
+from tests.containers.unprivileged_nodes import IMAGE_USER, Machine, UnprivilegedNode, wait_for
+from tests.support.requirements import Requirement
 from wolfscale.demo.plan import free_ports
-from wolfscale.testing.requirements import Requirement
 
 pytestmark = [
     pytest.mark.faults,

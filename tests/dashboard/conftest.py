@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 
 import pytest
-from page_node import FakeNode
 
-from wolfscale.testing.chromium import Chromium, find_chromium
+from tests.dashboard.page_node import FakeNode
+from tests.support.browser.chromium import Chromium, find_chromium
 
 
 @pytest.fixture(scope="session")

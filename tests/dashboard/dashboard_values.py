@@ -4,6 +4,7 @@ import math
 import time
 from collections.abc import Sequence
 
+from tests.support.statuses import member, node
 from wolfscale.api.dashboard_models import (
     DashboardData,
     Event,
@@ -15,7 +16,6 @@ from wolfscale.api.dashboard_models import (
 )
 from wolfscale.api.health import cluster_summary
 from wolfscale.api.models import MemberStatus, NodeStatus, ProcessStatus, ProxyStatus
-from wolfscale.testing.statuses import member, node
 
 NOW = time.time()
 

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from wolfscale.testing.chromium import Page
+from tests.support.browser.chromium import Page
 
 TEXT_RATIO = 4.5
 """WCAG 2.2, 1.4.3, level AA."""

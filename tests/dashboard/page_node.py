@@ -6,10 +6,10 @@ from contextlib import asynccontextmanager
 
 import hypercorn.trio
 import trio
-from dashboard_values import data, healthy_node
 from fastapi import FastAPI, Request, Response
 from hypercorn.config import Config
 
+from tests.dashboard.dashboard_values import data, healthy_node
 from wolfscale.api.dashboard_models import DashboardData
 from wolfscale.api.models import NodeStatus
 from wolfscale.api.problems import ProblemBody

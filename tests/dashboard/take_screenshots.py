@@ -17,13 +17,14 @@ from pathlib import Path
 import pymysql
 import trio
 
+from tests.support.browser.chromium import Chromium, Page, find_chromium
+from tests.support.paths import ROOT
 from wolfscale.app.node.database_access import admin_connection_info
 from wolfscale.demo import ClusterPlan, DemoCluster, Part, running_cluster
 from wolfscale.demo.conditions import serving
 from wolfscale.demo.writers import CREATE_TABLE, TABLE, Client, connect
-from wolfscale.testing.chromium import Chromium, Page, find_chromium
 
-IMAGES = Path(__file__).parents[2] / "docs" / "images"
+IMAGES = ROOT / "docs" / "images"
 CLIENTS = 12
 READS_A_WRITE = 5
 WAVE_SECONDS = 70.0

@@ -3,12 +3,12 @@
 import itertools
 
 import pytest
-from dashboard_values import NOW, WORRIES, data, healthy_members, healthy_node
-from page_inspection import contrasts, overflow
-from page_node import FakeNode
 
+from tests.dashboard.dashboard_values import NOW, WORRIES, data, healthy_members, healthy_node
+from tests.dashboard.page_inspection import contrasts, overflow
+from tests.dashboard.page_node import FakeNode
+from tests.support.browser.chromium import Chromium
 from wolfscale.api.dashboard_models import Event, Finding, Severity
-from wolfscale.testing.chromium import Chromium
 
 pytestmark = pytest.mark.browser
 

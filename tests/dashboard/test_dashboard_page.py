@@ -4,13 +4,13 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import pytest
-from dashboard_values import NOW, WORRIES, data, healthy_members, healthy_node
-from page_inspection import foreign_requests
-from page_node import FakeNode
 
+from tests.dashboard.dashboard_values import NOW, WORRIES, data, healthy_members, healthy_node
+from tests.dashboard.page_inspection import foreign_requests
+from tests.dashboard.page_node import FakeNode
+from tests.support.browser.chromium import Chromium, Page
 from wolfscale.api.dashboard_models import Event, Finding, Severity
 from wolfscale.api.models import CloneStatus, DatabaseState, DatabaseStatus, FailoverStatus, RaftRole
-from wolfscale.testing.chromium import Chromium, Page
 
 pytestmark = pytest.mark.browser
 

@@ -4,11 +4,11 @@ import json
 from typing import Any
 
 import pytest
-from dashboard_values import NOW, data, history
-from page_node import FakeNode
 
+from tests.dashboard.dashboard_values import NOW, data, history
+from tests.dashboard.page_node import FakeNode
+from tests.support.browser.chromium import Chromium, Page
 from wolfscale.api.dashboard_models import History, HistorySeries
-from wolfscale.testing.chromium import Chromium, Page
 
 pytestmark = pytest.mark.browser
 

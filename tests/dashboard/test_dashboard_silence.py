@@ -1,10 +1,10 @@
 """A node that stops answering, and one that wants a token, as the page shows them."""
 
 import pytest
-from page_inspection import contrasts, foreign_requests, overflow
-from page_node import FakeNode
 
-from wolfscale.testing.chromium import Chromium, Page
+from tests.dashboard.page_inspection import contrasts, foreign_requests, overflow
+from tests.dashboard.page_node import FakeNode
+from tests.support.browser.chromium import Chromium, Page
 
 pytestmark = pytest.mark.browser
 

@@ -5,9 +5,10 @@ from contextlib import asynccontextmanager
 
 import pytest
 import trio
-from dashboard_values import healthy_node
-from page_inspection import foreign_requests
 
+from tests.dashboard.dashboard_values import healthy_node
+from tests.dashboard.page_inspection import foreign_requests
+from tests.support.browser.chromium import Chromium, Page
 from wolfscale.api.access import AccessPolicy
 from wolfscale.api.app import build_app
 from wolfscale.api.models import NodeStatus
@@ -15,7 +16,6 @@ from wolfscale.api.scopes import Scope
 from wolfscale.api.server import ServerOptions, bind_http, serve_http
 from wolfscale.api.services import Services
 from wolfscale.api.tokens import Token, TokenList
-from wolfscale.testing.chromium import Chromium, Page
 
 pytestmark = pytest.mark.browser
 

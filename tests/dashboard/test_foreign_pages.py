@@ -5,13 +5,13 @@ from contextlib import asynccontextmanager
 
 import pytest
 import trio
-from dashboard_values import healthy_node
 
+from tests.dashboard.dashboard_values import healthy_node
+from tests.support.browser.chromium import Chromium, Page
 from wolfscale.api.access import AccessPolicy
 from wolfscale.api.models import NodeStatus
 from wolfscale.api.server import ServerOptions, bind_http, serve_http
 from wolfscale.api.services import Services
-from wolfscale.testing.chromium import Chromium, Page
 
 pytestmark = pytest.mark.browser
 

@@ -11,8 +11,8 @@ import threading
 import tomllib
 from pathlib import Path
 
+from tests.support.statuses import node
 from wolfscale.api.models import DatabaseState, LeaderStatus, NodeStatus, RaftRole
-from wolfscale.testing.statuses import node
 
 
 def made_up_status(number: int, directory: Path) -> NodeStatus:

@@ -5,9 +5,9 @@ from collections.abc import Callable, Iterator
 import pymysql
 import pytest
 
+from tests.support.mariadb import ScratchMariaDB
 from wolfscale.demo.accounts import account_statements, database_statement
 from wolfscale.demo.servers import run_statements
-from wolfscale.testing.mariadb import ScratchMariaDB
 
 pytestmark = pytest.mark.mariadb
 Run = Callable[..., object]

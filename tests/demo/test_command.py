@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.paths import ROOT
 from wolfscale.demo.plan import free_ports
 from wolfscale.demo.processes import server_processes
 
@@ -15,7 +16,7 @@ import sys
 sys.path.insert(0, sys.argv.pop(1))
 import trio
 import wolfscale.app.node.database_access
-from test_cluster import start_fake
+from tests.demo.test_cluster import start_fake
 from wolfscale.demo import cluster
 
 async def query(access, statements, database=None):
@@ -33,7 +34,7 @@ main()
 def demo(directory: Path, *arguments: str) -> subprocess.Popen[str]:
     mysql_port, http_port, peer_port = free_ports(3)
     ports = ["--mysql-port", str(mysql_port), "--http-port", str(http_port), "--peer-port", str(peer_port)]
-    command = [sys.executable, "-c", PROGRAM, str(Path(__file__).parent), "demo", "--nodes", "1"]
+    command = [sys.executable, "-c", PROGRAM, str(ROOT), "demo", "--nodes", "1"]
     return subprocess.Popen(
         [*command, "--dir", str(directory), *ports, *arguments],
         stdout=subprocess.PIPE,

@@ -1,8 +1,8 @@
+from tests.support.statuses import follower, node
 from wolfscale.api.models import AppliedStatus, DatabaseState, RaftRole
 from wolfscale.demo.comparison import differences, judge
 from wolfscale.demo.conditions import describe, is_serving, level, serving, writable_node
 from wolfscale.demo.writers import Acknowledged, Record
-from wolfscale.testing.statuses import follower, node
 
 
 def test_writable_node_is_the_one_of_the_highest_term() -> None:

@@ -7,6 +7,8 @@ from typing import cast
 import pytest
 import trio
 
+from tests.support.mariadb import ScratchMariaDB
+from tests.support.statuses import follower, node
 from wolfscale.api.models import NodeStatus
 from wolfscale.demo import DemoCluster, Part
 from wolfscale.demo.accounts import account_statements, database_statement
@@ -15,8 +17,6 @@ from wolfscale.demo.conditions import Statuses
 from wolfscale.demo.servers import Row, query_server
 from wolfscale.demo.tour import STEPS, Tour
 from wolfscale.demo.writers import CREATE_TABLE, Writers
-from wolfscale.testing.mariadb import ScratchMariaDB
-from wolfscale.testing.statuses import follower, node
 
 pytestmark = pytest.mark.mariadb
 

@@ -4,7 +4,8 @@ import gc
 from collections.abc import Generator, Iterator
 
 import pytest
-from facts_on_a_cluster import FactCluster
+
+from tests.facts.facts_on_a_cluster import FactCluster
 
 FAILED = pytest.StashKey[bool]()
 

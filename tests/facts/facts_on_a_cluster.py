@@ -10,14 +10,14 @@ from typing import Any
 import pymysql
 import trio
 
+from tests.support.forked_nodes import ForkedCluster
+from tests.support.places import roomy_place
 from wolfscale.api.models import NodeStatus
 from wolfscale.app.node.database_access import admin_connection_info
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.conditions import level, writable_node
 from wolfscale.demo.plan import LOOPBACK, ClusterPlan
-from wolfscale.testing.forked_nodes import ForkedCluster
-from wolfscale.testing.places import roomy_place
 
 PATIENCE_SECONDS = 60
 POLL_SECONDS = 0.02

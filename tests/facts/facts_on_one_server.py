@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager
 
 import trio
 
+from tests.support.single_server import Node, Primary, fresh_node, until_true
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.client import DEFAULT_CAPABILITIES, Connection
@@ -12,7 +13,6 @@ from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.feed.dump import NotPlainHook
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.testing.single_server import Node, Primary, fresh_node, until_true
 
 PATIENCE_SECONDS = 60
 PASSWORD = "secret"

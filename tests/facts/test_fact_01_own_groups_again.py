@@ -1,8 +1,8 @@
 """An old primary is given what its recovery undid: by strict replay, from the exact position."""
 
 import pytest
-from facts_on_one_server import applied, capturing_primary, column, following, table_contents
 
+from tests.facts.facts_on_one_server import applied, capturing_primary, column, following, table_contents
 from wolfscale.replication.recovery.boot import settle_recovery
 from wolfscale.replication.recovery.decision import Position
 

@@ -2,10 +2,10 @@
 
 import pytest
 import trio
-from facts_on_one_server import Attempt, capturing_primary, column, session, state_of
 
+from tests.facts.facts_on_one_server import Attempt, capturing_primary, column, session, state_of
+from tests.support.single_server import Node, until_true
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, Position
-from wolfscale.testing.single_server import Node, until_true
 
 pytestmark = pytest.mark.mariadb
 

@@ -5,14 +5,14 @@ from dataclasses import replace
 
 import pytest
 import trio
-from facts_on_one_server import applied, capturing_primary, column, following
 
+from tests.facts.facts_on_one_server import applied, capturing_primary, column, following
+from tests.support import single_server
+from tests.support.single_server import fresh_node
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.replication.mariadb.settings import Durability
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, Position
 from wolfscale.replication.recovery.settler import Settler, replica_position
-from wolfscale.testing import single_server
-from wolfscale.testing.single_server import fresh_node
 
 pytestmark = pytest.mark.mariadb
 

@@ -6,8 +6,9 @@ from typing import cast
 
 import pytest
 import trio
-from facts_on_one_server import Attempt, capturing_primary, column, session, state_of
 
+from tests.facts.facts_on_one_server import Attempt, capturing_primary, column, session, state_of
+from tests.support.single_server import Node, Primary, until_true
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.results import parse_error
@@ -18,7 +19,6 @@ from wolfscale.replication.lifecycle.primary import PrimaryRole
 from wolfscale.replication.lifecycle.promotion import drain
 from wolfscale.replication.mariadb.client_sessions import ClientSession, OpenTransaction
 from wolfscale.replication.recovery.decision import Position
-from wolfscale.testing.single_server import Node, Primary, until_true
 
 pytestmark = pytest.mark.mariadb
 

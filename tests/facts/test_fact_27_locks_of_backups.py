@@ -4,7 +4,8 @@ import threading
 import time
 
 import pytest
-from facts_on_a_cluster import PATIENCE_SECONDS, FactCluster, rows, until
+
+from tests.facts.facts_on_a_cluster import PATIENCE_SECONDS, FactCluster, rows, until
 
 pytestmark = pytest.mark.cluster
 

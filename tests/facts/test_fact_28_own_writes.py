@@ -6,8 +6,8 @@ from typing import Any
 
 import pymysql
 import pytest
-from facts_on_a_cluster import FactCluster, rows, run_all
 
+from tests.facts.facts_on_a_cluster import FactCluster, rows, run_all
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.mysql.client import DEFAULT_CAPABILITIES, Connection
 from wolfscale.mysql.constants import Capability

@@ -5,8 +5,8 @@ from typing import Any
 
 import pymysql
 import pytest
-from facts_on_a_cluster import FactCluster, rows, run_all
 
+from tests.facts.facts_on_a_cluster import FactCluster, rows, run_all
 from wolfscale.demo.accounts import PASSWORD
 
 pytestmark = pytest.mark.cluster

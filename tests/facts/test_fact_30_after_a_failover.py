@@ -6,7 +6,8 @@ from typing import Any
 
 import pymysql
 import pytest
-from facts_on_a_cluster import FactCluster, error_of, rows, run_all, until
+
+from tests.facts.facts_on_a_cluster import FactCluster, error_of, rows, run_all, until
 
 pytestmark = pytest.mark.cluster
 

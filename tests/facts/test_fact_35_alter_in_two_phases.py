@@ -3,9 +3,9 @@
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from facts_on_a_cluster import FactCluster, error_of, rows, run_all, until
 
-from wolfscale.testing.mariadb import ScratchMariaDB
+from tests.facts.facts_on_a_cluster import FactCluster, error_of, rows, run_all, until
+from tests.support.mariadb import ScratchMariaDB
 
 TABLE = ("CREATE OR REPLACE TABLE t35 (id INT PRIMARY KEY)", "INSERT INTO t35 VALUES (1)")
 HOLD = ("BEGIN", "SELECT * FROM t35 LOCK IN SHARE MODE")

@@ -8,17 +8,17 @@ from pathlib import Path
 from typing import Any
 
 import trio
-from fault_workload import TABLES, Workload, connect_to
 
+from tests.faults.fault_workload import TABLES, Workload, connect_to
+from tests.support.forked_nodes import ForkedCluster
+from tests.support.loop_disk import LoopDisk
+from tests.support.single_server import scratch
 from wolfscale.app.node.database_access import admin_connection_info
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.comparison import compare_servers
 from wolfscale.demo.conditions import level, serving
 from wolfscale.demo.plan import ClusterPlan, Settings
 from wolfscale.demo.processes import send_signal
-from wolfscale.testing.forked_nodes import ForkedCluster
-from wolfscale.testing.loop_disk import LoopDisk
-from wolfscale.testing.single_server import scratch
 
 SETTINGS: Settings = {
     "database": {

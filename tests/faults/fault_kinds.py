@@ -1,6 +1,6 @@
 """Each kind of statement whose group is no plain transaction, and what must exist before it."""
 
-from fault_seeds import CHAOS
+from tests.support.seeds import CHAOS
 
 SETUP = (
     "CREATE DATABASE app",

@@ -17,8 +17,11 @@ from typing import Any
 
 import trio
 import trio.testing
-from fault_workload import connect_to
 
+from tests.faults.fault_workload import connect_to
+from tests.support.hold import HeldDatabase, LogView, SharedLog
+from tests.support.single_server import ACCOUNT as NODE_ACCOUNT
+from tests.support.single_server import OPTIONS, scratch
 from wolfscale.changes import Changes
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD, account_statements, database_statement
 from wolfscale.errors import InvariantError, WolfScaleError
@@ -36,9 +39,6 @@ from wolfscale.replication.recovery.boot import create_data
 from wolfscale.replication.recovery.clone import serve_clone
 from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
 from wolfscale.replication.recovery.node_record import RecordStore
-from wolfscale.testing.hold import HeldDatabase, LogView, SharedLog
-from wolfscale.testing.single_server import ACCOUNT as NODE_ACCOUNT
-from wolfscale.testing.single_server import OPTIONS, scratch
 
 LIMIT_SECONDS = 180.0
 POLL_SECONDS = 0.005

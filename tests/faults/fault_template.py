@@ -9,15 +9,15 @@ from functools import partial
 from pathlib import Path
 
 import trio
-from fault_kinds import SETUP
-from fault_rig import FEED_LOGIN, contents
 
+from tests.faults.fault_kinds import SETUP
+from tests.faults.fault_rig import FEED_LOGIN, contents
+from tests.support.single_server import MemoryLog, Node, Primary, until_true
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.recovery.boot import create_data, settle_recovery, stop_in_order
 from wolfscale.replication.recovery.decision import Position
-from wolfscale.testing.single_server import MemoryLog, Node, Primary, until_true
 
 STUCK_SECONDS = 0.3
 """How long a statement that stands in a queue is given to get further than it should."""

@@ -2,13 +2,13 @@
 
 import pytest
 import trio
-from fault_kinds import KINDS
-from fault_rig import Member, Rig, running_rig, until
 
+from tests.faults.fault_kinds import KINDS
+from tests.faults.fault_rig import Member, Rig, running_rig, until
+from tests.support.hold import Stage
 from wolfscale.errors import WolfScaleError
 from wolfscale.replication.lifecycle import clone_step
 from wolfscale.replication.recovery.node_record import DataState
-from wolfscale.testing.hold import Stage
 
 pytestmark = pytest.mark.faults
 

@@ -5,11 +5,11 @@ from pathlib import Path
 import pymysql
 import pytest
 import trio
-from fault_cluster import DiskCluster, disk_cluster
-from fault_workload import SCHEMA, Workload
 
+from tests.faults.fault_cluster import DiskCluster, disk_cluster
+from tests.faults.fault_workload import SCHEMA, Workload
+from tests.support.loop_disk import why_unavailable
 from wolfscale.demo.accounts import ACCOUNT, PASSWORD
-from wolfscale.testing.loop_disk import why_unavailable
 
 pytestmark = pytest.mark.faults
 

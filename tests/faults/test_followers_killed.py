@@ -2,9 +2,10 @@
 
 import pytest
 import trio
-from fault_kinds import KINDS, SETUP, TRIED
-from fault_rig import Member, Rig, running_rig, until
-from fault_seeds import chance_from
+
+from tests.faults.fault_kinds import KINDS, SETUP, TRIED
+from tests.faults.fault_rig import Member, Rig, running_rig, until
+from tests.support.seeds import chance_from
 
 pytestmark = pytest.mark.faults
 

@@ -4,11 +4,11 @@ import random
 
 import pytest
 import trio
-from fault_rig import Member, Rig, running_rig, until
-from fault_seeds import CHAOS, chance_from
-from fault_workload import SCHEMA, Workload
 
-from wolfscale.testing.hold import Stage
+from tests.faults.fault_rig import Member, Rig, running_rig, until
+from tests.faults.fault_workload import SCHEMA, Workload
+from tests.support.hold import Stage
+from tests.support.seeds import CHAOS, chance_from
 
 pytestmark = pytest.mark.faults
 

@@ -14,14 +14,14 @@ from pathlib import Path
 import msgspec
 import pytest
 import trio
-from fault_kinds import KINDS, UNMARKED
-from fault_seeds import chance_from
-from fault_template import Template, differences, send_in_vain
 
+from tests.faults.fault_kinds import KINDS, UNMARKED
+from tests.faults.fault_template import Template, differences, send_in_vain
+from tests.support.loop_disk import LoopDisk, why_unavailable
+from tests.support.seeds import chance_from
+from tests.support.single_server import Node, scratch
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, Position, Recovery, decide
 from wolfscale.replication.recovery.log_evidence import CommittedLog
-from wolfscale.testing.loop_disk import LoopDisk, why_unavailable
-from wolfscale.testing.single_server import Node, scratch
 
 pytestmark = pytest.mark.faults
 

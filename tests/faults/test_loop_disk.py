@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from wolfscale.testing import loop_disk
-from wolfscale.testing.loop_disk import LoopDisk, LoopDiskError, why_unavailable
+from tests.support import loop_disk
+from tests.support.loop_disk import LoopDisk, LoopDiskError, why_unavailable
 
 pytestmark = pytest.mark.faults
 

@@ -5,14 +5,14 @@ from functools import partial
 
 import pytest
 import trio
-from fault_kinds import KINDS, SETUP, TRIED
-from fault_rig import Member, Rig, running_rig, until
-from fault_seeds import CHAOS, chance_from
 
+from tests.faults.fault_kinds import KINDS, SETUP, TRIED
+from tests.faults.fault_rig import Member, Rig, running_rig, until
+from tests.support.hold import Stage
+from tests.support.seeds import CHAOS, chance_from
 from wolfscale.errors import WolfScaleError
 from wolfscale.replication.lifecycle import clone_need, clone_step
 from wolfscale.replication.recovery.node_record import RecordStore, Settled
-from wolfscale.testing.hold import Stage
 
 pytestmark = pytest.mark.faults
 

@@ -7,16 +7,16 @@ from contextlib import asynccontextmanager, suppress
 
 import pytest
 import trio
-from fault_backlog import BUSY_WORKERS, NEEDS_WORKERS, SCHEMA, write_backlog
-from fault_kinds import KINDS, SETUP
-from fault_rig import SERVING, Member, Rig, running_rig, until
-from fault_seeds import CHAOS, chance_from
 
+from tests.faults.fault_backlog import BUSY_WORKERS, NEEDS_WORKERS, SCHEMA, write_backlog
+from tests.faults.fault_kinds import KINDS, SETUP
+from tests.faults.fault_rig import SERVING, Member, Rig, running_rig, until
+from tests.support.seeds import CHAOS, chance_from
+from tests.support.single_server import until_true
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.feed import dump
 from wolfscale.replication.lifecycle import parallel_apply, row_searches
 from wolfscale.replication.members.cluster import Peer
-from wolfscale.testing.single_server import until_true
 
 pytestmark = [pytest.mark.faults, NEEDS_WORKERS]
 

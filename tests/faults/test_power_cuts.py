@@ -5,18 +5,18 @@ import random
 import threading
 from pathlib import Path
 
-import fault_backlog
 import pymysql
 import pytest
 import trio
-from fault_cluster import DiskCluster, disk_cluster
-from fault_rig import until
-from fault_seeds import CHAOS, chance_from
-from fault_workload import SCHEMA, Workload
 
+from tests.faults import fault_backlog
+from tests.faults.fault_cluster import DiskCluster, disk_cluster
+from tests.faults.fault_rig import until
+from tests.faults.fault_workload import SCHEMA, Workload
+from tests.support.loop_disk import why_unavailable
+from tests.support.seeds import CHAOS, chance_from
 from wolfscale.demo.writers import connect
 from wolfscale.mysql.error_numbers import Errno
-from wolfscale.testing.loop_disk import why_unavailable
 
 pytestmark = pytest.mark.faults
 

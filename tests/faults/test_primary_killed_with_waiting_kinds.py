@@ -10,10 +10,11 @@ from collections.abc import Iterator
 import msgspec
 import pytest
 import trio
-from fault_kinds import KINDS, UNMARKED
-from fault_seeds import CHAOS
-from fault_template import Template, differences, send_in_vain
 
+from tests.faults.fault_kinds import KINDS, UNMARKED
+from tests.faults.fault_template import Template, differences, send_in_vain
+from tests.support.seeds import CHAOS
+from tests.support.single_server import Node, scratch
 from wolfscale.replication.recovery.decision import (
     CloneNeeded,
     CloneReason,
@@ -23,7 +24,6 @@ from wolfscale.replication.recovery.decision import (
     decide,
 )
 from wolfscale.replication.recovery.log_evidence import CommittedLog
-from wolfscale.testing.single_server import Node, scratch
 
 pytestmark = pytest.mark.faults
 

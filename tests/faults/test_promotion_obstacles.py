@@ -8,9 +8,9 @@ import contextlib
 
 import pytest
 import trio
-from fault_kinds import SETUP
-from fault_rig import Member, running_rig, until
 
+from tests.faults.fault_kinds import SETUP
+from tests.faults.fault_rig import Member, running_rig, until
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 
 pytestmark = pytest.mark.faults

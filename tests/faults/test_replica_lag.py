@@ -1,8 +1,9 @@
 """What a replica tells its peers about its lag in seconds."""
 
 import pytest
-from fault_kinds import SETUP
-from fault_rig import running_rig, until
+
+from tests.faults.fault_kinds import SETUP
+from tests.faults.fault_rig import running_rig, until
 
 pytestmark = pytest.mark.faults
 

@@ -2,8 +2,8 @@
 
 import pytest
 import trio
-from fault_rig import running_rig, until
 
+from tests.faults.fault_rig import running_rig, until
 from wolfscale.replication.capture.dump import Dump
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 

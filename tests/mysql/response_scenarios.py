@@ -13,13 +13,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from tests.support.mariadb import ScratchMariaDB
 from wolfscale.mysql.client import DEFAULT_CAPABILITIES
 from wolfscale.mysql.constants import Capability, Command, Status
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.prepared_commands import LAST_PREPARED_STATEMENT as LAST
 from wolfscale.mysql.tracker import ResponseTracker
-from wolfscale.testing.mariadb import ScratchMariaDB
 
 RECORDED = Path(__file__).parent / "recorded" / "responses.json"
 

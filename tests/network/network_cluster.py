@@ -7,12 +7,12 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from cluster_logs import assert_no_secret
-from cluster_under_test import ClusterUnderTest
 
+from tests.support.cluster.logs import assert_no_secret
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.network import Network, host_address
+from tests.support.requirements import Requirement
 from wolfscale.demo.plan import NodePlan, Settings
-from wolfscale.testing.network import Network, host_address
-from wolfscale.testing.requirements import Requirement
 
 MARKS = [
     pytest.mark.cluster,

@@ -7,10 +7,11 @@ from contextlib import asynccontextmanager, suppress
 
 import pymysql
 import trio
-from cluster_clients import Client
-from cluster_comparing import assert_identical
-from cluster_under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
-from cluster_writing import TABLES, WriteKey, Writers, written_wholly
+
+from tests.support.cluster.clients import Client
+from tests.support.cluster.comparing import assert_identical
+from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.writing import TABLES, WriteKey, Writers, written_wholly
 
 NOT_RUN = frozenset({1053, 1213, 1290})
 """docs/errors.md says of these errors that nothing was carried out."""

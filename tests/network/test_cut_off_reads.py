@@ -3,12 +3,13 @@
 import pymysql
 import pytest
 import trio
-from cluster_clients import Client
-from cluster_health import get, wait_health, wait_left_out
-from cluster_http import Http
-from cluster_proxy import reads_at, rows
-from cluster_under_test import PATIENCE, POLL_SECONDS
-from network_cluster import MARKS, network_cluster
+
+from tests.network.network_cluster import MARKS, network_cluster
+from tests.support.cluster.clients import Client
+from tests.support.cluster.health import get, wait_health, wait_left_out
+from tests.support.cluster.http import Http
+from tests.support.cluster.proxy import reads_at, rows
+from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS
 
 pytestmark = MARKS
 

@@ -8,8 +8,8 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from wolfscale.testing.network import Network, host_address
-from wolfscale.testing.requirements import Requirement
+from tests.support.network import Network, host_address
+from tests.support.requirements import Requirement
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires(Requirement.PACKET_FILTERS)]
 

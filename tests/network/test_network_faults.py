@@ -6,9 +6,10 @@ from dataclasses import dataclass
 
 import pytest
 import trio
-from fault_seeds import CHAOS, chance_from
-from network_cluster import MARKS, NetworkCluster, network_cluster
-from network_history import History, checked_history
+
+from tests.network.network_cluster import MARKS, NetworkCluster, network_cluster
+from tests.network.network_history import History, checked_history
+from tests.support.seeds import CHAOS, chance_from
 
 pytestmark = MARKS
 

@@ -2,10 +2,10 @@
 
 import pytest
 import trio
-from cluster_under_test import PATIENCE
-from fault_seeds import CHAOS
-from network_cluster import MARKS, NetworkCluster, network_cluster
 
+from tests.network.network_cluster import MARKS, NetworkCluster, network_cluster
+from tests.support.cluster.under_test import PATIENCE
+from tests.support.seeds import CHAOS
 from wolfscale.api.client import fetch_diagnosis
 from wolfscale.demo.conditions import Statuses
 

@@ -11,10 +11,10 @@ import time
 
 import pytest
 import trio
-from fault_seeds import CHAOS, chance_from
-from network_cluster import MARKS, NetworkCluster, network_cluster
-from network_history import checked_history
 
+from tests.network.network_cluster import MARKS, NetworkCluster, network_cluster
+from tests.network.network_history import checked_history
+from tests.support.seeds import CHAOS, chance_from
 from wolfscale.demo import Part
 from wolfscale.demo.conditions import writable_node
 

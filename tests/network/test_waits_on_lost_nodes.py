@@ -6,12 +6,12 @@ from typing import Any
 
 import pymysql
 import trio
-from cluster_clients import Client
-from cluster_http import Http
-from cluster_proxy import rows
-from cluster_under_test import PATIENCE, POLL_SECONDS
-from network_cluster import MARKS, NetworkCluster, network_cluster
 
+from tests.network.network_cluster import MARKS, NetworkCluster, network_cluster
+from tests.support.cluster.clients import Client
+from tests.support.cluster.http import Http
+from tests.support.cluster.proxy import rows
+from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS
 from wolfscale.demo.plan import Settings
 from wolfscale.mysql.literals import literal
 

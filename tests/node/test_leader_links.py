@@ -6,8 +6,8 @@ from contextlib import asynccontextmanager
 import msgspec
 import pytest
 import trio
-from node_cluster import SECRET, cluster
 
+from tests.node.node_cluster import SECRET, cluster
 from wolfscale.app.proxies import leader_links
 from wolfscale.app.proxies.leader_links import KIND, LOGIN_KIND, MAX_PIPELINED, LeaderLinks
 from wolfscale.node import Dialer

@@ -5,8 +5,8 @@ from pathlib import Path
 import trio
 from hypothesis import given
 from hypothesis import strategies as st
-from node_cluster import SECRET, cluster
 
+from tests.node.node_cluster import SECRET, cluster
 from wolfscale.app.proxies.leader_session import open_leader_session
 from wolfscale.node import Dialer
 from wolfscale.proxy.cluster.confirmed_socket import Heads, confirmed, heads_of

@@ -5,8 +5,9 @@ from pathlib import Path
 
 import pytest
 import trio
-from node_cluster import PATIENCE, cluster
 
+from tests.node.node_cluster import PATIENCE, cluster
+from tests.support.lost_packets import lose_packets
 from wolfscale.net.reactor import EventLoop
 from wolfscale.node import RpcUncertain, rpc, shared_link
 from wolfscale.node.leader_calls import AtTermEnd
@@ -14,7 +15,6 @@ from wolfscale.node.node import Node
 from wolfscale.node.shared_link import SharedLink
 from wolfscale.silent_machines import is_silent
 from wolfscale.sockets import NonblockingStream
-from wolfscale.testing.lost_packets import lose_packets
 
 FOREVER = 100 * PATIENCE
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 import trio
-from node_cluster import PATIENCE, cluster, committed_everywhere, propose
 
+from tests.node.node_cluster import PATIENCE, cluster, committed_everywhere, propose
 from wolfscale.node import NodeStopped, RpcError, ready_writer
 from wolfscale.raft.errors import LogCompacted, NotLeader, ProposalDropped
 from wolfscale.raft.types import Suffrage

@@ -7,8 +7,8 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import trio
-from node_cluster import PATIENCE, SECRET, Cluster, Running, cluster
 
+from tests.node.node_cluster import PATIENCE, SECRET, Cluster, Running, cluster
 from wolfscale.app.proxies.handover import Handover
 from wolfscale.app.proxies.peer_sessions import serve_passed_on
 from wolfscale.node import Credentials, Dialer, Node

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tests.support.faulty_disk import Fault, FaultyDisk, PowerCut
 from wolfscale.errors import InvariantError
 from wolfscale.node.handed_out import Batch
 from wolfscale.node.storage import RaftStorage
@@ -26,7 +27,6 @@ from wolfscale.raft.types import (
     Suffrage,
     Term,
 )
-from wolfscale.testing.faulty_disk import Fault, FaultyDisk, PowerCut
 from wolfscale.wal import WalBusy, WalCorrupt, WalFull, WalOptions, WalSyncFailed
 
 DIRECTORY = Path("/data")

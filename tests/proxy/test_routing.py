@@ -2,8 +2,8 @@
 
 import msgspec
 import pytest
-from fast_path_session import PLAIN_READ, PLAIN_WRITE
 
+from tests.support.proxy.fast_path_session import PLAIN_READ, PLAIN_WRITE
 from wolfscale.proxy.cluster.bounds import Bounds
 from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
 from wolfscale.proxy.cluster.view import View, Views

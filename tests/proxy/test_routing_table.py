@@ -1,18 +1,18 @@
 """Every row of the tables in docs/routing.md and docs/refused.md holds, and names the proxy's own reason."""
 
 import re
-from pathlib import Path
 
 import pytest
-from fast_path_session import route_on_follower
 
+from tests.support.paths import ROOT
+from tests.support.proxy.fast_path_session import route_on_follower
 from wolfscale.proxy.routing import Target
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Effect
 from wolfscale.proxy.sql.lexer import LexerMode
 from wolfscale.proxy.state.facts import RoutingFacts
 
-DOCS = Path(__file__).parents[2] / "docs"
+DOCS = ROOT / "docs"
 PAGES = ("routing.md", "refused.md")
 _ROW = re.compile(
     r"^\| `(.+)` \| (this node|leader|previous|both|refused) \|( yes)? \| (.+) \|$", re.MULTILINE

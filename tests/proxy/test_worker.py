@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 import trio
-from proxy_pair import Cluster, Pair, cluster, rows, shared_servers
-from raw_client import raw_client
 
+from tests.support.proxy.pair import Cluster, Pair, cluster, rows
+from tests.support.proxy.raw_client import raw_client
 from wolfscale import logs
 from wolfscale.app.proxies import worker
 from wolfscale.app.proxies.worker_options import WorkerOptions
@@ -18,7 +18,6 @@ from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers, shared_memory
 from wolfscale.proxy.cluster.view import View, Views
 
-servers = shared_servers
 pytestmark = pytest.mark.mariadb
 
 

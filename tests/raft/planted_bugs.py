@@ -5,12 +5,12 @@ from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from unittest.mock import patch
 
+from tests.support.raft.schedule import Weather
 from wolfscale.raft import Entry, HardState, Index, Ready, Term
 from wolfscale.raft.core import Raft
 from wolfscale.raft.following import Following
 from wolfscale.raft.leadership import Leadership
 from wolfscale.raft.state import State
-from wolfscale.testing.raft_schedule import Weather
 
 
 class ForgetfulRaft(Raft):

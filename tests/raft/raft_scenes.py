@@ -2,9 +2,9 @@
 
 from typing import TypeVar
 
+from tests.support.raft.simulator import Cluster, ids
 from wolfscale.raft import Index, Message, NodeId, Raft, Role, Term
 from wolfscale.raft.messages import RequestVote, TimeoutNow, VoteResponse
-from wolfscale.testing.simulator import Cluster, ids
 
 N1, N2, N3, N4, N5 = ids(1, 2, 3, 4, 5)
 

@@ -13,10 +13,11 @@ from typing import TypeVar
 
 import pytest
 
-from wolfscale.testing.requirements import Requirement
+from tests.support.paths import ROOT
+from tests.support.requirements import Requirement
 
 Found = TypeVar("Found")
-PROJECT = Path(__file__).resolve().parents[2]
+PROJECT = ROOT
 ENVIRONMENT = ("env", "-i", "HOME=/root", "LANG=C.UTF-8", "TERM=dumb", "PATH=/usr/sbin:/usr/bin:/sbin:/bin")
 
 needs_a_machine = pytest.mark.requires(

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.paths import ROOT
+from tests.support.requirements import Requirement
 from wolfscale.app.proxies.priority import NICE
-from wolfscale.testing.requirements import Requirement
 
 pytestmark = pytest.mark.slow
 
-ROOT = Path(__file__).resolve().parents[2]
 SCRIPT = ROOT / "install_service.sh"
 MANAGED = '[node]\nid = "db1"\ndata_dir = "{dir}/data"\n[api]\nbind_address = "127.0.0.1:8080"\n'
 EXTERNAL = '[node]\nid = "db1"\n[database]\nhost = "127.0.0.1"\npassword = "${{PASSWORD}}"\n'

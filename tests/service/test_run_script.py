@@ -8,9 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from wolfscale.testing.requirements import Requirement
-
-ROOT = Path(__file__).resolve().parents[2]
+from tests.support.paths import ROOT
+from tests.support.requirements import Requirement
 
 
 def test_run_from_another_directory_hands_arguments_and_exit_code_on(tmp_path: Path) -> None:

@@ -6,7 +6,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from machine import Machine, booted, needs_a_machine
+
+from tests.service.machine import Machine, booted, needs_a_machine
 
 pytestmark = [pytest.mark.cluster, needs_a_machine]
 

@@ -6,10 +6,10 @@ import tracemalloc
 from pathlib import Path
 
 import pytest
-from wal_model import check, content, open_log, record, records, segment
 
+from tests.support.faulty_disk import FaultyDisk
+from tests.wal.wal_model import check, content, open_log, record, records, segment
 from wolfscale.errors import InvariantError
-from wolfscale.testing.faulty_disk import FaultyDisk
 from wolfscale.wal import Record, Wal, WalBusy, WalOptions, WalOutOfRange
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from pathlib import Path
 
-from wolfscale.testing.faulty_disk import FaultyDisk
+from tests.support.faulty_disk import FaultyDisk
 from wolfscale.wal import Record, Wal, WalOptions
 
 DIRECTORY = Path("/log")

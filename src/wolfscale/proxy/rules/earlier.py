@@ -1,7 +1,8 @@
 """What a statement asks about earlier ones, and which of their answers it leaves as they are (pure).
 
 ROW_COUNT() is that of the last statement. FOUND_ROWS() and the warnings may be those of an older one, which
-ran on another server: `tests/proxy/test_earlier_mariadb.py` compares with MariaDB what is said here.
+ran on another server: `tests/proxy/execution/test_diagnostics_mariadb.py`
+compares with MariaDB what is said here.
 """
 
 from collections.abc import Sequence

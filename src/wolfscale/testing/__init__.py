@@ -1,1 +1,0 @@
-"""Stand-ins and simulators for tests; nothing else imports them."""

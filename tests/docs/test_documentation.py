@@ -1,0 +1,301 @@
+"""The pages lead to each other, keep their form, and name only commands, keys and errors that exist."""
+
+import json
+import re
+import subprocess
+import tomllib
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pymysql
+import pytest
+
+from tests.support.mariadb import ScratchMariaDB
+from tests.support.paths import ROOT
+from wolfscale.api.query_models import QueryRequest
+from wolfscale.api.routes.leader import LeaderRequest
+from wolfscale.api.routes.members import RemovalRequest
+from wolfscale.api.scopes import RULES, Scope
+from wolfscale.api.write_models import BatchRequest, DdlRequest, DeleteRequest, InsertRequest, UpdateRequest
+from wolfscale.app.observation.metrics.metric import Kind
+from wolfscale.app.observation.metrics.table import METRICS
+from wolfscale.cli.commands import COMMANDS, build_command
+from wolfscale.cli.errors_page import errors_page
+from wolfscale.config.shape import SECTIONS
+
+DOCS = ROOT / "docs"
+PAGES = sorted(DOCS.glob("*.md"))
+ALL_PAGES = [
+    *(ROOT / name for name in ("README.md", "CONTRIBUTING.md", "CHANGELOG.md", "tests/compat/README.md")),
+    ROOT / "src/wolfscale/replication/MARIADB.md",
+    *PAGES,
+]
+LINK = re.compile(r"\]\((?!https?:)([^)#\s]*)(?:#([^)\s]+))?\)")
+LONGEST_LINE = 100
+LONGEST_CELL = 200
+ANY_PAGE = pytest.mark.parametrize("page", ALL_PAGES, ids=lambda page: str(page.relative_to(ROOT)))
+
+
+def parts(page: Path) -> Iterator[tuple[str, str]]:
+    """Each line with what it is: "prose", "table", "heading" or "code"."""
+    fenced = code = False
+    before = ""
+    for line in page.read_text(encoding="utf-8").splitlines():
+        fence = line.startswith("```")
+        code = line.startswith("    ") and (code or not before or before.startswith("#"))
+        if fenced or fence or code:
+            yield "code", line
+        elif line.startswith("#"):
+            yield "heading", line
+        else:
+            yield "table" if line.startswith("|") else "prose", line
+        fenced ^= fence
+        before = line
+
+
+def anchors(page: Path) -> Iterator[str]:
+    """The fragments under which a page's headings are found."""
+    for kind, line in parts(page):
+        if kind == "heading":
+            words = re.sub(r"[^\w\- ]", "", line.lstrip("#").strip().lower())
+            yield words.replace(" ", "-")
+
+
+def cells(line: str) -> list[str]:
+    """What stands in a table's row."""
+    return [cell.strip() for cell in re.split(r"(?<!\\)\|", line.strip().strip("|"))]
+
+
+def code_of(page: Path) -> str:
+    """All examples of a page; a line that ends with a backslash is one with the next."""
+    lines = (line.removeprefix("    ") if kind == "code" else "" for kind, line in parts(page))
+    return re.sub(r"\\\n\s*", "", "\n".join(lines))
+
+
+def quoted_in(page: Path) -> str:
+    """What stands between backticks in a page's text, each on a line."""
+    text = " ".join(line for kind, line in parts(page) if kind != "code")
+    return "\n".join(re.findall("`([^`]+)`", text))
+
+
+def texts() -> str:
+    """All pages as one text."""
+    return "\n".join(page.read_text(encoding="utf-8") for page in ALL_PAGES)
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+def test_page_is_in_the_table_of_the_readme(page: Path) -> None:
+    table = (ROOT / "README.md").read_text(encoding="utf-8").partition("## Documentation")[2]
+    assert f"](docs/{page.name})" in table
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+def test_first_line_of_a_page_says_who_needs_it(page: Path) -> None:
+    title, blank, first = page.read_text(encoding="utf-8").splitlines()[:3]
+    assert title.startswith("# ")
+    assert not blank
+    assert re.match("For (whoever|developers|administrators) ?", first)
+
+
+@ANY_PAGE
+def test_links_of_a_page_lead_somewhere(page: Path) -> None:
+    for target, fragment in LINK.findall(page.read_text(encoding="utf-8")):
+        found = (page.parent / target).resolve() if target else page
+        assert found.exists(), target
+        if fragment and found.suffix == ".md":
+            assert fragment in set(anchors(found)), f"{target}#{fragment}"
+
+
+@ANY_PAGE
+def test_lines_and_cells_of_a_page_are_short(page: Path) -> None:
+    for kind, line in parts(page):
+        if kind == "table":
+            assert max(map(len, cells(line))) <= LONGEST_CELL, line
+        elif kind == "prose":
+            assert len(line) <= LONGEST_LINE, line
+
+
+def options(command: Any) -> set[str]:
+    """The names of all options of a command, and of the commands in it."""
+    inner = getattr(command, "commands", {}).values()
+    own = {name for parameter in command.params for name in (*parameter.opts, *parameter.secondary_opts)}
+    return own.union(*map(options, inner))
+
+
+def known_options(words: list[str]) -> set[str]:
+    """The options that the command in an example takes, which begins with `wolfscale` or the script."""
+    if words[0] != "wolfscale":
+        return INSTALLER_OPTIONS | options(build_command("init"))
+    return options(build_command(words[1])) | {"--help"} if words[1] in COMMANDS else set()
+
+
+INSTALLER_OPTIONS = {
+    "--",
+    *re.findall(r"^  (--[a-z-]+)", (ROOT / "install_service.sh").read_text("utf-8"), re.M),
+}
+_PROGRAM = re.compile(
+    r"(?:^|[ (])(?:\./)?(wolfscale|install_service\.sh) ([a-z][a-z-]*)([^\n|#)]*)", re.MULTILINE
+)
+EXAMPLES = sorted(
+    {
+        " ".join((program, command, *re.findall(r"(?<= )--?[a-z][a-z-]*", rest)))
+        for page in ALL_PAGES
+        for program, command, rest in _PROGRAM.findall(f"{code_of(page)}\n{quoted_in(page)}")
+    }
+)
+
+
+@pytest.mark.parametrize("example", EXAMPLES)
+def test_command_and_options_of_an_example_exist(example: str) -> None:
+    program, command, *used = example.split()
+    assert command in (COMMANDS if program == "wolfscale" else ("node", "proxy"))
+    assert {option for option in used if option.startswith("--")} <= known_options([program, command])
+
+
+@ANY_PAGE
+def test_shell_examples_are_the_shells(page: Path) -> None:
+    commands = [
+        line
+        for line in code_of(page).splitlines()
+        if re.match(r"(sudo|curl|wolfscale|mariadb\S*|docker|systemctl|while sleep|TOKEN=|ssh|scp|\./)", line)
+        and "-d '{" not in line
+    ]
+    checked = subprocess.run(
+        ["bash", "-n"], input="\n".join(commands), capture_output=True, text=True, check=False
+    )
+    assert checked.returncode == 0, checked.stderr
+
+
+def test_keys_of_the_configuration_exist() -> None:
+    named = re.findall(r"`\[(\w+)\] (\w+)(?: = [^`]+)?`", texts())
+    named += [(section, key) for key, section in re.findall(r"`(\w+)(?: = [^`]+)?` in `\[(\w+)\]`", texts())]
+    assert len(named) > 20
+    for section, key in named:
+        assert key in SECTIONS[section].model_fields, f"[{section}] {key}"
+
+
+def test_examples_of_the_configuration_can_be_read() -> None:
+    blocks = re.findall(r"```toml\n(.*?)```", texts(), re.S)
+    assert blocks
+    for block in blocks:
+        for section, values in tomllib.loads(block).items():
+            assert set(values) <= set(SECTIONS[section].model_fields)
+
+
+def test_metrics_that_pages_name_exist() -> None:
+    shown = {metric.shown_name for metric in METRICS}
+    shown |= {
+        f"{metric.name}_{part}" for metric in METRICS if metric.kind is Kind.HISTOGRAM for part in ("bucket",)
+    }
+    named = set(
+        re.findall(r"\bwolfscale_(?:raft|wal|mariadb|proxy|peer|capture|feed|disk)_\w+[a-z]\b", texts())
+    )
+    assert named
+    assert named <= shown
+
+
+def test_tests_that_pages_name_exist() -> None:
+    files = list((ROOT / "tests").rglob("test_*.py"))
+    names = {path.stem for path in files}
+    for path in files:
+        names.update(re.findall(r"def (test_\w+)", path.read_text(encoding="utf-8")))
+    named = set(re.findall(r"\b(test_\w+)(?:\.py)?`", texts()))
+    assert len(named) > 20
+    assert named <= names | {"test_suite", "test_sql"}, "the latter are other projects'"
+
+
+REQUESTS: dict[str, Callable[[Any], object]] = {
+    "/write/insert": InsertRequest.model_validate,
+    "/write/update": UpdateRequest.model_validate,
+    "/write/delete": DeleteRequest.model_validate,
+    "/write/batch": BatchRequest.model_validate,
+    "/write/ddl": DdlRequest.model_validate,
+    "/query": QueryRequest.model_validate,
+    "/cluster/leader": LeaderRequest.model_validate,
+    "/cluster/remove": RemovalRequest.model_validate,
+}
+
+
+def test_bodies_of_http_examples_are_valid() -> None:
+    examples = re.findall(
+        r"curl [^\n']*localhost:8080(/[\w/]+)[^\n']*-d '(.*?)'$", code_of(DOCS / "http.md"), re.M | re.S
+    )
+    assert {path for path, _ in examples} == {path for path in REQUESTS if not path.startswith("/cluster/")}
+    for path, body in examples:
+        REQUESTS[path](json.loads(body))
+
+
+def test_rights_of_tokens_are_those_of_the_requests() -> None:
+    page = (DOCS / "http-access.md").read_text(encoding="utf-8")
+    table = page.partition("| right | requests |")[2].partition("\n\n")[0]
+    rows = {cells(line)[0].strip("`"): cells(line)[1] for line in table.splitlines()[2:]}
+    for rule in RULES:
+        if not re.search(r"\*|favicon", rule.path):
+            assert f"{rule.path}`" in rows["none" if rule.scope is Scope.NOTHING else rule.scope.name.lower()]
+
+
+def test_page_of_errors_is_up_to_date() -> None:
+    assert (DOCS / "errors.md").read_text(encoding="utf-8") == errors_page(), "run: make reference"
+
+
+class Connection:
+    """Stands for a driver's: each commit fails with the next error, or succeeds."""
+
+    def __init__(self, errors: list[int]) -> None:
+        self.errors = errors
+
+    def __enter__(self) -> "Connection":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        pass
+
+    cursor = __enter__
+
+    def execute(self, sql: str, arguments: tuple[str, ...]) -> int:
+        self.key = arguments[0]
+        return 1
+
+    def commit(self) -> None:
+        if self.errors:
+            raise pymysql.OperationalError(self.errors.pop(0), "")
+
+
+def test_example_that_retries_does_so_with_one_key(monkeypatch: pytest.MonkeyPatch) -> None:
+    [example] = re.findall(r"```python\n(.*?)```", (DOCS / "connecting.md").read_text(encoding="utf-8"), re.S)
+    names: dict[str, Any] = {}
+    exec(compile(example, "connecting.md", "exec"), names)
+    monkeypatch.setattr(names["time"], "sleep", lambda _: None)
+    errors, made = [1213, 1180, 2013], []
+
+    def connect() -> Connection:
+        made.append(Connection(errors))
+        return made[-1]
+
+    names["order"]("tea", connect)
+    assert len(made) == 4
+    assert len({connection.key for connection in made}) == 1
+    errors.append(1062)
+    with pytest.raises(pymysql.OperationalError):
+        names["order"]("tea", connect)
+
+
+@pytest.mark.mariadb
+def test_sql_of_examples_runs() -> None:
+    statements = [
+        statement
+        for page in PAGES
+        for statement in re.findall(r"^((?:CREATE|INSERT|SELECT|SET|RENAME)\b[^;]*);", code_of(page), re.M)
+    ]
+    assert len(statements) > 5
+    with ScratchMariaDB() as server:
+        server.execute(
+            "CREATE DATABASE shop",
+            "CREATE FUNCTION shop.wolfscale_id() RETURNS BIGINT RETURN UUID_SHORT()",
+            "CREATE TABLE shop.orders (id BIGINT PRIMARY KEY, item TEXT)",
+            "CREATE TABLE shop.old (id INT)",
+        )
+        with pymysql.connect(unix_socket=server.socket_path, user="root", database="shop") as connection:
+            for statement in statements:
+                connection.cursor().execute(statement)

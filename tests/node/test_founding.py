@@ -1,0 +1,157 @@
+"""A founder asks its peers whether a cluster lives already, while they are joining its own."""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from pathlib import Path
+
+import msgspec
+import pytest
+import trio
+
+from tests.node.node_cluster import Cluster, Running, cluster, committed_everywhere, propose
+from tests.support.mariadb import free_port
+from wolfscale.app.node.founding import creates_first_data
+from wolfscale.node import BootstrapRefused
+from wolfscale.node.admission import JOIN, JoinAnswer, JoinRequest, Standing
+from wolfscale.node.identity import load_or_create_identity, save_identity
+from wolfscale.node.node import Node
+from wolfscale.raft.types import Suffrage
+
+Handler = Callable[[bytes], Awaitable[bytes]]
+
+
+def answering(change: Callable[[Node, Handler, bytes], Awaitable[bytes]]) -> Callable[[Node], None]:
+    """Let a node answer a founder's question in another way, once that has founded."""
+
+    def prepare(node: Node) -> None:
+        handlers = node._rpc_server._handlers
+        original = handlers[JOIN]
+
+        async def answer(payload: bytes) -> bytes:
+            request = msgspec.msgpack.decode(payload, type=JoinRequest)
+            if not (request.question and request.number):
+                return await original(payload)
+            return await change(node, original, payload)
+
+        handlers[JOIN] = answer
+
+    return prepare
+
+
+@pytest.mark.parametrize("version", ["this", "the first"])
+async def test_founder_whose_peers_join_it_while_it_asks_them_goes_on(tmp_path: Path, version: str) -> None:
+    answers: list[str] = []
+
+    async def answer_as_member(node: Node, original: Handler, payload: bytes) -> bytes:
+        await node.wait_member()
+        answer = msgspec.msgpack.decode(await original(payload), type=JoinAnswer)
+        if version == "the first":
+            answer = msgspec.structs.replace(answer, standing=Standing.ALIVE, reason="")
+        answers.append(answer.name)
+        return msgspec.msgpack.encode(answer)
+
+    async with cluster(tmp_path) as nodes:
+        founder = f"127.0.0.1:{free_port()}"
+        joiners = [
+            await nodes.start(name, peers=[founder], prepare=answering(answer_as_member))
+            for name in ("node-2", "node-3", "node-4")
+        ]
+        one = await nodes.start("node-1", bootstrap=True, bind_address=founder, election_timeout=3.0)
+        for joiner in joiners:
+            await joiner.node.become_voter()
+        await committed_everywhere(nodes.running, await propose(one, b"1"))
+        assert one.error is None
+        assert answers
+
+
+async def found_beside_sleeping_cluster(nodes: Cluster, prepare: Callable[[Node], None]) -> list[Running]:
+    """Found a second cluster while the first one is down, then start two of its three members.
+
+    Returns:
+        Those two, and the founder.
+    """
+    old = list(await nodes.grow(3))
+    for one in old:
+        await one.stop()
+    founder = await nodes.start("founder", bootstrap=True, peers=[one.node.address for one in old])
+    await nodes.leader(among=[founder])
+    for one in old:
+        nodes.running.remove(one)
+    back = [
+        await nodes.start(
+            one.node.name,
+            bind_address=one.node.address,
+            peers=[founder.node.address, *(other.node.address for other in old if other is not one)],
+            prepare=prepare,
+        )
+        for one in old[:2]
+    ]
+    return [*back, founder]
+
+
+async def test_lone_founder_that_takes_in_a_node_while_it_asks_ends_for_the_living_cluster(
+    tmp_path: Path,
+) -> None:
+    taken_in = trio.Event()
+
+    async def answer_late(node: Node, original: Handler, payload: bytes) -> bytes:
+        await taken_in.wait()
+        return await original(payload)
+
+    async with cluster(tmp_path) as nodes:
+        *living, founder = await found_beside_sleeping_cluster(nodes, answering(answer_late))
+        newcomer = await nodes.start("node-4", peers=[founder.node.address])
+        await newcomer.node.wait_member()
+        taken_in.set()
+        await founder.stopped()
+        assert isinstance(founder.error, BootstrapRefused)
+        await committed_everywhere(living, await propose(await nodes.leader(among=living), b"1"))
+
+
+@pytest.mark.parametrize("number_on_disk", [True, False])
+async def test_lone_founder_leaves_members_of_the_living_cluster_alone(
+    tmp_path: Path, number_on_disk: bool
+) -> None:
+    async def say_nothing(node: Node, original: Handler, payload: bytes) -> bytes:
+        await trio.sleep_forever()
+        raise AssertionError
+
+    async with cluster(tmp_path) as nodes:
+        one, _, founder = await found_beside_sleeping_cluster(nodes, answering(say_nothing))
+        if not number_on_disk:
+            identity = load_or_create_identity(tmp_path / "node-3", "node-3")
+            save_identity(tmp_path / "node-3", replace(identity, number=0))
+        # At another address it asks whom it finds to be taken in again, the founder first.
+        moved = await nodes.start("node-3", peers=[founder.node.address, one.node.address])
+        await one.node.role_changes.wait_until(
+            lambda: one.node.membership.get(moved.node.id).address == moved.node.address  # type: ignore[union-attr]
+        )
+        assert not moved.node.removed
+        assert len(founder.node.membership.members) == 1
+
+
+async def test_last_member_that_starts_beside_a_removed_one_goes_on(tmp_path: Path) -> None:
+    async with cluster(tmp_path) as nodes:
+        one = await nodes.start("node-1", bootstrap=True)
+        removed = await nodes.start("node-2")
+        await removed.node.become_voter()
+        await one.node.remove_member(removed.node.id)
+        await one.stop()
+        last = await nodes.start("node-1", bind_address=one.node.address, peers=[removed.node.address])
+        newcomer = await nodes.start("node-3", peers=[last.node.address])
+        await newcomer.node.become_voter()
+        await committed_everywhere([last, newcomer], await propose(last, b"1"))
+        assert last.error is None
+
+
+async def test_first_node_creates_the_data_although_others_have_joined_before(tmp_path: Path) -> None:
+    async with cluster(tmp_path) as nodes:
+        first = await nodes.start("node-1", bootstrap=True)
+        assert creates_first_data(first.node)
+        learner = await nodes.start("node-2")
+        await learner.node.wait_member()
+        witness = await nodes.start("witness", suffrage=Suffrage.WITNESS)
+        await witness.node.become_voter()
+        assert [creates_first_data(one.node) for one in (first, learner, witness)] == [True, False, False]
+        await propose(first, b"1")
+        assert not creates_first_data(first.node)

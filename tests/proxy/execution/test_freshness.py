@@ -1,0 +1,131 @@
+"""How long a read waits for the server beside the node, and that the next ones do not wait for the same."""
+
+from functools import partial
+from types import SimpleNamespace
+from typing import Any
+
+import msgspec
+import pytest
+import trio
+
+from tests.support.proxy.fast_path_session import PLAIN_READ
+from wolfscale.proxy.cluster.acknowledged import Acknowledged
+from wolfscale.proxy.cluster.bounds import Bounds
+from wolfscale.proxy.cluster.consistency import SessionConsistency
+from wolfscale.proxy.cluster.view import View, Views
+from wolfscale.proxy.execution.freshness import Freshness
+from wolfscale.proxy.execution.waiting_read import ReadAwaitingLeader, ReplicaAvailable
+from wolfscale.proxy.execution.waits import Waits
+from wolfscale.proxy.routing import route, wait_for_replica
+from wolfscale.proxy.state.facts import RoutingFacts
+
+SECONDS = 5.0
+
+
+def at(applied: int, *, committed: int = 100) -> View:
+    return View(
+        term=1, writable=True, database_ready=True, committed_sequence=committed, applied_sequence=applied
+    )
+
+
+def freshness(views: Views, written: int) -> Freshness:
+    """Of a session that has written up to this sequence."""
+    consistency = SessionConsistency()
+    consistency.on_written(written)
+    return freshness_of(views, consistency)
+
+
+def freshness_of(views: Views, consistency: SessionConsistency) -> Freshness:
+    connections: Any = SimpleNamespace(waits=Waits(), writer=None)
+    backends: Any = SimpleNamespace(views=views)
+    return Freshness(connections, backends, consistency, Bounds(replica_seconds=SECONDS))
+
+
+async def may_read(reads: Freshness) -> bool:
+    """Wait as the router says."""
+    return await reads.wait(
+        wait_for_replica(reads._consistency, reads._backends.views.progress.applied_sequence)
+    )
+
+
+async def waited(reads: Freshness) -> tuple[bool, float]:
+    """What came of it, and how long it took."""
+    began = trio.current_time()
+    return await may_read(reads), trio.current_time() - began
+
+
+@pytest.mark.autojump
+async def test_only_the_first_read_waits_for_a_server_that_is_far_behind() -> None:
+    views = Views(at(10))
+    assert await waited(freshness(views, 20)) == (False, SECONDS)
+    assert await waited(freshness(views, 20)) == (False, 0)
+    assert await waited(freshness(views, 30)) == (False, 0)
+    assert await waited(freshness(views, 10)) == (True, 0)
+    views.update(at(19))
+    assert await waited(freshness(views, 30)) == (False, 0)
+    views.update(at(20))
+    assert await waited(freshness(views, 30)) == (False, SECONDS)
+    assert await waited(freshness(views, 31)) == (False, 0)
+
+
+@pytest.mark.autojump
+async def test_read_waits_for_a_server_that_catches_up() -> None:
+    views = Views(at(10))
+
+    async def catch_up() -> None:
+        await trio.sleep(SECONDS / 2)
+        views.update(at(20))
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(catch_up)
+        assert await waited(freshness(views, 20)) == (True, SECONDS / 2)
+    assert views.missed_sequence == 0
+
+
+@pytest.mark.autojump
+async def test_what_no_log_has_is_not_waited_for_by_the_others() -> None:
+    views = Views(at(10, committed=12))
+    assert await waited(freshness(views, 1000)) == (False, SECONDS)
+    views.update(at(12, committed=12))
+    assert await waited(freshness(views, 12)) == (True, 0)
+    assert await waited(freshness(views, 13)) == (False, SECONDS)
+
+
+def beside_a_writer(written: int) -> SessionConsistency:
+    """A session of a proxy that has told another one of a commit with this sequence."""
+    acknowledged = Acknowledged()
+    acknowledged.note(written)
+    return SessionConsistency(acknowledged=acknowledged)
+
+
+@pytest.mark.autojump
+@pytest.mark.parametrize(
+    ("changes", "read_here"), [({}, False), ({"writable": False}, True), ({"elsewhere": True}, True)]
+)
+async def test_write_that_the_local_log_lacks_is_not_given_up_while_the_leader_can_answer(
+    changes: dict[str, bool], read_here: bool
+) -> None:
+    views = Views(msgspec.structs.replace(at(12, committed=12), **changes))
+    reads = freshness_of(views, beside_a_writer(13))
+    assert not await may_read(reads)
+    assert await may_read(reads) is read_here
+
+
+@pytest.mark.autojump
+async def test_read_that_loses_the_leader_goes_back_to_a_server_that_lacks_another_sessions_write() -> None:
+    views = Views(msgspec.structs.replace(at(12, committed=12), writable=False))
+
+    async def reselect_reader() -> bool:
+        return False
+
+    connections: Any = SimpleNamespace(
+        backends=SimpleNamespace(views=views),
+        may_read=True,
+        failed_replicas=0,
+        reselect_reader=reselect_reader,
+    )
+    consistency = beside_a_writer(13)
+    routed = partial(route, PLAIN_READ, RoutingFacts(), consistency, views, Bounds())
+    read = ReadAwaitingLeader(connections, consistency, routed, Bounds().leader_seconds, 0)
+    with trio.fail_at(read.until), pytest.raises(ReplicaAvailable):
+        await read.until_writable()

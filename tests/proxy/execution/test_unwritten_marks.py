@@ -1,0 +1,57 @@
+"""A leader that dies before it has written the mark of a statement: nothing was sent to it."""
+
+import pymysql
+import pytest
+import trio
+import trio.testing
+
+from tests.support.proxy.pair import Cluster, Pair, cluster, rows
+from wolfscale.proxy.errors import ControlLost
+
+pytestmark = pytest.mark.mariadb
+
+CREATE = "CREATE TABLE next_ones (a INT)"
+
+
+@pytest.mark.parametrize(
+    ("before", "errno"),
+    [
+        ([], 0),
+        (["BEGIN"], 0),
+        (["BEGIN", "DELETE FROM t WHERE id = 0"], 1213),
+        (["DO GET_LOCK('a', 1)"], 1927),
+    ],
+    ids=["alone", "begun", "in a transaction", "with a lock"],
+)
+async def test_next_leader_runs_it_or_it_says_what_is_lost(
+    servers: Pair, monkeypatch: pytest.MonkeyPatch, before: list[str], errno: int
+) -> None:
+    """That the leader is gone may be known a moment later than that it has not answered."""
+    servers.primary.execute("DROP TABLE IF EXISTS demo.next_ones")
+
+    async def begin(self: Cluster, connection_id: int, *, term: int) -> None:
+        if term == 1:
+            news.start_soon(succeed, self)
+            raise ControlLost("the node did not answer")
+
+    async def succeed(proxy: Cluster) -> None:
+        await trio.testing.wait_all_tasks_blocked()
+        proxy.change(writable=False)
+        await trio.testing.wait_all_tasks_blocked()
+        proxy.change(writable=True, term=2)
+
+    def run(client: pymysql.Connection) -> int:
+        try:
+            rows(client, CREATE)
+        except pymysql.err.MySQLError as error:
+            return int(error.args[0])
+        return 0
+
+    monkeypatch.setattr(Cluster, "intent_begin", begin)
+    async with cluster(servers) as proxy, trio.open_nursery() as news:
+        client = await proxy.run(proxy.connect)
+        for sql in before:
+            await proxy.run(rows, client, sql)
+        assert await proxy.run(run, client) == errno
+        await proxy.run(client.close)
+    assert bool(servers.primary.execute("SHOW TABLES FROM demo LIKE 'next_ones'")) is not bool(errno)

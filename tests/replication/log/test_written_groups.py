@@ -1,0 +1,121 @@
+"""What a connection has committed, as the log tells it once another term has begun."""
+
+import pytest
+import trio
+import trio.testing
+
+from tests.support.replication.logged_groups import append_group, events
+from tests.support.replication.memory_log import MemoryLog
+from wolfscale.mysql.binlog.rows import WrittenGroup
+from wolfscale.replication.log.written_groups import LONGEST_EVENTS, groups_written
+
+NOOP = 0
+
+
+def begin_term(log: MemoryLog, term: int) -> None:
+    log.append(b"", term=term, kind=NOOP)
+    log.commit()
+
+
+async def ask(
+    log: MemoryLog, *, thread: int, after: int = 0, term: int = 7, definition: bool = False
+) -> list[int] | None:
+    found = await groups_written(log, term=term, thread_id=thread, after=after, definition=definition)
+    return found if found is None else [group.sequence for group in found]
+
+
+async def test_groups_of_a_connection_are_found_between_all_others() -> None:
+    log = MemoryLog()
+    append_group(log, 1, term=6, thread=30)
+    for sequence, thread in ((2, 30), (3, 31), (4, 30), (6, 32)):
+        append_group(log, sequence, 10, thread=thread, plain=sequence != 2)
+    begin_term(log, 8)
+    append_group(log, 7, term=8, thread=31)
+    log.commit()
+    assert await ask(log, thread=30) == [2, 4]
+    assert await ask(log, thread=30, after=2) == [4]
+    assert await ask(log, thread=30, after=4) == []
+    assert await ask(log, thread=31) == [3]
+    assert await ask(log, thread=30, term=6) == [1]
+    assert await groups_written(log, term=7, thread_id=32, after=3) == [
+        WrittenGroup(sequence=6, plain=True, events=b"".join(events(6, 10, thread=32)))
+    ]
+
+
+async def test_any_group_of_its_term_may_be_that_of_an_unknown_connection() -> None:
+    log = MemoryLog()
+    append_group(log, 1, thread=30)
+    append_group(log, 2, thread=31)
+    begin_term(log, 8)
+    append_group(log, 3, term=8, thread=31)
+    log.commit()
+    assert await ask(log, thread=0, after=1) is None
+    assert await ask(log, thread=0, after=2) == []
+
+
+async def test_nothing_is_said_before_the_term_is_over() -> None:
+    log = MemoryLog()
+    append_group(log, 1, thread=30)
+    log.commit()
+    answers = []
+
+    async def wait() -> None:
+        answers.append(await ask(log, thread=30))
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(wait)
+        await trio.testing.wait_all_tasks_blocked()
+        # The next leader's log has more of it, but a majority has not yet.
+        append_group(log, 2, thread=30)
+        log.append(b"", term=8, kind=NOOP)
+        log.commit(2)
+        await trio.testing.wait_all_tasks_blocked()
+        assert not answers
+        log.commit()
+    assert answers == [[1, 2]]
+
+
+@pytest.mark.parametrize("size", [LONGEST_EVENTS + 1, 5 << 20])
+async def test_long_group_is_found_without_its_events(size: int) -> None:
+    log = MemoryLog()
+    append_group(log, 1, size, thread=30)
+    begin_term(log, 8)
+    [group] = await groups_written(log, term=7, thread_id=30, after=0) or []
+    assert (group.sequence, group.events) == (1, b"")
+
+
+async def test_log_of_a_server_that_names_no_connections_does_not_tell() -> None:
+    log = MemoryLog()
+    append_group(log, 1)
+    begin_term(log, 8)
+    assert await ask(log, thread=30) is None
+
+
+async def test_definition_is_found_in_the_log_of_any_server() -> None:
+    log = MemoryLog()
+    append_group(log, 1)
+    append_group(log, 2, plain=False)  # by connection 1
+    append_group(log, 3)
+    begin_term(log, 8)
+    assert await ask(log, thread=1, definition=True) == [2]
+    assert await ask(log, thread=30, definition=True) == []
+    assert await ask(log, thread=1) is None
+
+
+async def test_change_in_a_table_without_transactions_may_be_anything() -> None:
+    log = MemoryLog()
+    append_group(log, 1, 10, plain=False)
+    begin_term(log, 8)
+    assert await ask(log, thread=30, definition=True) is None
+
+
+async def test_log_whose_beginning_was_dropped_does_not_tell() -> None:
+    log = MemoryLog()
+    for sequence in (1, 2, 3):
+        append_group(log, sequence, thread=30)
+    begin_term(log, 8)
+    del log.entries[0]
+    log.first_index = 2
+    log._sequences.pop(1)
+    assert await ask(log, thread=30, after=1) is None
+    assert await ask(log, thread=30, after=2) == [3]

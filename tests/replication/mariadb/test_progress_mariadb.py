@@ -1,0 +1,208 @@
+"""A primary that does not commit: dead, or kept waiting by a session that will end."""
+
+import os
+import shutil
+import signal
+import subprocess
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+
+import pytest
+import trio
+
+from tests.support.loop_disk import LoopDisk, why_unavailable
+from tests.support.single_server import (
+    PATIENCE_SECONDS,
+    Node,
+    Primary,
+    fresh_node,
+    scratch,
+    until_true,
+)
+from wolfscale.errors import WolfScaleError
+from wolfscale.mysql.client import Connection
+from wolfscale.mysql.proxy_protocol import build_local
+from wolfscale.replication.mariadb import watchdog
+from wolfscale.replication.mariadb.held_up import HeldUp
+from wolfscale.replication.mariadb.watchdog import NoProgress, Progress
+
+pytestmark = pytest.mark.mariadb
+
+SECONDS = 1.0
+"""A primary is judged after twice as long, and has half of it to answer a question."""
+TERM = 5
+
+
+@asynccontextmanager
+async def watched_primary(
+    directory: Path | None = None,
+) -> AsyncIterator[tuple[Node, Primary, HeldUp, trio.Nursery]]:
+    """A primary whose progress is watched; the nursery ends with `NoProgress` where it makes none."""
+    async with fresh_node(directory) as node:
+        await node.boot()
+        async with node.primary(TERM) as primary, trio.open_nursery() as nursery:
+            held_up = HeldUp()
+            watch = Progress(
+                node.database, primary.capture, term=TERM, node="node-1", seconds=SECONDS, held_up=held_up
+            )
+            nursery.start_soon(watch.run)
+            yield node, primary, held_up, nursery
+            nursery.cancel_scope.cancel()
+
+
+async def until(condition: Callable[[], bool]) -> None:
+    async def holds() -> bool:
+        return condition()
+
+    await until_true(holds)
+
+
+async def test_primary_whose_writers_wait_for_a_lock_is_let_be_and_the_holder_is_named() -> None:
+    async with watched_primary() as (node, primary, held_up, _):
+        await primary.execute(
+            "CREATE DATABASE app", "CREATE TABLE app.t (id INT)", "INSERT INTO app.t VALUES (1)"
+        )
+        for statements in (
+            ["FLUSH TABLES WITH READ LOCK"],
+            [f"BACKUP STAGE {stage}" for stage in ("START", "FLUSH", "BLOCK_DDL", "BLOCK_COMMIT")],
+            ["LOCK TABLES wolfscale.term READ"],
+            ["BEGIN", "SELECT * FROM wolfscale.term FOR UPDATE"],
+        ):
+            async with await primary.client() as holder:
+                for statement in statements:
+                    await holder.query(statement)
+                assert await _held_up_by(held_up) == holder.connection_id, statements
+                before = primary.capture.captured
+                # Longer than a primary has that makes no progress.
+                await trio.sleep(1.5 * SECONDS)
+                assert primary.capture.captured == before
+            await until(lambda: held_up.notice() is None)
+            await primary.execute("INSERT INTO app.t VALUES (2)")
+        assert node.database.process_id
+
+
+async def test_statement_that_a_backup_waits_for_is_named_as_what_keeps_writers_waiting() -> None:
+    async with watched_primary() as (node, primary, held_up, nursery):
+        await primary.execute(
+            "CREATE DATABASE app", "CREATE TABLE app.t (id INT)", "INSERT INTO app.t VALUES (1)"
+        )
+        async with await primary.client() as busy, await primary.client() as backup:
+            nursery.start_soon(_run, busy, "UPDATE app.t SET id = id + SLEEP(600)")
+            await until_true(lambda: _state(node, busy, "User sleep"))
+            nursery.start_soon(_run, backup, "FLUSH TABLES WITH READ LOCK")
+            assert await _held_up_by(held_up) == busy.connection_id
+            await node.database.sessions.kill(busy.connection_id)
+            assert await _held_up_by(held_up, other_than=busy) == backup.connection_id
+        await until(lambda: held_up.notice() is None)
+
+
+async def test_statement_about_many_accounts_keeps_writers_waiting_and_is_no_failure() -> None:
+    async with watched_primary() as (_, primary, held_up, nursery), await primary.client() as busy:
+        # It has the lock under which every statement looks up privileges, for longer than the test lasts.
+        accounts = ", ".join(f"employee_{number}" for number in range(20_000))
+        nursery.start_soon(_run, busy, f"CREATE USER {accounts}")
+        assert await _held_up_by(held_up) == busy.connection_id
+        await trio.sleep(1.5 * SECONDS)
+
+
+@pytest.mark.parametrize("locked", [False, True], ids=["free", "locked"])
+async def test_primary_that_does_not_answer_makes_no_progress_whatever_locks_there_are(locked: bool) -> None:
+    with pytest.raises(BaseExceptionGroup) as raised:
+        await _stop_watched_primary(locked=locked)
+    assert raised.value.split(NoProgress)[1] is None
+
+
+async def test_silent_primary_is_spared_marker_rows_only_while_no_session_runs_anything(monkeypatch) -> None:
+    monkeypatch.setattr(watchdog, "LOOKS_PER_MARKER", 2)
+    async with watched_primary() as (node, primary, _, nursery), await _stranger(node, primary) as client:
+        sessions, answers = node.database.sessions, []
+        are_idle = sessions.are_idle
+
+        async def noting() -> bool:
+            answers.append((await are_idle(), primary.capture.captured))
+            return answers[-1][0]
+
+        monkeypatch.setattr(sessions, "are_idle", noting)
+        await until(lambda: sum(idle for idle, _ in answers) >= 2)
+        # Of two looks, one has written a row.
+        assert answers[-1][1].sequence - answers[-2][1].sequence == 1
+        nursery.start_soon(_run, client, "SELECT SLEEP(600)")
+        await until(lambda: not any(idle for idle, _ in answers[-2:]))
+        assert answers[-1][1].sequence - answers[-2][1].sequence == 2
+
+
+@pytest.mark.faults
+async def test_lock_of_a_backup_does_not_hide_a_disk_that_takes_no_writes(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(watchdog, "DISK_SECONDS", SECONDS)
+    place = scratch()
+    reason = why_unavailable(place)
+    if reason is not None:
+        shutil.rmtree(place)
+        pytest.skip(reason)
+    disk = LoopDisk(place / "disk.img", place / "disk", size_mb=512)
+    try:
+        with pytest.raises(BaseExceptionGroup) as raised:
+            await _freeze_under_backup(disk)
+        assert raised.value.split(NoProgress)[1] is None
+    finally:
+        disk.remove()
+        shutil.rmtree(place)
+
+
+async def _stranger(node: Node, primary: Primary) -> Connection:
+    await primary.execute("CREATE USER app@localhost")
+    path, header = node.database.socket_path, build_local()
+    return await Connection.connect(user="app", password="", socket_path=path, proxy_header=header)
+
+
+async def _freeze_under_backup(disk: LoopDisk) -> None:
+    async with (
+        watched_primary(disk.mount_point) as (_, primary, held_up, _),
+        await primary.client() as client,
+    ):
+        await client.query("FLUSH TABLES WITH READ LOCK")
+        await _held_up_by(held_up)
+        _fsfreeze("--freeze", disk)
+        try:
+            await trio.sleep(PATIENCE_SECONDS)
+        finally:
+            _fsfreeze("--unfreeze", disk)
+
+
+def _fsfreeze(action: str, disk: LoopDisk) -> None:
+    subprocess.run(["fsfreeze", action, disk.mount_point], check=True)
+
+
+async def _stop_watched_primary(*, locked: bool) -> None:
+    async with watched_primary() as (node, primary, held_up, _), await primary.client() as client:
+        if locked:
+            await client.query("FLUSH TABLES WITH READ LOCK")
+            await _held_up_by(held_up)
+        os.kill(node.database.process_id, signal.SIGSTOP)
+        await trio.sleep(PATIENCE_SECONDS)
+
+
+async def _held_up_by(held_up: HeldUp, other_than: Connection | None = None) -> int:
+    past = other_than.connection_id if other_than is not None else 0
+
+    def named() -> bool:
+        notice = held_up.notice()
+        return notice is not None and notice.connection_id not in {0, past}
+
+    await until(named)
+    notice = held_up.notice()
+    assert notice is not None
+    return notice.connection_id
+
+
+async def _state(node: Node, connection: Connection, state: str) -> bool:
+    rows = (await node.database.query("SHOW PROCESSLIST")).mappings()
+    return any(row["Id"] == str(connection.connection_id) and row["State"] == state for row in rows)
+
+
+async def _run(connection: Connection, statement: str) -> None:
+    with suppress(WolfScaleError):
+        await connection.query(statement)

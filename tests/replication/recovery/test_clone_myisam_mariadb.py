@@ -1,0 +1,48 @@
+"""A clone of a primary whose clients write into a MyISAM table has all of its rows."""
+
+import pytest
+import trio
+
+from tests.replication.recovery.test_clone_mariadb import _catch_up, _clone, _replicating, _stand
+from tests.support.single_server import Primary, fresh_node, scratch_node
+
+pytestmark = pytest.mark.mariadb
+
+COLUMNS = "(writer INT, number INT, PRIMARY KEY (writer, number))"
+WRITERS = 8
+CLONES = 4
+"""Every second one lacks some rows where mariadb-backup takes its own time."""
+
+
+async def _insert(primary: Primary, writer: int, stop: trio.Event) -> None:
+    async with await primary.client() as client:
+        number = 0
+        while not stop.is_set():
+            number += 1
+            for table in ("app.plain", "app.old"):
+                await client.query(f"INSERT INTO {table} VALUES ({writer}, {number})")
+
+
+async def test_clone_of_a_primary_has_all_rows_of_a_myisam_table() -> None:
+    for _ in range(CLONES):
+        async with fresh_node() as donor, scratch_node(donor.log) as recipient:
+            await donor.boot()
+            async with donor.primary(5) as primary:
+                await primary.execute(
+                    "CREATE DATABASE app",
+                    f"CREATE TABLE app.old {COLUMNS} ENGINE=MyISAM",
+                    f"CREATE TABLE app.plain {COLUMNS} ENGINE=InnoDB",
+                )
+                stop = trio.Event()
+                async with trio.open_nursery() as nursery:
+                    for writer in range(WRITERS):
+                        nursery.start_soon(_insert, primary, writer, stop)
+                    await _clone(donor, recipient, lambda: 5)
+                    stop.set()
+                await _stand(recipient)
+                async with _replicating(recipient):
+                    await _catch_up(recipient)
+                    for table in ("app.plain", "app.old"):
+                        question = f"SELECT * FROM {table} ORDER BY writer, number"
+                        copied = (await recipient.database.query(question)).rows
+                        assert copied == (await donor.database.query(question)).rows, table

@@ -1,0 +1,1 @@
+"""This package holds what tests of several packages share: servers, clusters, disks and simulators."""

@@ -1,0 +1,100 @@
+"""Nodes and proxies that begin as copies of a process that has imported the product already.
+
+Its imports take each more than a second of processor time, and the tests start hundreds.
+"""
+
+import ctypes
+import multiprocessing
+import os
+import signal
+from collections.abc import Sequence
+from pathlib import Path
+
+from tests.support.forked_worker import PR_SET_PDEATHSIG, keep_worker_ready
+from wolfscale.app.node import retention
+from wolfscale.app.node.database_access import admin_connection_info
+from wolfscale.cli import main
+from wolfscale.demo.cluster import DemoCluster
+from wolfscale.demo.plan import ClusterPlan, NodePlan
+from wolfscale.demo.processes import is_alive
+
+CHECK_SECONDS = 5.0
+"""So often such a node looks for what its log no longer needs; a test cannot wait for the usual minute."""
+_CLONE_NEWNET = 0x40000000
+_context = multiprocessing.get_context("forkserver")
+_context.set_forkserver_preload([__name__, "wolfscale.cli.start"])
+
+
+class ForkedCommand:
+    """A `NodeProcess` that runs a command of `wolfscale` in a process group of its own.
+
+    It runs in the network namespace `network`, if one is given.
+    """
+
+    def __init__(self, arguments: Sequence[str], log: Path, network: Path | None = None) -> None:
+        environment = {name: value for name, value in os.environ.items() if not name.startswith("WOLFSCALE_")}
+        self._process = _context.Process(
+            target=_run, args=(arguments, log, environment, network), daemon=True
+        )
+        self._process.start()
+        assert self._process.pid is not None
+        self.pid: int = self._process.pid
+
+    @property
+    def returncode(self) -> int:
+        """See `NodeProcess`."""
+        return self.wait()
+
+    def poll(self) -> int | None:
+        """See `NodeProcess`."""
+        return None if is_alive(self.pid) else self.wait()
+
+    def wait(self) -> int:
+        """See `NodeProcess`."""
+        self._process.join()
+        assert self._process.exitcode is not None
+        return self._process.exitcode
+
+    def terminate(self) -> None:
+        """See `NodeProcess`."""
+        self._process.terminate()
+
+    def kill(self) -> None:
+        """See `NodeProcess`."""
+        self._process.kill()
+
+
+class ForkedCluster(DemoCluster):
+    """A cluster of such nodes."""
+
+    def __init__(self, plan: ClusterPlan) -> None:
+        super().__init__(plan, access=admin_connection_info)
+
+    def start_process(self, node: NodePlan, *, bootstrap: bool) -> ForkedCommand:
+        """See `DemoCluster`."""
+        arguments = ["start", "--config", str(node.config_path)] + (["--bootstrap"] if bootstrap else [])
+        return ForkedCommand(arguments, node.log_path, self.network_namespace(node))
+
+    def network_namespace(self, node: NodePlan) -> Path | None:
+        """Return the network namespace in which a node runs; None is the machine's own."""
+        return None
+
+
+def _run(arguments: Sequence[str], log: Path, environment: dict[str, str], network: Path | None) -> None:
+    """Become what a process of its own would be: nothing of the tests' stays open."""
+    os.setpgid(0, 0)
+    ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGTERM)
+    os.closerange(3, os.sysconf("SC_OPEN_MAX"))
+    with log.open("ab") as output:
+        os.dup2(output.fileno(), 1)
+        os.dup2(output.fileno(), 2)
+    if network is not None:
+        with network.open("rb") as namespace:
+            if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), _CLONE_NEWNET):
+                raise OSError(ctypes.get_errno(), f"cannot enter the network namespace {network}")
+    os.environ.clear()
+    os.environ.update(environment)
+    retention.CHECK_SECONDS = CHECK_SECONDS
+    if arguments[0] == "start":
+        keep_worker_ready()
+    main(arguments)

@@ -1,0 +1,5 @@
+"""This module knows where the repository is."""
+
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]

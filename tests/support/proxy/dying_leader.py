@@ -1,0 +1,114 @@
+"""A leader that dies under a command, after it has committed or before the command has come."""
+
+import contextlib
+import functools
+import socket
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from typing import Any
+
+import pytest
+import trio
+
+from tests.support.proxy.pair import Cluster, Pair, cluster
+from tests.support.proxy.raw_client import RawClient
+from wolfscale.mysql.results import parse_error, parse_ok
+from wolfscale.sockets import NonblockingStream
+
+
+class Dying:
+    """A leader of term 1 whose connections can be cut on the way there or on the way back."""
+
+    def __init__(self, proxy: Cluster) -> None:
+        self._proxy = proxy
+        self._open = proxy.open_leader
+        self._nursery: trio.Nursery | None = None
+        self._cut_there = self._cut_back = False
+        self._at: bytes | None = None
+        self._committed = True
+        self._came = trio.Event()
+
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator["Dying"]:
+        async with trio.open_nursery() as self._nursery:
+            yield self
+            self._nursery.cancel_scope.cancel()
+
+    async def open_leader(self, proxy_header: bytes) -> trio.abc.Stream:
+        server = await self._open(proxy_header)
+        if self._proxy.views.current.term > 1:
+            return server
+        ours, theirs = socket.socketpair()
+        assert self._nursery is not None
+        self._nursery.start_soon(self._carry, NonblockingStream(theirs), server)
+        return NonblockingStream(ours)
+
+    async def _carry(self, proxy: trio.abc.Stream, server: trio.abc.Stream) -> None:
+        async with proxy, server, trio.open_nursery() as nursery:
+
+            async def pass_on(source: trio.abc.Stream, target: trio.abc.Stream, *, back: bool) -> None:
+                with contextlib.suppress(trio.BrokenResourceError):
+                    async for data in source:
+                        if not back and self._at is not None and self._at in data:
+                            self._cut_back, self._cut_there = self._committed, not self._committed
+                        if self._cut_back if back else self._cut_there:
+                            self._came.set()
+                        else:
+                            await target.send_all(data)
+                nursery.cancel_scope.cancel()
+
+            nursery.start_soon(functools.partial(pass_on, proxy, server, back=False))
+            nursery.start_soon(functools.partial(pass_on, server, proxy, back=True))
+
+    async def die(
+        self, client: RawClient, command: bytes, *, committed: bool = True, at: bytes = b""
+    ) -> list[bytes]:
+        """Have it die under a command, after the commit or before the command has come.
+
+        Args:
+            client: sends it.
+            command: it.
+            committed: the answer is lost, not the command.
+            at: what the leader is sent then, where the proxy has questions before that.
+        """
+        self._committed, self._at = committed, at
+        await client.send(command)
+        with trio.fail_after(60):
+            await self._came.wait()
+        self._proxy.change(term=2)
+        return await client.answer(command[0])
+
+
+@asynccontextmanager
+async def dying(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[tuple[Cluster, Dying]]:
+    async with cluster(pair) as proxy:
+        proxy.log_tells = True
+        proxy.link = None
+        leader = Dying(proxy)
+        monkeypatch.setattr(proxy, "open_leader", leader.open_leader)
+        async with leader.running():
+            yield proxy, leader
+
+
+async def fill(proxy: Cluster) -> None:
+    """The same table each time, which the proxy has heard of."""
+    primary = proxy.pair.primary
+    primary.execute(
+        "CREATE OR REPLACE TABLE demo.n (id INT UNSIGNED AUTO_INCREMENT PRIMARY KEY, v VARCHAR(9) UNIQUE)",
+        "INSERT INTO demo.n (v) VALUES ('a'), ('b'), ('c')",
+    )
+    [(position,)] = primary.execute("SELECT @@gtid_binlog_pos")
+    with trio.fail_after(60):
+        while proxy.views.progress.committed_sequence < int(position.rpartition("-")[2]):
+            await trio.sleep(0.002)
+
+
+def content(proxy: Cluster) -> Sequence[Any]:
+    return proxy.pair.primary.execute("SELECT * FROM demo.n ORDER BY id")
+
+
+def told(answer: list[bytes], client: RawClient) -> tuple[int, int, int]:
+    """Rows, insert id, and whether a transaction is open."""
+    assert answer[0][0] == 0, parse_error(answer[0])
+    ok = parse_ok(answer[0], client.connection.capabilities)
+    return ok.affected_rows, ok.last_insert_id, ok.status & 3

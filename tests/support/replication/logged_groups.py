@@ -1,0 +1,67 @@
+"""Groups of made-up events in a log, for tests of whatever reads them back."""
+
+import struct
+
+from tests.support.replication.memory_log import MemoryLog
+from wolfscale.mysql.binlog.format import BinlogFormat
+from wolfscale.mysql.binlog.groups import GroupAssembler
+from wolfscale.mysql.binlog.header import build_event
+from wolfscale.replication.log.fragments import encode_fragment, fragment_of
+
+FORMAT = BinlogFormat(server_version="10.11.19-MariaDB-log")
+
+
+def events(
+    sequence: int, *sizes: int, plain: bool = True, server_id: int = 7, thread: int | None = None
+) -> list[bytes]:
+    """A group: its Gtid event, row events of these sizes, and its end; as of 11.5 if it names a thread.
+
+    One that is not plain is a definition without row events, else a change in a table without transactions.
+    """
+    flags2 = 0x0C if plain else 0x08 if sizes else 0x29
+    more = bytes(6) if thread is None else struct.pack("<BIx", 0x10, thread)
+    gtid = build_event(
+        162, struct.pack("<QIB", sequence, 0, flags2) + more, server_id=server_id, timestamp=sequence
+    )
+    rows = [build_event(23, bytes((sequence & 0xFF,)) * size, server_id=server_id) for size in sizes]
+    if plain:
+        end = build_event(16, struct.pack("<Q", 1), server_id=server_id, end_position=sequence * 100)
+    else:
+        sql = (
+            struct.pack("<IIBHH", 1, 0, 1, 0, 0)
+            + b"t\0"
+            + (b"COMMIT" if sizes else b"CREATE TABLE a (i INT)")
+        )
+        end = build_event(2, sql, server_id=server_id, end_position=sequence * 100)
+    return [gtid, *rows, end]
+
+
+def fragments(
+    sequence: int,
+    *sizes: int,
+    plain: bool = True,
+    server_id: int = 7,
+    slice_bytes: int = 1 << 20,
+    binlog_format: BinlogFormat = FORMAT,
+    thread: int | None = None,
+) -> list[bytes]:
+    """The entries' data of a group."""
+    assembler = GroupAssembler(slice_bytes=slice_bytes, file="bin.000001")
+    slices = []
+    for event in events(sequence, *sizes, plain=plain, server_id=server_id, thread=thread):
+        if len(event) < 1 << 20:
+            slices += assembler.receive(event)
+            continue
+        slices += assembler.receive(event[:1000], first=True, last=False)
+        slices += assembler.receive(event[1000:], first=False, last=True)
+    return [encode_fragment(fragment_of(piece, binlog_format)) for piece in slices]
+
+
+def append_group(
+    log: MemoryLog, sequence: int, *sizes: int, term: int = 7, plain: bool = True, thread: int | None = None
+) -> int:
+    """Append a whole group and return the index of its last fragment."""
+    index = 0
+    for data in fragments(sequence, *sizes, plain=plain, server_id=term, thread=thread):
+        index = log.append(data, term=term)
+    return index
