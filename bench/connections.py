@@ -12,8 +12,8 @@ from bench.sysbench import DATABASE, HOST, PASSWORD, USER, Endpoint
 from bench.systems import Systems, leader_and_follower, proxies
 from wolfscale.demo.cluster import DemoCluster, Part
 from wolfscale.demo.processes import resident_bytes
+from wolfscale.host.process import allow_open_files
 from wolfscale.mysql.client import Connection
-from wolfscale.open_files import allow_open_files
 
 READ = "SELECT k FROM sbtest1 WHERE id = 1"
 WRITE = "UPDATE sbtest1 SET k = k + 1 WHERE id = 1"

@@ -5,8 +5,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from wolfscale.api.access import AccessPolicy, Asked, Granted, Preflight, Refused, decide
-from wolfscale.api.origins import FORWARDING_HEADERS
-from wolfscale.api.scopes import RULES, Scope, needed_scope, rule_of
+from wolfscale.api.serving.origins import FORWARDING_HEADERS
+from wolfscale.api.serving.scopes import RULES, Scope, needed_scope, rule_of
 from wolfscale.api.tokens import Token, TokenList
 
 REMOTE = "192.168.1.20"

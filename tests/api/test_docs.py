@@ -7,8 +7,8 @@ import pytest
 
 from tests.api.api_serving import Source, exchange, serving
 from wolfscale.api.app import build_app
-from wolfscale.api.scopes import needed_scope
 from wolfscale.api.services import Services
+from wolfscale.api.serving.scopes import needed_scope
 
 DOCUMENT: dict[str, Any] = build_app(Services(status=Source())).openapi()
 OPERATIONS = [

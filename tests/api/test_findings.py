@@ -20,7 +20,7 @@ from wolfscale.api.models import (
     NodeStatus,
     RaftRole,
 )
-from wolfscale.node.links import LOSES_PACKETS
+from wolfscale.node.peers.links import LOSES_PACKETS
 
 NOW = 1_000_000.0
 DAY = 86400.0

@@ -12,16 +12,17 @@ from starlette.routing import Route
 
 from tests.api.api_serving import Source, connect, exchange, is_closed, read_answer, serving
 from tests.support.statuses import node
-from wolfscale.api import connection, gate, server
+from wolfscale.api import server
 from wolfscale.api.access import AccessPolicy
 from wolfscale.api.app import ROUTERS, build_app
 from wolfscale.api.client import Access, ask, fetch_status
 from wolfscale.api.errors import ApiBindError, NodeUnreachableError, TokenRefusedError
-from wolfscale.api.scopes import Scope, rule_of
 from wolfscale.api.server import ServerOptions, bind_http, serve_http
 from wolfscale.api.services import Services
+from wolfscale.api.serving import connection, gate
+from wolfscale.api.serving.scopes import Scope, rule_of
 from wolfscale.api.tokens import Token, TokenList
-from wolfscale.certificates import ServerCertificate, context_from_files
+from wolfscale.security.certificates import ServerCertificate, context_from_files
 
 READ, WRITE = "read-token-0123456789", "write-token-0123456789"
 LOCKED = ServerOptions(
@@ -66,7 +67,9 @@ def test_every_route_has_a_rule() -> None:
     for route in routes:
         assert isinstance(route, Route)
         for method in route.methods or {"GET"}:
-            assert rule_of(method, route.path) is not None, f"{method} {route.path}: write a row in scopes.py"
+            assert rule_of(method, route.path) is not None, (
+                f"{method} {route.path}: write a row in serving/scopes.py"
+            )
             seen.add(route.path)
     assert {"/", "/health", "/status", "/openapi.json"} <= seen
 

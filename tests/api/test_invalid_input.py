@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 from pydantic import BaseModel, TypeAdapter, ValidationError
 
-from wolfscale.api.invalid_input import describe
-from wolfscale.api.query_models import QueryRequest
-from wolfscale.api.write_models import BatchRequest, InsertRequest, UpdateRequest
+from wolfscale.api.data.query_models import QueryRequest
+from wolfscale.api.data.write_models import BatchRequest, InsertRequest, UpdateRequest
+from wolfscale.api.problems import describe
 
 
 @pytest.mark.parametrize(

@@ -9,9 +9,9 @@ from prometheus_client import CollectorRegistry, Counter
 
 from tests.support.statuses import node
 from wolfscale.api.client import Access, ask
-from wolfscale.api.requests import CountedRequests, RequestCounts
 from wolfscale.api.server import bind_http, serve_http
 from wolfscale.api.services import Services
+from wolfscale.api.serving.requests import CountedRequests, RequestCounts
 
 
 class Source:

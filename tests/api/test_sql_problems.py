@@ -2,8 +2,8 @@
 
 import pytest
 
-from wolfscale.api.sql_problems import field_of, problem_of
-from wolfscale.api.tables import Holds, Table, TableColumn, UniqueKey
+from wolfscale.api.data.sql_problems import field_of, problem_of
+from wolfscale.api.data.tables import Holds, Table, TableColumn, UniqueKey
 from wolfscale.mysql.errors import ServerError
 
 TABLE = Table(

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from wolfscale.api.errors import TokenFileError
-from wolfscale.api.scopes import Scope
+from wolfscale.api.serving.scopes import Scope
 from wolfscale.api.tokens import Token, TokenFile, TokenList, made_tokens, read_tokens, write_tokens
 
 SECRET = b"a secret of some length"

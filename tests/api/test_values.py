@@ -12,9 +12,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wolfscale.api.json_body import parse_json
-from wolfscale.api.tables import Holds, TableColumn
-from wolfscale.api.values import (
+from wolfscale.api.data.tables import Holds, TableColumn
+from wolfscale.api.data.values import (
     ValueRefused,
     encoding,
     free_parameter,
@@ -22,6 +21,7 @@ from wolfscale.api.values import (
     to_parameter,
     type_name,
 )
+from wolfscale.api.serving.json_body import parse_json
 from wolfscale.mysql.binary import UNSIGNED_FLAG, build_parameters
 from wolfscale.mysql.constants import BINARY_COLLATION, UTF8MB4_GENERAL_CI, ColumnType
 from wolfscale.mysql.results import Column

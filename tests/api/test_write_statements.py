@@ -6,16 +6,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wolfscale.api.problems import Problem
-from wolfscale.api.tables import Holds, Table, TableColumn, UniqueKey, build_table
-from wolfscale.api.write_models import Delete, Insert, Update
-from wolfscale.api.write_statements import (
+from wolfscale.api.data.tables import Holds, Table, TableColumn, UniqueKey, build_table
+from wolfscale.api.data.write_models import Delete, Insert, Update
+from wolfscale.api.data.write_statements import (
     delete_statement,
     insert_statement,
     missing_key,
     refuse_system_schema,
     update_statement,
 )
+from wolfscale.api.problems import Problem
 from wolfscale.mysql.binary import Value
 from wolfscale.mysql.results import Column
 

@@ -9,13 +9,13 @@ import pytest
 import trio
 
 from tests.support.mariadb import ScratchMariaDB
-from wolfscale.api import idempotency
-from wolfscale.api.defining import define
-from wolfscale.api.gateway import LeaderSession, NoLeaderError, SqlGateway
-from wolfscale.api.idempotency import RetryKey, retry_key
+from wolfscale.api.data import idempotency
+from wolfscale.api.data.ddl import define
+from wolfscale.api.data.gateway import LeaderSession, NoLeaderError, SqlGateway
+from wolfscale.api.data.idempotency import RetryKey, retry_key
+from wolfscale.api.data.write_models import DdlRequest, Delete, Insert, Update
+from wolfscale.api.data.writing import Placed, Writer, Written
 from wolfscale.api.problems import Problem
-from wolfscale.api.write_models import DdlRequest, Delete, Insert, Update
-from wolfscale.api.writing import Placed, Writer, Written
 from wolfscale.mysql.client import Connection, Result
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.proxy.rules.summary import StatementSummary, summarize

@@ -48,7 +48,7 @@ def test_process_may_open_what_it_needs_where_the_system_lets_it() -> None:
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     wanted = 2000 if hard == resource.RLIM_INFINITY else min(2000, hard)
     program = (
-        "import resource; from wolfscale.open_files import allow_open_files; "
+        "import resource; from wolfscale.host.process import allow_open_files; "
         "limit = resource.RLIMIT_NOFILE; resource.setrlimit(limit, (256, resource.getrlimit(limit)[1])); "
         "print(allow_open_files(2000), resource.getrlimit(limit)[0], allow_open_files(100))"
     )

@@ -8,8 +8,8 @@ import pytest
 
 from wolfscale.app.proxies.client_tls import client_tls, prepare
 from wolfscale.app.proxies.tls_settings import tls_options
-from wolfscale.certificates import AUTHORITY_FILE, CertificateUnusable, ServerCertificate
 from wolfscale.config import Config, parse
+from wolfscale.security.certificates import AUTHORITY_FILE, CertificateUnusable, ServerCertificate
 
 SECRET = b"a secret of sixteen"
 

@@ -8,7 +8,7 @@ import pytest
 import trio
 import trio.testing
 
-from wolfscale.app.standalone_proxy.followed_control import FollowedControl
+from wolfscale.app.standalone_proxy.followed_cluster import FollowedControl
 from wolfscale.proxy.cluster.control_stream import serve_control
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from wolfscale.app.node.founding import FoundedBefore, check_not_founded_before
-from wolfscale.node.identity import IDENTITY_FILE
+from wolfscale.app.node.bootstrap import FoundedBefore, check_not_founded_before
+from wolfscale.node.membership.identity import IDENTITY_FILE
 from wolfscale.replication.recovery.node_record import RECORD_FILE
 
 

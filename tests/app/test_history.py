@@ -2,7 +2,7 @@
 
 import sys
 
-from wolfscale.app.observation.history import KEPT_SAMPLES, NAMES, Samples
+from wolfscale.app.observation.recorder import KEPT_SAMPLES, NAMES, Samples
 
 
 def test_samples_come_back_in_order_with_gaps_as_unknown() -> None:

@@ -9,11 +9,11 @@ import pytest
 
 from wolfscale import logs
 from wolfscale.api.errors import TokenFileError
-from wolfscale.api.scopes import Scope
+from wolfscale.api.serving.scopes import Scope
 from wolfscale.api.tokens import read_tokens
 from wolfscale.app.http.access import http_options, own_names
-from wolfscale.certificates import AUTHORITY_FILE, CertificateUnusable, ServerCertificate
 from wolfscale.config import Config, parse
+from wolfscale.security.certificates import AUTHORITY_FILE, CertificateUnusable, ServerCertificate
 
 SECRET = b"the secret of this cluster"
 

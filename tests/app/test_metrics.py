@@ -16,11 +16,11 @@ from prometheus_client.parser import text_string_to_metric_families
 from tests.support.paths import ROOT
 from tests.support.statuses import node
 from wolfscale.api.models import ProxyStatus
-from wolfscale.api.requests import RequestCounts
+from wolfscale.api.serving.requests import RequestCounts
 from wolfscale.app.observation.metrics import database, process, proxy, raft, replication
-from wolfscale.app.observation.metrics.collector import registry_of
 from wolfscale.app.observation.metrics.metric import Kind, Metric, Sample
 from wolfscale.app.observation.metrics.page import alert_rules, metrics_page
+from wolfscale.app.observation.metrics.registry import registry_of
 from wolfscale.app.observation.metrics.table import METRICS
 from wolfscale.histogram import Histogram
 from wolfscale.proxy.statistics import Statistics

@@ -11,11 +11,11 @@ import trio
 
 from wolfscale.app.proxies.session_relay import relay_session
 from wolfscale.net.reactor import EventLoop
+from wolfscale.net.shared_link import SharedLink
+from wolfscale.net.streams import NonblockingStream, over_tls
 from wolfscale.node import Credentials
-from wolfscale.node.shared_link import SharedLink
-from wolfscale.node.tls import HOSTNAME
+from wolfscale.node.peers.tls import HOSTNAME
 from wolfscale.proxy.cluster.confirmed_socket import Heads
-from wolfscale.sockets import NonblockingStream, over_tls
 
 HEADER = b"PROXY TCP4 192.0.2.1 192.0.2.2 1 2\r\n"
 MEGABYTES = bytes(range(251)) * 20_000

@@ -23,12 +23,12 @@ import trio
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
 from tests.support.paths import ROOT
-from wolfscale.api.scopes import Scope
+from wolfscale.api.serving.scopes import Scope
 from wolfscale.api.tokens import FILE_NAME, read_tokens
-from wolfscale.certificates import AUTHORITY_FILE
 from wolfscale.config import advertised_address, parse_address
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.demo.processes import resident_bytes
+from wolfscale.security.certificates import AUTHORITY_FILE
 
 pytestmark = pytest.mark.cluster
 

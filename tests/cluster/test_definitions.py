@@ -10,7 +10,7 @@ import trio
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.under_test import ClusterUnderTest
 from wolfscale.demo.cluster import Part
-from wolfscale.replication.lifecycle.definition_pace import MOST_WAITING
+from wolfscale.replication.lifecycle.ddl_throttle import MOST_WAITING
 
 pytestmark = pytest.mark.cluster
 

@@ -8,10 +8,10 @@ import trio
 from tests.compat.compat_addresses import Address, Addresses
 from tests.support.mariadb import ScratchMariaDB, scratch_directory
 from wolfscale.app.node.database_access import admin_connection_info
-from wolfscale.certificates import AUTHORITY_FILE
 from wolfscale.demo.accounts import account_statements, database_statement
 from wolfscale.demo.cluster import DemoCluster
 from wolfscale.demo.plan import ClusterPlan
+from wolfscale.security.certificates import AUTHORITY_FILE
 
 SCHEMAS = ("test", "test_schema")
 # What a managed server is told beyond its defaults and a client can see.

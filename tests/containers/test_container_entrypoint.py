@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from wolfscale.app.node.founding import note_path
+from wolfscale.app.node.bootstrap import note_path
 from wolfscale.config import load
 from wolfscale.container.entrypoint import Layout, prepare
 from wolfscale.container.errors import ContainerError
 from wolfscale.errors import WolfScaleError
-from wolfscale.node.identity import new_identity
+from wolfscale.node.membership.identity import new_identity
 
 PATIENCE_SECONDS = 60
 

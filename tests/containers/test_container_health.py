@@ -11,8 +11,8 @@ from typing import ClassVar
 
 import pytest
 
-from wolfscale.certificates import ServerCertificate
 from wolfscale.container.health import check, main
+from wolfscale.security.certificates import ServerCertificate
 
 
 class Node(BaseHTTPRequestHandler):

@@ -12,9 +12,9 @@ from tests.support.browser.chromium import Chromium, Page
 from wolfscale.api.access import AccessPolicy
 from wolfscale.api.app import build_app
 from wolfscale.api.models import NodeStatus
-from wolfscale.api.scopes import Scope
 from wolfscale.api.server import ServerOptions, bind_http, serve_http
 from wolfscale.api.services import Services
+from wolfscale.api.serving.scopes import Scope
 from wolfscale.api.tokens import Token, TokenList
 
 pytestmark = pytest.mark.browser

@@ -13,11 +13,17 @@ import pytest
 
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.paths import ROOT
-from wolfscale.api.query_models import QueryRequest
+from wolfscale.api.data.query_models import QueryRequest
+from wolfscale.api.data.write_models import (
+    BatchRequest,
+    DdlRequest,
+    DeleteRequest,
+    InsertRequest,
+    UpdateRequest,
+)
 from wolfscale.api.routes.leader import LeaderRequest
 from wolfscale.api.routes.members import RemovalRequest
-from wolfscale.api.scopes import RULES, Scope
-from wolfscale.api.write_models import BatchRequest, DdlRequest, DeleteRequest, InsertRequest, UpdateRequest
+from wolfscale.api.serving.scopes import RULES, Scope
 from wolfscale.app.observation.metrics.metric import Kind
 from wolfscale.app.observation.metrics.table import METRICS
 from wolfscale.cli.commands import COMMANDS, build_command

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from wolfscale import durability
-from wolfscale.durability import create_file, replace_file
+from wolfscale.host import durability
+from wolfscale.host.durability import create_file, replace_file
 
 
 def test_replaced_file_has_the_new_content_and_exactly_the_mode(tmp_path: Path) -> None:

@@ -8,9 +8,9 @@ import pytest
 import trio
 
 from tests.support.lost_packets import lose_packets
-from wolfscale import silent_machines
-from wolfscale.silent_machines import end_if_silent
-from wolfscale.sockets import NonblockingStream
+from wolfscale.net import dead_peers
+from wolfscale.net.dead_peers import end_if_silent
+from wolfscale.net.streams import NonblockingStream
 
 PATIENCE = 60.0
 _ESTABLISHED = b"\1"
@@ -25,7 +25,7 @@ def tcp_pair() -> tuple[NonblockingStream, socket.socket]:
 
 
 async def test_connection_to_a_lost_machine_ends(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(silent_machines, "SILENT_MS", 100)
+    monkeypatch.setattr(dead_peers, "SILENT_MS", 100)
     stream, far = tcp_pair()
     with far, trio.fail_after(PATIENCE):
         async with stream, trio.open_nursery() as nursery:
@@ -46,7 +46,7 @@ async def test_connection_to_a_lost_machine_ends(monkeypatch: pytest.MonkeyPatch
 async def test_connection_to_a_reader_that_was_lost_while_it_paused_ends(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(silent_machines, "SILENT_MS", 100)
+    monkeypatch.setattr(dead_peers, "SILENT_MS", 100)
     stream, far = tcp_pair()
     with far, trio.fail_after(PATIENCE):
         async with stream:
@@ -60,7 +60,7 @@ async def test_connection_to_a_reader_that_was_lost_while_it_paused_ends(
 
 
 async def test_connection_whose_reader_pauses_does_not_end(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(silent_machines, "SILENT_MS", 0)
+    monkeypatch.setattr(dead_peers, "SILENT_MS", 0)
     stream, far = tcp_pair()
     with far, trio.fail_after(PATIENCE):
         async with stream:

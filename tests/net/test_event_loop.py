@@ -12,10 +12,10 @@ import trio
 import trio.testing
 
 from wolfscale.net.reactor import EVENTS, EventLoop
-from wolfscale.node import disk_thread
-from wolfscale.node.disk_thread import DiskThread
+from wolfscale.node.storage import disk_thread
+from wolfscale.node.storage.disk_thread import DiskThread
 from wolfscale.proxy.cluster.view import Views
-from wolfscale.proxy.relay.engine import Engine
+from wolfscale.proxy.relay.relay import Engine
 
 PATIENCE_SECONDS = 60
 

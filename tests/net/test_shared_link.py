@@ -10,10 +10,10 @@ import trio.testing
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wolfscale.channels import PIECE_BYTES, WINDOW_BYTES
+from wolfscale.net.channels import PIECE_BYTES, WINDOW_BYTES
 from wolfscale.net.reactor import EventLoop
-from wolfscale.node.shared_link import SharedLink
-from wolfscale.sockets import NonblockingStream
+from wolfscale.net.shared_link import SharedLink
+from wolfscale.net.streams import NonblockingStream
 
 LIMIT_SECONDS = 60
 

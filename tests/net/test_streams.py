@@ -11,10 +11,10 @@ import pytest
 import trio
 import trio.testing
 
+from wolfscale.net.streams import NonblockingStream, open_unix_stream, over_tls, start_tls
+from wolfscale.net.tls import TlsSocket
 from wolfscale.node import Credentials
-from wolfscale.node.tls import HOSTNAME
-from wolfscale.sockets import NonblockingStream, open_unix_stream, over_tls, start_tls
-from wolfscale.tls_socket import TlsSocket
+from wolfscale.node.peers.tls import HOSTNAME
 
 
 def pair() -> tuple[NonblockingStream, NonblockingStream]:

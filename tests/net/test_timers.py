@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from wolfscale.beat import sleep_a_beat
+from wolfscale.net.timers import sleep_a_beat
 
 
 @pytest.mark.autojump

@@ -9,8 +9,8 @@ from unittest.mock import patch
 import trio
 
 from wolfscale.node import ClusterSecret, Node, NodeOptions
-from wolfscale.node.handed_out import Persistable
-from wolfscale.node.storage import RaftStorage
+from wolfscale.node.storage.handed_out import Persistable
+from wolfscale.node.storage.raft_storage import RaftStorage
 from wolfscale.raft.types import Index, Suffrage
 from wolfscale.wal import WalOptions
 

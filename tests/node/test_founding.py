@@ -10,10 +10,10 @@ import trio
 
 from tests.node.node_cluster import Cluster, Running, cluster, committed_everywhere, propose
 from tests.support.mariadb import free_port
-from wolfscale.app.node.founding import creates_first_data
+from wolfscale.app.node.bootstrap import creates_first_data
 from wolfscale.node import BootstrapRefused
-from wolfscale.node.admission import JOIN, JoinAnswer, JoinRequest, Standing
-from wolfscale.node.identity import load_or_create_identity, save_identity
+from wolfscale.node.membership.admission import JOIN, JoinAnswer, JoinRequest, Standing
+from wolfscale.node.membership.identity import load_or_create_identity, save_identity
 from wolfscale.node.node import Node
 from wolfscale.raft.types import Suffrage
 

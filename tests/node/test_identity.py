@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from wolfscale.node import CertificateFiles, ClusterSecret, Credentials, IdentityError, NodeError, options
-from wolfscale.node.identity import (
+from wolfscale.node.membership.identity import (
     load_or_create_identity,
     new_identity,
     save_identity,

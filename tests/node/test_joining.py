@@ -11,11 +11,12 @@ import trio
 
 from tests.node.node_cluster import PATIENCE, cluster, committed_everywhere, open_storage, propose
 from wolfscale.demo.plan import free_ports
-from wolfscale.node import BootstrapRefused, ClusterSecret, JoinRefused, NodeOptions, membership_keeper
-from wolfscale.node.admission import JoinAnswer, JoinRequest
-from wolfscale.node.identity import Identity, load_or_create_identity, save_identity
-from wolfscale.node.join import Joiner
-from wolfscale.node.membership_keeper import MembershipKeeper
+from wolfscale.node import BootstrapRefused, ClusterSecret, JoinRefused, NodeOptions
+from wolfscale.node.membership import keeper as membership_keeper
+from wolfscale.node.membership.admission import JoinAnswer, JoinRequest
+from wolfscale.node.membership.identity import Identity, load_or_create_identity, save_identity
+from wolfscale.node.membership.join import Joiner
+from wolfscale.node.membership.keeper import MembershipKeeper
 from wolfscale.node.node import Node
 from wolfscale.raft.types import Suffrage
 

@@ -10,8 +10,8 @@ import trio
 from tests.node.node_cluster import SECRET, cluster
 from wolfscale.app.proxies import leader_links
 from wolfscale.app.proxies.leader_links import KIND, LOGIN_KIND, MAX_PIPELINED, LeaderLinks
+from wolfscale.net.shared_link import SharedLink
 from wolfscale.node import Dialer
-from wolfscale.node.shared_link import SharedLink
 from wolfscale.proxy.cluster.confirmed_socket import confirmed, heads_of
 from wolfscale.proxy.cluster.view import View
 

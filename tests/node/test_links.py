@@ -11,11 +11,12 @@ import trio
 
 from tests.node.node_cluster import PATIENCE, SECRET, cluster, committed_everywhere, propose
 from tests.support.lost_packets import lose_packets
-from wolfscale import silent_machines
-from wolfscale.node import Dialer, SecretMismatch, StreamRefused, Unreachable, dialer, reception
-from wolfscale.node.links import Links, RaftHello
+from wolfscale.net import dead_peers
+from wolfscale.net.streams import NonblockingStream
+from wolfscale.node import Dialer, SecretMismatch, StreamRefused, Unreachable
 from wolfscale.node.node import Node
-from wolfscale.sockets import NonblockingStream
+from wolfscale.node.peers import acceptor, dialer
+from wolfscale.node.peers.links import Links, RaftHello
 
 OPENS = pytest.mark.parametrize(
     "opens", [Dialer.open_stream, Dialer.open_nonblocking_stream], ids=["trio", "nonblocking"]
@@ -69,9 +70,9 @@ async def test_more_streams_at_once_than_a_node_proves_are_all_opened(tmp_path: 
 
         with trio.fail_after(PATIENCE):
             async with trio.open_nursery() as nursery:
-                for _ in range(2 * reception.MAX_HANDSHAKES):
+                for _ in range(2 * acceptor.MAX_HANDSHAKES):
                     nursery.start_soon(open_one)
-        assert served == [b"bye"] * 2 * reception.MAX_HANDSHAKES
+        assert served == [b"bye"] * 2 * acceptor.MAX_HANDSHAKES
 
 
 @pytest.mark.autojump
@@ -265,8 +266,8 @@ async def test_dialer_at_the_port_of_something_else_says_which_port_is_meant(ope
 async def test_half_open_connections_are_bounded_in_number_and_time(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(reception, "MAX_HANDSHAKES", 3)
-    monkeypatch.setattr(reception, "HANDSHAKE_TIMEOUT", 2.0)
+    monkeypatch.setattr(acceptor, "MAX_HANDSHAKES", 3)
+    monkeypatch.setattr(acceptor, "HANDSHAKE_TIMEOUT", 2.0)
     async with cluster(tmp_path) as nodes:
         one = await nodes.start("node-1", bootstrap=True)
         host, port = one.node.address.split(":")
@@ -375,7 +376,7 @@ async def test_status_tells_of_a_member_that_can_be_reached_and_gets_nothing(
 async def test_stream_to_a_machine_that_was_lost_meanwhile_ends(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(silent_machines, "SILENT_MS", 100)
+    monkeypatch.setattr(dead_peers, "SILENT_MS", 100)
     lost, ended = trio.Event(), trio.Event()
 
     async def answer(_kind: str, _header: bytes, stream: trio.abc.Stream) -> None:

@@ -8,13 +8,15 @@ import trio
 
 from tests.node.node_cluster import PATIENCE, cluster
 from tests.support.lost_packets import lose_packets
+from wolfscale.net import shared_link
+from wolfscale.net.dead_peers import is_silent
 from wolfscale.net.reactor import EventLoop
-from wolfscale.node import RpcUncertain, rpc, shared_link
-from wolfscale.node.leader_calls import AtTermEnd
+from wolfscale.net.shared_link import SharedLink
+from wolfscale.net.streams import NonblockingStream
+from wolfscale.node import RpcUncertain
 from wolfscale.node.node import Node
-from wolfscale.node.shared_link import SharedLink
-from wolfscale.silent_machines import is_silent
-from wolfscale.sockets import NonblockingStream
+from wolfscale.node.peers import rpc
+from wolfscale.node.peers.leader_calls import AtTermEnd
 
 FOREVER = 100 * PATIENCE
 

@@ -8,9 +8,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from wolfscale.net.frames import FrameBuffer, FrameError, build_frame, read_frame
-from wolfscale.node import mailboxes
-from wolfscale.node.hello import Hello, decode_answer, decode_hello, encode_answer, encode_hello
-from wolfscale.node.mailboxes import CHUNK_BYTES, MAX_BULK_BYTES, MAX_KEPT, Inbox, Outbox
+from wolfscale.node.peers import mailboxes
+from wolfscale.node.peers.hello import Hello, decode_answer, decode_hello, encode_answer, encode_hello
+from wolfscale.node.peers.mailboxes import CHUNK_BYTES, MAX_BULK_BYTES, MAX_KEPT, Inbox, Outbox
 from wolfscale.raft.errors import RaftError
 from wolfscale.raft.messages import Append, Heartbeat, Message
 from wolfscale.raft.types import Entry, EntryKind, Index, Term

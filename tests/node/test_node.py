@@ -9,7 +9,8 @@ import pytest
 import trio
 
 from tests.node.node_cluster import PATIENCE, cluster, committed_everywhere, propose
-from wolfscale.node import NodeStopped, RpcError, ready_writer
+from wolfscale.node import NodeStopped, RpcError
+from wolfscale.node.storage import ready_writer
 from wolfscale.raft.errors import LogCompacted, NotLeader, ProposalDropped
 from wolfscale.raft.types import Suffrage
 from wolfscale.replication.log.interface import EVENTS, ReplicatedLog

@@ -9,10 +9,10 @@ from pathlib import Path
 import trio
 
 from tests.node.node_cluster import PATIENCE, SECRET, Cluster, Running, cluster
-from wolfscale.app.proxies.handover import Handover
+from wolfscale.app.proxies.descriptor_passing import Handover
 from wolfscale.app.proxies.peer_sessions import serve_passed_on
 from wolfscale.node import Credentials, Dialer, Node
-from wolfscale.node.reception import Reception, StreamHandler
+from wolfscale.node.peers.acceptor import Reception, StreamHandler
 
 KIND = "confirmed-session"
 

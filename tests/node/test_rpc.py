@@ -16,7 +16,7 @@ from wolfscale.app.node.removal import Call
 from wolfscale.errors import WolfScaleError
 from wolfscale.node import RpcFailed, RpcUnavailable, RpcUncertain
 from wolfscale.node.node import Node
-from wolfscale.node.rpc import IDLE_TIMEOUT, RpcClient, RpcServer
+from wolfscale.node.peers.rpc import IDLE_TIMEOUT, RpcClient, RpcServer
 
 
 class Refusal(WolfScaleError):

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from tests.node.node_cluster import PATIENCE, cluster, committed_everywhere, propose
-from wolfscale.node.handed_out import Batch
-from wolfscale.node.measured_files import MeasuredFiles
 from wolfscale.node.statistics import DiskStatistics
-from wolfscale.node.storage import RaftStorage
+from wolfscale.node.storage.handed_out import Batch
+from wolfscale.node.storage.measured_files import MeasuredFiles
+from wolfscale.node.storage.raft_storage import RaftStorage
 from wolfscale.raft.types import Entry, EntryKind, Index, Term
 from wolfscale.wal import OsFiles
 

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 
 from tests.support.faulty_disk import Fault, FaultyDisk, PowerCut
 from wolfscale.errors import InvariantError
-from wolfscale.node.handed_out import Batch
-from wolfscale.node.storage import RaftStorage
+from wolfscale.node.storage.handed_out import Batch
+from wolfscale.node.storage.raft_storage import RaftStorage
 from wolfscale.raft.codec import encode_membership
 from wolfscale.raft.errors import LogCompacted
 from wolfscale.raft.types import (

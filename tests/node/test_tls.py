@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from wolfscale.node import CertificateFiles, Credentials, Dialer, Unreachable
-from wolfscale.node.tls import HOSTNAME
+from wolfscale.node.peers.tls import HOSTNAME
 
 
 async def shake_hands(client: ssl.SSLContext, server: ssl.SSLContext) -> str | None:

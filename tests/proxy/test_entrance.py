@@ -8,11 +8,11 @@ import pytest
 import trio
 
 from wolfscale import logs
+from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy import entrance
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.entrance import accept_clients
-from wolfscale.proxy.relay.engine import Engine
-from wolfscale.sockets import NonblockingStream
+from wolfscale.proxy.relay.relay import Engine
 
 
 class Full(socket.socket):

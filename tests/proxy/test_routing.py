@@ -4,8 +4,8 @@ import msgspec
 import pytest
 
 from tests.support.proxy.fast_path_session import PLAIN_READ, PLAIN_WRITE
-from wolfscale.proxy.cluster.bounds import Bounds
 from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
+from wolfscale.proxy.cluster.limits import Bounds
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.routing import Target, Wait, route
 from wolfscale.proxy.rules.statement import Kind, Statement

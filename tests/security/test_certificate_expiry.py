@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.dated_certificates import ENDS, certificate
-from wolfscale.certificate_expiry import Expiry, ExpiryWatch, expiries
+from wolfscale.security.expiry import Expiry, ExpiryWatch, expiries
 
 DAY = 86400.0
 

@@ -9,13 +9,13 @@ from cryptography.hazmat.primitives import serialization
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from wolfscale.certificates import (
+from wolfscale.security.certificates import (
     CertificateUnusable,
     GivenCertificate,
     ServerCertificate,
     context_from_files,
 )
-from wolfscale.keys import derived_key
+from wolfscale.security.keys import derived_key
 
 SECRET = b"the secret of this cluster"
 NAMES = ["LocalHost.", "db1.example.com", "127.0.0.1", "::1", "my_node"]

@@ -13,11 +13,11 @@ import trio
 from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection
+from wolfscale.net.streams import NonblockingStream
 from wolfscale.replication.log.fragments import decode_fragment, sequence_of
 from wolfscale.replication.log.interface import EVENTS
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.process import Server
-from wolfscale.sockets import NonblockingStream
 
 NOOP = 0
 """The kind of the entry that begins a leader's term."""

@@ -16,8 +16,8 @@ import subprocess
 import time
 from pathlib import Path
 
-from wolfscale.durability import sync_directory
 from wolfscale.errors import WolfScaleError
+from wolfscale.host.durability import sync_directory
 
 FS_IOC_SHUTDOWN = 0x8004587D
 """linux/fs.h: _IOR('X', 125, __u32)."""

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, Protocol
 
-from wolfscale.api.origins import (
+from wolfscale.api.serving.origins import (
     Headers,
     foreign_origin,
     is_foreign_fetch,
@@ -17,7 +17,7 @@ from wolfscale.api.origins import (
     is_known_host,
     is_loopback,
 )
-from wolfscale.api.scopes import Scope, is_safe, needed_scope
+from wolfscale.api.serving.scopes import Scope, is_safe, needed_scope
 
 CHALLENGE: Final = 'Bearer realm="WolfScale"'
 _ALLOWED_METHODS: Final = "GET, POST"

@@ -3,7 +3,6 @@
 from fastapi import FastAPI
 
 from wolfscale import __version__
-from wolfscale.api.openapi import describe_api
 from wolfscale.api.problems import ProblemBody, answer_problems
 from wolfscale.api.routes import (
     dashboard,
@@ -18,6 +17,7 @@ from wolfscale.api.routes import (
     writes,
 )
 from wolfscale.api.services import Services
+from wolfscale.api.serving.openapi import describe_api
 
 ROUTERS = (
     status.router,

@@ -6,7 +6,7 @@ from time import monotonic
 
 from wolfscale.api.health import MAX_LAG_SECONDS, RecentPast, why_no_writes_through
 from wolfscale.api.models import NodeStatus
-from wolfscale.beat import sleep_a_beat
+from wolfscale.net.timers import sleep_a_beat
 
 GRACE_SECONDS = 5.0
 """A failover or a switch-over takes less."""

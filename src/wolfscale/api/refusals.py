@@ -9,7 +9,7 @@ import trio
 from wolfscale import logs
 from wolfscale.api.access import Asked, Refused
 
-log = logs.logger(__name__)
+log = logs.logger("wolfscale.api.refusals")
 
 PAUSE_SECONDS: Final = 60.0
 _SHOWN: Final = 100

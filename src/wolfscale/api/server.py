@@ -13,11 +13,11 @@ from hypercorn.trio.worker_context import WorkerContext
 
 from wolfscale.api.access import AccessPolicy
 from wolfscale.api.app import build_app
-from wolfscale.api.connection import Connections
 from wolfscale.api.errors import ApiBindError
-from wolfscale.api.gate import DEFAULT_BODY_BYTES, HEADER_BYTES, Gate
-from wolfscale.api.requests import CountedRequests
 from wolfscale.api.services import Services
+from wolfscale.api.serving.connection import Connections
+from wolfscale.api.serving.gate import DEFAULT_BODY_BYTES, HEADER_BYTES, Gate
+from wolfscale.api.serving.requests import CountedRequests
 
 # Open requests are answered within this when the node stops.
 _GRACEFUL_SECONDS = 2.0

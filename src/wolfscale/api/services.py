@@ -6,11 +6,11 @@ from typing import Protocol
 from prometheus_client import CollectorRegistry
 
 from wolfscale.api.dashboard_models import Event, History
-from wolfscale.api.gateway import SqlGateway
+from wolfscale.api.data.gateway import SqlGateway
 from wolfscale.api.health_watch import HealthWatch
 from wolfscale.api.models import NodeStatus
 from wolfscale.api.removal import MemberRemover
-from wolfscale.api.requests import RequestCounts
+from wolfscale.api.serving.requests import RequestCounts
 from wolfscale.api.switching import LeaderSwitch
 
 

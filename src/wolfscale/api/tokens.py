@@ -18,12 +18,12 @@ from typing import Final
 
 from wolfscale import logs
 from wolfscale.api.errors import TokenFileError
-from wolfscale.api.scopes import Scope
-from wolfscale.durability import replace_file
-from wolfscale.keys import derived_key
-from wolfscale.typed_text import OtherEncoding, read_typed
+from wolfscale.api.serving.scopes import Scope
+from wolfscale.host.durability import replace_file
+from wolfscale.host.text_files import OtherEncoding, read_typed
+from wolfscale.security.keys import derived_key
 
-log = logs.logger(__name__)
+log = logs.logger("wolfscale.api.tokens")
 
 FILE_NAME: Final = "api-tokens"
 MINIMUM_CHARACTERS: Final = 16

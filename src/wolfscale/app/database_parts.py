@@ -6,9 +6,9 @@ from dataclasses import dataclass
 
 from wolfscale.app.http.api_account import USER as API_USER
 from wolfscale.app.node.announcement import Announcement
+from wolfscale.app.node.bootstrap import creates_first_data
 from wolfscale.app.node.cluster import NodeCluster
 from wolfscale.app.node.database import build_server
-from wolfscale.app.node.founding import creates_first_data
 from wolfscale.config import Config
 from wolfscale.mariadb_versions import is_newer
 from wolfscale.mysql.binlog.gtid import Gtid

@@ -12,19 +12,19 @@ from prometheus_client import CollectorRegistry
 
 from wolfscale import __version__, logs
 from wolfscale.api.models import ProxyStatus
-from wolfscale.api.requests import RequestCounts
 from wolfscale.api.server import ServerOptions, bind_http, serve_http
 from wolfscale.api.services import Services
+from wolfscale.api.serving.requests import RequestCounts
 from wolfscale.app.database_parts import DatabaseParts, build_database_parts
 from wolfscale.app.http.access import http_options
 from wolfscale.app.http.api_account import api_account, keep_account
 from wolfscale.app.http.gateway import Gateway
 from wolfscale.app.http.status import NodeStatusSource
 from wolfscale.app.node.announcement import Announcement
+from wolfscale.app.node.bootstrap import check_not_founded_before, keep_note
 from wolfscale.app.node.cluster import NodeCluster
 from wolfscale.app.node.database import allow_connections
 from wolfscale.app.node.database_access import keep_database_access
-from wolfscale.app.node.founding import check_not_founded_before, keep_note
 from wolfscale.app.node.identity import certificate_files, cluster_secret, lock_data_directory, node_account
 from wolfscale.app.node.ids import NodeIds, NodePlace
 from wolfscale.app.node.partitions import Partitions
@@ -37,20 +37,20 @@ from wolfscale.app.observation.metrics.registry import build_registry
 from wolfscale.app.observation.recorder import Recorder
 from wolfscale.app.peer_streams import PeerStreams
 from wolfscale.app.proxies.account_lookup import AccountLookup
+from wolfscale.app.proxies.descriptor_passing import Handover
 from wolfscale.app.proxies.global_settings import GlobalSettingCalls
-from wolfscale.app.proxies.handover import Handover
 from wolfscale.app.proxies.intent_calls import IntentCalls
-from wolfscale.app.proxies.node_questions import NodeQuestions
+from wolfscale.app.proxies.node_queries import NodeQuestions
 from wolfscale.app.proxies.peer_sessions import PeerSessions
 from wolfscale.app.proxies.session_calls import SessionCalls
 from wolfscale.app.proxies.views import ViewPublisher
 from wolfscale.app.proxies.workers import Workers, bind_clients
-from wolfscale.beat import sleep_a_beat
 from wolfscale.config import Config, parse_address
 from wolfscale.errors import WolfScaleError
+from wolfscale.net.timers import sleep_a_beat
 from wolfscale.node.node import Node
 from wolfscale.node.options import NodeOptions
-from wolfscale.node.storage import RaftStorage
+from wolfscale.node.storage.raft_storage import RaftStorage
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers, shared_memory
 from wolfscale.proxy.cluster.staleness import Staleness
@@ -76,7 +76,7 @@ def run(config: Config, *, bootstrap: bool, note: Path) -> int:
     Args:
         config: the node's configuration.
         bootstrap: whether it may found a cluster.
-        note: see `wolfscale.app.node.founding`.
+        note: see `wolfscale.app.node.bootstrap`.
 
     Raises:
         WolfScaleError: what kept it from running, or made it stop.

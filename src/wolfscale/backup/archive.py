@@ -12,7 +12,8 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from wolfscale.backup.errors import ArchiveUnusable
-from wolfscale.durability import sync_directory
+from wolfscale.host.durability import sync_directory
+from wolfscale.host.process import allow_open_files
 from wolfscale.mysql.binlog.dump import EventPart
 from wolfscale.mysql.binlog.events import build_gtid_list, parse_gtid_list
 from wolfscale.mysql.binlog.files import MAGIC, scan_file
@@ -20,7 +21,6 @@ from wolfscale.mysql.binlog.format import BinlogFormat, build_format_description
 from wolfscale.mysql.binlog.groups import GroupAssembler
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import HEADER_BYTES, EventType, parse_header
-from wolfscale.open_files import allow_open_files
 
 PREFIX: Final = "archive"
 FILE_BYTES: Final = 256 << 20

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from wolfscale.backup.errors import BackupNotWritten, BackupUnreadable
-from wolfscale.durability import sync_directory, sync_file
+from wolfscale.host.durability import sync_directory, sync_file
 
 STREAM: Final = "-"
 """What stands for standard output or input."""

@@ -11,7 +11,7 @@ import trio
 from wolfscale.backup.errors import ArchiveUnusable, RestoreRefused
 from wolfscale.backup.reader import BackupReader
 from wolfscale.backup.replay import Replay, Until, replay
-from wolfscale.durability import sync_directory
+from wolfscale.host.durability import sync_directory
 from wolfscale.mariadb_versions import is_newer, series_name
 from wolfscale.mysql.binlog.gtid import parse_gtid
 from wolfscale.mysql.literals import identifier

@@ -10,7 +10,7 @@ from wolfscale.app.standalone_proxy.accounts import change_password, create_acco
 from wolfscale.cli.as_owner import read_with_secret, run_as_owner
 from wolfscale.cli.configuration import ConfigOption
 from wolfscale.cli.exits import CommandError, Exit
-from wolfscale.typed_text import OtherEncoding, decode_typed
+from wolfscale.host.text_files import OtherEncoding, decode_typed
 
 command = typer.Typer(
     help="Create an account for clients, or change its password.",

@@ -29,7 +29,7 @@ from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, EventType, parse_heade
 from wolfscale.mysql.binlog.log_request import LogRequest
 from wolfscale.mysql.binlog.rows import changed_rows
 from wolfscale.mysql.errors import ServerError
-from wolfscale.node.dialer import Dialer
+from wolfscale.node.peers.dialer import Dialer
 from wolfscale.replication.mariadb.schema import SCHEMA
 
 log = logs.logger("wolfscale.cli.archive")

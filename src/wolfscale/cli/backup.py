@@ -17,7 +17,7 @@ from wolfscale.cli.configuration import ConfigOption, read
 from wolfscale.cli.default_command import DefaultCommandGroup
 from wolfscale.cli.exits import CommandError, Exit
 from wolfscale.cli.transfer import Progress, shown_size
-from wolfscale.open_files import allow_open_files
+from wolfscale.host.process import allow_open_files
 
 _OPEN_FILES = 1_000_000
 """mariadb-backup has every table open."""

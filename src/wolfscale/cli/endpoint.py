@@ -22,7 +22,7 @@ from wolfscale.api.switching import ClusterChangeFailed
 from wolfscale.cli.configuration import as_command_error
 from wolfscale.cli.exits import CommandError, Exit
 from wolfscale.config import Address, Config, ConfigError, find_config, load, parse_address
-from wolfscale.typed_text import OtherEncoding, read_typed
+from wolfscale.host.text_files import OtherEncoding, read_typed
 
 _Answer = TypeVar("_Answer")
 

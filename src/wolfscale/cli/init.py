@@ -10,7 +10,7 @@ from wolfscale.cli.draft import Draft, Key, default_node_id, parsed_setting
 from wolfscale.cli.exits import CommandError, Exit
 from wolfscale.cli.questions import ask_all, found_server
 from wolfscale.config import ConfigError, find_config, parse_address
-from wolfscale.durability import create_file, replace_file
+from wolfscale.host.durability import create_file, replace_file
 
 _CONFIG_MODE = 0o644
 _PRIVATE_MODE = 0o600

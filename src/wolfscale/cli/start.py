@@ -8,7 +8,7 @@ import typer
 
 from wolfscale import logs
 from wolfscale.app.member import run
-from wolfscale.app.node.founding import note_path
+from wolfscale.app.node.bootstrap import note_path
 from wolfscale.app.node.removal import RemovedFromCluster
 from wolfscale.cli.configuration import ConfigOption, as_command_error, locate, read
 from wolfscale.cli.events import LogFormatOption, LogLevel, LogLevelOption, configure_logs

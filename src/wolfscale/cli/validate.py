@@ -9,16 +9,16 @@ import typer
 
 from wolfscale.app.node.database import build_external_server
 from wolfscale.app.node.identity import certificate_files, given_certificates, node_account
-from wolfscale.certificate_expiry import expiries, shown_time
-from wolfscale.certificates import GivenCertificate
 from wolfscale.cli.configuration import ConfigOption, locate, read
 from wolfscale.cli.exits import CommandError, Exit
 from wolfscale.config import Config, DatabaseMode
 from wolfscale.errors import WolfScaleError
-from wolfscale.node.tls import Credentials
+from wolfscale.node.peers.tls import Credentials
 from wolfscale.replication.mariadb.adoption import Obstacle
 from wolfscale.replication.recovery.node_record import RECORD_FILE, DataState, RecordStore
 from wolfscale.replication.server_errors import RecordDamaged
+from wolfscale.security.certificates import GivenCertificate
+from wolfscale.security.expiry import expiries, shown_time
 
 
 def command(config: ConfigOption = None) -> None:

@@ -9,8 +9,8 @@ from pathlib import Path
 from wolfscale.config.errors import SecretMissingError
 from wolfscale.config.expand import variable
 from wolfscale.config.models import MINIMUM_SECRET_CHARACTERS, Config
-from wolfscale.durability import create_file
-from wolfscale.typed_text import OtherEncoding, read_typed
+from wolfscale.host.durability import create_file
+from wolfscale.host.text_files import OtherEncoding, read_typed
 
 SECRET_VARIABLE = "WOLFSCALE_SECRET"
 

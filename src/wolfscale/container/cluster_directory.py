@@ -11,11 +11,11 @@ import sys
 import time
 from pathlib import Path
 
-from wolfscale.app.node.founding import begins_empty, note_path
+from wolfscale.app.node.bootstrap import begins_empty, note_path
 from wolfscale.config import Config, secret_path
 from wolfscale.container.errors import ContainerError
-from wolfscale.durability import create_file, replace_file
-from wolfscale.node.identity import IDENTITY_FILE
+from wolfscale.host.durability import create_file, replace_file
+from wolfscale.node.membership.identity import IDENTITY_FILE
 
 SECRET_FILE = "secret"
 _POLL_SECONDS = 0.2

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from wolfscale.app.node.founding import note_path
+from wolfscale.app.node.bootstrap import note_path
 from wolfscale.cli.commands import COMMANDS
 from wolfscale.config import Config, InvalidConfigError, load, parse, parse_address
 from wolfscale.container.cluster_directory import ClusterDirectory, may_found, unusable

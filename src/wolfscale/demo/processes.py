@@ -12,7 +12,7 @@ from typing import Protocol
 
 import trio
 
-from wolfscale.namespaces import sees_same_paths
+from wolfscale.host.process import sees_same_paths
 
 _SERVER_NAMES = frozenset({"mariadbd", "mysqld"})
 _NODE_VARIABLES = ("WOLFSCALE_CONFIG", "WOLFSCALE_SECRET")

@@ -6,23 +6,36 @@ import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 import trio
 
-from wolfscale.demo.cluster import DemoCluster
+from wolfscale.demo.cluster import DemoCluster, Reporter
 from wolfscale.demo.errors import StepFailedError
 from wolfscale.demo.plan import ClusterPlan
+from wolfscale.demo.servers import Row
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
-
-if TYPE_CHECKING:
-    from wolfscale.demo.tour import Tour
 
 _WAIT_SECONDS = 60.0
 _POLL_SECONDS = 0.1
 
 
-async def restore_dropped_table(tour: "Tour") -> str:
+class Guide(Protocol):
+    """These steps need this much of a `Tour`."""
+
+    @property
+    def cluster(self) -> DemoCluster:
+        """Return the cluster that is shown."""
+
+    @property
+    def say(self) -> Reporter:
+        """Return the function that prints a line."""
+
+    async def run(self, number: int, *statements: str) -> list[tuple[Row, ...]]:
+        """Run statements through a node, and return the rows of each."""
+
+
+async def restore_dropped_table(tour: Guide) -> str:
     """Back up, write on, drop a table, and restore all of it up to the transaction before."""
     cluster = tour.cluster
     leader = await cluster.wait_writable()

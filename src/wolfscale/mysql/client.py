@@ -32,7 +32,7 @@ from wolfscale.mysql.results import (
     parse_text_row,
 )
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.sockets import open_unix_stream
+from wolfscale.net.streams import open_unix_stream
 
 DEFAULT_CAPABILITIES = (
     Capability.MYSQL

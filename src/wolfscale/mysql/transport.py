@@ -7,7 +7,7 @@ import trio
 from wolfscale.mysql.constants import MAX_PACKET_PAYLOAD
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.mysql.framing import DEFAULT_MAX_PAYLOAD_BYTES, PacketReader, header, packet_count, pieces
-from wolfscale.sockets import NonblockingStream
+from wolfscale.net.streams import NonblockingStream
 
 RECEIVE_BYTES = 1 << 18
 

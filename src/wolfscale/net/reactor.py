@@ -19,7 +19,7 @@ import trio
 from trio._core import _run as trio_run
 
 from wolfscale import logs
-from wolfscale.channels import Channel, Handler
+from wolfscale.net.channels import Channel, Handler
 
 log = logs.logger("wolfscale.net.reactor")
 

@@ -9,7 +9,6 @@ Public: `Node`, `NodeOptions`, `NodeStatus`, `MemberStatus`, `Notice`, `Committe
 `Dialer`, `Credentials`, `CertificateFiles`, `ClusterSecret`, and the errors.
 """
 
-from wolfscale.node.dialer import Dialer, parse_address
 from wolfscale.node.errors import (
     BootstrapRefused,
     IdentityError,
@@ -25,13 +24,14 @@ from wolfscale.node.errors import (
     StreamRefused,
     Unreachable,
 )
-from wolfscale.node.identity import ClusterSecret
 from wolfscale.node.log import CommittedLog
+from wolfscale.node.membership.identity import ClusterSecret
 from wolfscale.node.node import Node
 from wolfscale.node.options import NodeOptions
+from wolfscale.node.peers.dialer import Dialer, parse_address
+from wolfscale.node.peers.tls import CertificateFiles, Credentials
 from wolfscale.node.status import MemberStatus, NodeStatus, Notice
-from wolfscale.node.storage import RaftStorage
-from wolfscale.node.tls import CertificateFiles, Credentials
+from wolfscale.node.storage.raft_storage import RaftStorage
 
 __all__ = [
     "BootstrapRefused",

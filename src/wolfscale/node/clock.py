@@ -4,7 +4,7 @@ import math
 
 from wolfscale import logs
 
-log = logs.logger(__name__)
+log = logs.logger("wolfscale.node.clock")
 
 MAX_TICKS_AT_ONCE = 2
 """A process that was stopped (SIGSTOP, swapping, a paused machine) must not find that an election

@@ -19,14 +19,12 @@ from wolfscale.changes import Changes
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.net.reactor import EventLoop
 from wolfscale.node.clock import Ticker
-from wolfscale.node.disk_thread import DiskThread
-from wolfscale.node.elections import Elections
 from wolfscale.node.errors import NodeStopped
-from wolfscale.node.handed_out import Batch
-from wolfscale.node.pending_commits import PendingCommits
-from wolfscale.node.ready_writer import ReadyWriter
-from wolfscale.node.statistics import RaftStatistics
-from wolfscale.node.storage import RaftStorage
+from wolfscale.node.statistics import Elections, PendingCommits, RaftStatistics
+from wolfscale.node.storage.disk_thread import DiskThread
+from wolfscale.node.storage.handed_out import Batch
+from wolfscale.node.storage.raft_storage import RaftStorage
+from wolfscale.node.storage.ready_writer import ReadyWriter
 from wolfscale.node.waiters import CommitWaiters, ReadWaiters
 from wolfscale.raft.core import Raft
 from wolfscale.raft.errors import RaftError

@@ -10,34 +10,33 @@ import trio
 from wolfscale import logs
 from wolfscale.changes import Changes
 from wolfscale.net.reactor import EventLoop
-from wolfscale.node.admission import PROMOTE, REMOVE, Admission, PromoteRequest, RemoveRequest
-from wolfscale.node.dialer import Dialer
 from wolfscale.node.driver import Driver
 from wolfscale.node.errors import NodeError, only_error
-from wolfscale.node.identity import Identity, load_or_create_identity, new_identity
-from wolfscale.node.leader_calls import AtTermEnd, LeaderCalls
-from wolfscale.node.links import Links
-from wolfscale.node.listener import Listener
 from wolfscale.node.log import CommittedLog
-from wolfscale.node.membership_keeper import MembershipKeeper
+from wolfscale.node.membership.admission import PROMOTE, REMOVE, Admission, PromoteRequest, RemoveRequest
+from wolfscale.node.membership.identity import Identity, load_or_create_identity, new_identity
+from wolfscale.node.membership.keeper import MembershipKeeper
 from wolfscale.node.options import (
     TICKS_PER_HEARTBEAT,
     NodeOptions,
     address_after_move,
     advertised_address,
 )
-from wolfscale.node.read_index import READ_INDEX, ReadIndex
-from wolfscale.node.reception import Reception, StreamAdmission, StreamHandler
-from wolfscale.node.rpc import RpcClient, RpcHandler, RpcServer
+from wolfscale.node.peers.acceptor import Reception, StreamAdmission, StreamHandler
+from wolfscale.node.peers.dialer import Dialer
+from wolfscale.node.peers.leader_calls import READ_INDEX, AtTermEnd, LeaderCalls, ReadIndex
+from wolfscale.node.peers.links import Links
+from wolfscale.node.peers.listener import Listener
+from wolfscale.node.peers.rpc import RpcClient, RpcHandler, RpcServer
+from wolfscale.node.peers.tls import Credentials
 from wolfscale.node.statistics import RaftStatistics
 from wolfscale.node.status import NodeStatus, Notice, build_status
-from wolfscale.node.storage import RaftStorage
-from wolfscale.node.tls import Credentials
+from wolfscale.node.storage.raft_storage import RaftStorage
 from wolfscale.raft.errors import NotLeader, TransferRefused
 from wolfscale.raft.messages import Message
 from wolfscale.raft.types import Index, Member, Membership, NodeId, RaftConfig, Role, Term
 
-log = logs.logger(__name__)
+log = logs.logger("wolfscale.node.node")
 
 REMOVED = "node.removed"
 """Tells a member that it may be none any more: it asks the others."""

@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-from wolfscale.node.dialer import format_address, parse_address
-from wolfscale.node.identity import ClusterSecret
-from wolfscale.node.tls import CertificateFiles
+from wolfscale.node.membership.identity import ClusterSecret
+from wolfscale.node.peers.dialer import format_address, parse_address
+from wolfscale.node.peers.tls import CertificateFiles
 from wolfscale.raft.types import Suffrage
 
 TICKS_PER_HEARTBEAT = 5

@@ -6,9 +6,9 @@ from dataclasses import dataclass
 import trio
 
 from wolfscale.node.driver import Driver
-from wolfscale.node.links import Links, LinkStatus
-from wolfscale.node.membership_keeper import MembershipKeeper
-from wolfscale.node.reception import Reception, ReceptionStatus
+from wolfscale.node.membership.keeper import MembershipKeeper
+from wolfscale.node.peers.acceptor import Reception, ReceptionStatus
+from wolfscale.node.peers.links import Links, LinkStatus
 from wolfscale.raft.types import Index, Member, NodeId, Role, Suffrage, Term
 
 

@@ -9,10 +9,10 @@ from select import EPOLLIN
 import trio
 
 from wolfscale import logs
-from wolfscale.proxy.relay.engine import Engine
-from wolfscale.sockets import NonblockingStream
+from wolfscale.net.streams import NonblockingStream
+from wolfscale.proxy.relay.relay import Engine
 
-log = logs.logger(__name__)
+log = logs.logger("wolfscale.proxy.entrance")
 
 RETRY_SECONDS = 0.1
 """Between two attempts while the system lets no connection be accepted."""

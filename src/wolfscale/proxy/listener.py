@@ -15,11 +15,12 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.results import build_error
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.proxy.backend.spare_connections import SpareConnections
+from wolfscale.net.streams import NonblockingStream
+from wolfscale.proxy.backend.pool import SpareConnections
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.backends import Backends
-from wolfscale.proxy.cluster.bounds import Bounds
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
+from wolfscale.proxy.cluster.limits import Bounds
 from wolfscale.proxy.entrance import accept_clients
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.execution.sequences import Sequences
@@ -28,19 +29,18 @@ from wolfscale.proxy.login.authentication import LogInRefused
 from wolfscale.proxy.login.client_tls import ClientTls
 from wolfscale.proxy.login.login import LoggedIn, relay_log_in
 from wolfscale.proxy.login.recent_accounts import RecentAccounts
-from wolfscale.proxy.relay.engine import Engine
+from wolfscale.proxy.relay.relay import Engine
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.session.assembly import Worker
 from wolfscale.proxy.session.client import Client
-from wolfscale.proxy.session.cutting import Cutting
 from wolfscale.proxy.session.held_connections import HeldConnections
 from wolfscale.proxy.session.idle import IdleSessions
 from wolfscale.proxy.session.ids import SessionIds, first_id
+from wolfscale.proxy.session.reaper import Cutting
 from wolfscale.proxy.session.session import Session
 from wolfscale.proxy.statistics import Statistics
-from wolfscale.sockets import NonblockingStream
 
-log = logs.logger(__name__)
+log = logs.logger("wolfscale.proxy.listener")
 
 MAX_SESSIONS = 2000
 DRAIN_LOOK_SECONDS = 0.02

@@ -8,8 +8,8 @@ from enum import Enum, auto
 
 import msgspec
 
-from wolfscale.proxy.cluster.bounds import Bounds
 from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
+from wolfscale.proxy.cluster.limits import Bounds
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.state.facts import SERIALIZABLE, RoutingFacts, Snapshot

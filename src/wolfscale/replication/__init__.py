@@ -10,14 +10,5 @@ every other node `feed` plays a primary for the MariaDB beside it and serves wha
 
 Each folder imports from those below it only:
 
-| folder | what it has |
-|---|---|
-| `lifecycle` | the one task that owns the server: who has the database now, and what comes next |
-| `feed` | log -> replica |
-| `recovery` | what a crash leaves, what of it is believed, and copies of a peer's data |
-| `mariadb` | one server: its process, its settings, its operations |
-| `capture`, `members` | primary -> log; what members tell each other of their databases |
-| `log` | the log's entries as event groups and positions |
-
 `errors` and `server_errors` have what can go wrong. Importing this package imports none of them.
 """

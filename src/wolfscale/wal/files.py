@@ -14,7 +14,7 @@ import os
 from pathlib import Path
 from typing import Protocol
 
-from wolfscale import durability
+from wolfscale.host import durability
 
 
 class File(Protocol):

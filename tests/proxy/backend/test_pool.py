@@ -12,7 +12,7 @@ from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, RawClient,
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.results import parse_error
-from wolfscale.proxy.backend import spare_connections
+from wolfscale.proxy.backend import pool
 from wolfscale.proxy.cluster.processes import SPARE
 from wolfscale.proxy.login import recent_accounts
 
@@ -24,7 +24,7 @@ STATE = "SELECT @a, @@time_zone, LAST_INSERT_ID(), DATABASE(), @@sql_mode, @@aut
 @pytest.fixture(autouse=True)
 def _nothing_left(servers: Pair, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.setattr(recent_accounts, "KEPT_SECONDS", 600.0)
-    monkeypatch.setattr(spare_connections, "LOCAL_SECONDS", 600.0)
+    monkeypatch.setattr(pool, "LOCAL_SECONDS", 600.0)
     yield
     servers.primary.execute("DELETE FROM demo.t WHERE id > 3", "DROP USER IF EXISTS other@'%'")
     servers.catch_up()

@@ -13,9 +13,9 @@ from tests.support.proxy.raw_client import RawClient, raw_client
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.results import parse_error
+from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend import remote_login
 from wolfscale.proxy.execution.leader_opening import LOGGING_IN
-from wolfscale.sockets import NonblockingStream
 
 pytestmark = pytest.mark.mariadb
 

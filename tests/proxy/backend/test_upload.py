@@ -17,8 +17,8 @@ from wolfscale.proxy.backend import upload as module
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.response import ClientGone
 from wolfscale.proxy.backend.upload import CommandTooLong, SeveralStatements, Upload
-from wolfscale.proxy.sql.condenser import Condenser
 from wolfscale.proxy.sql.lexer import LexerMode
+from wolfscale.proxy.sql.scanner import Condenser
 
 FULL = 100
 HEAD = 10

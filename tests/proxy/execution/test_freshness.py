@@ -10,11 +10,11 @@ import trio
 
 from tests.support.proxy.fast_path_session import PLAIN_READ
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
-from wolfscale.proxy.cluster.bounds import Bounds
 from wolfscale.proxy.cluster.consistency import SessionConsistency
+from wolfscale.proxy.cluster.limits import Bounds
 from wolfscale.proxy.cluster.view import View, Views
+from wolfscale.proxy.execution.executor import ReadAwaitingLeader, ReplicaAvailable
 from wolfscale.proxy.execution.freshness import Freshness
-from wolfscale.proxy.execution.waiting_read import ReadAwaitingLeader, ReplicaAvailable
 from wolfscale.proxy.execution.waits import Waits
 from wolfscale.proxy.routing import route, wait_for_replica
 from wolfscale.proxy.state.facts import RoutingFacts

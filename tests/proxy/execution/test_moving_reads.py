@@ -10,8 +10,8 @@ import pytest
 import trio
 
 from tests.support.proxy.pair import BOUNDS, Cluster, Pair, cluster, rows
-from wolfscale.proxy.cluster.bounds import Bounds
-from wolfscale.sockets import NonblockingStream
+from wolfscale.net.streams import NonblockingStream
+from wolfscale.proxy.cluster.limits import Bounds
 
 pytestmark = pytest.mark.mariadb
 

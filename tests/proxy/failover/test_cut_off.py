@@ -8,7 +8,7 @@ import trio
 from tests.support.proxy.pair import Pair, cluster
 from tests.support.proxy.raw_client import raw_client
 from wolfscale.mysql.results import parse_error, parse_ok
-from wolfscale.proxy.cluster.bounds import Bounds
+from wolfscale.proxy.cluster.limits import Bounds
 
 pytestmark = pytest.mark.mariadb
 

@@ -13,15 +13,15 @@ from pymysql.constants import CLIENT, SERVER_STATUS
 from tests.support.lost_packets import lose_packets
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, raw_client
-from wolfscale import silent_machines
 from wolfscale.mysql.buffer import lenenc_bytes
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.results import parse_error, parse_ok
+from wolfscale.net import dead_peers
+from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.connection import BackendConnection
-from wolfscale.proxy.cluster.bounds import Bounds
-from wolfscale.proxy.execution.answers import Answers
+from wolfscale.proxy.cluster.limits import Bounds
 from wolfscale.proxy.execution.connections import Connections
-from wolfscale.sockets import NonblockingStream
+from wolfscale.proxy.execution.responses import Answers
 
 pytestmark = pytest.mark.mariadb
 
@@ -918,7 +918,7 @@ async def test_node_that_leads_serves_reads_and_writes_on_one_connection(servers
 async def test_statement_on_its_way_to_a_lost_machine_is_answered_without_a_new_leader(
     servers: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(silent_machines, "SILENT_MS", 100)
+    monkeypatch.setattr(dead_peers, "SILENT_MS", 100)
     async with cluster(servers) as proxy, trio.open_nursery() as nursery:
         far_ends: list[trio.SocketStream] = []
 

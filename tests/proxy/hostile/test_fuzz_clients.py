@@ -20,7 +20,7 @@ from wolfscale.mysql.client import Connection
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost, ProtocolError, ServerError
 from wolfscale.mysql.framing import packet
-from wolfscale.proxy.session.process_lists import ProcessLists
+from wolfscale.proxy.session.admin.process_lists import ProcessLists
 
 pytestmark = pytest.mark.mariadb
 

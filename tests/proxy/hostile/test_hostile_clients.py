@@ -18,7 +18,7 @@ from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError
 from wolfscale.mysql.results import parse_error
 from wolfscale.proxy.backend import upload
-from wolfscale.proxy.cluster.bounds import Bounds
+from wolfscale.proxy.cluster.limits import Bounds
 
 pytestmark = pytest.mark.mariadb
 

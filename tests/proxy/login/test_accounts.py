@@ -14,8 +14,8 @@ import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
-from wolfscale.certificates import ServerCertificate
 from wolfscale.proxy.login.client_tls import ClientTls
+from wolfscale.security.certificates import ServerCertificate
 
 pytestmark = pytest.mark.mariadb
 

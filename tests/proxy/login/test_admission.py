@@ -12,7 +12,7 @@ import trio.testing
 from tests.support.proxy.pair import Pair, cluster, rows
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
-from wolfscale.proxy.cluster.bounds import Bounds
+from wolfscale.proxy.cluster.limits import Bounds
 from wolfscale.proxy.listener import Listener
 from wolfscale.proxy.login.admission import Admission
 

@@ -9,8 +9,8 @@ import pytest
 from tests.support.proxy.pair import BOUNDS, Pair, cluster, rows
 from wolfscale.proxy.cluster.accounts import Account
 from wolfscale.proxy.cluster.backends import Backends
-from wolfscale.proxy.login import answering_server
 from wolfscale.proxy.login import authentication as dialogue
+from wolfscale.proxy.login import login_server
 from wolfscale.proxy.login.authentication import find_accounts
 
 pytestmark = pytest.mark.mariadb
@@ -49,10 +49,10 @@ async def test_server_that_was_waited_for_in_vain_delays_no_further_log_in(
                 servers.replica.execute("STOP SLAVE SQL_THREAD")
                 try:
                     rows(connection, "INSERT INTO waited VALUES (1)")
-                    monkeypatch.setattr(answering_server, "BEHIND_SECONDS", 0.1)
+                    monkeypatch.setattr(login_server, "BEHIND_SECONDS", 0.1)
                     proxy.connect().close()
                     # It would wait longer than its client does.
-                    monkeypatch.setattr(answering_server, "BEHIND_SECONDS", 3600)
+                    monkeypatch.setattr(login_server, "BEHIND_SECONDS", 3600)
                     rows(connection, "INSERT INTO waited VALUES (2)")
                     with proxy.connect() as another:
                         assert rows(another, "SELECT COUNT(*) FROM waited") == [(2,)]

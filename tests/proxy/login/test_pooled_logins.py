@@ -18,9 +18,9 @@ from wolfscale.mysql.constants import Capability
 from wolfscale.mysql.handshake import HandshakeResponse, build_handshake_response, parse_greeting
 from wolfscale.mysql.results import Ok, parse_error, parse_ok
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.proxy.backend import spare_connections
+from wolfscale.net.streams import NonblockingStream
+from wolfscale.proxy.backend import pool
 from wolfscale.proxy.login import login, recent_accounts
-from wolfscale.sockets import NonblockingStream
 
 pytestmark = pytest.mark.mariadb
 
@@ -33,7 +33,7 @@ STATE = (
 @pytest.fixture(autouse=True)
 def _known_for_long(monkeypatch: pytest.MonkeyPatch, servers: Pair) -> Iterator[None]:
     monkeypatch.setattr(recent_accounts, "KEPT_SECONDS", 600.0)
-    monkeypatch.setattr(spare_connections, "LOCAL_SECONDS", 600.0)
+    monkeypatch.setattr(pool, "LOCAL_SECONDS", 600.0)
     yield
     servers.primary.execute("DROP USER IF EXISTS next@'%'")
     servers.catch_up()

@@ -16,9 +16,9 @@ from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import parse_error
+from wolfscale.net.streams import NonblockingStream, start_tls
 from wolfscale.node import Credentials
-from wolfscale.node.tls import HOSTNAME
-from wolfscale.sockets import NonblockingStream, start_tls
+from wolfscale.node.peers.tls import HOSTNAME
 
 pytestmark = pytest.mark.mariadb
 

@@ -15,16 +15,16 @@ import trio.testing
 from hypothesis import strategies as st
 
 from tests.support.proxy.fast_path_session import READ, WRITE, Following, following
-from wolfscale.channels import Handler
 from wolfscale.mysql.client import DEFAULT_CAPABILITIES
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import Column, Ok, build_ok, build_text_result
 from wolfscale.mysql.session_track import SessionChanges, build_session_changes
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.proxy.relay.engine import Arrival
-from wolfscale.proxy.relay.lane import Lane
-from wolfscale.sockets import NonblockingStream
+from wolfscale.net.channels import Handler
+from wolfscale.net.streams import NonblockingStream
+from wolfscale.proxy.relay.relay import Arrival
+from wolfscale.proxy.relay.relayed_session import Lane
 
 CAPABILITIES = int(DEFAULT_CAPABILITIES | Capability.SESSION_TRACK)
 EXAMPLES = 2000 if os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos" else 30

@@ -3,7 +3,7 @@
 import pytest
 
 from wolfscale.proxy.rules.classifier import Classifier
-from wolfscale.proxy.rules.long_text import classify, condensed
+from wolfscale.proxy.rules.long_statements import classify, condensed
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.sql.lexer import LexerMode
 

@@ -16,7 +16,7 @@ from wolfscale.mysql.client import Connection
 from wolfscale.mysql.commands import ChangeUser
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.results import parse_error, parse_ok
-from wolfscale.proxy.session import refresh
+from wolfscale.proxy.session import commands
 
 pytestmark = pytest.mark.mariadb
 both_roles = pytest.mark.parametrize("leads", [False, True], ids=["follower", "leader"])
@@ -348,19 +348,24 @@ async def test_refresh_is_what_flush_is_and_never_a_reset(servers: Pair, capabil
     servers.catch_up()
     async with cluster(servers) as proxy:
         async with raw_client(proxy, capabilities) as client:
-            for bits in (refresh.STATUS, refresh.TABLES | refresh.HOSTS | refresh.THREADS, refresh.GRANT, 0):
+            for bits in (
+                commands.STATUS,
+                commands.TABLES | commands.HOSTS | commands.THREADS,
+                commands.GRANT,
+                0,
+            ):
                 (ok,) = await client.command(bytes((Command.REFRESH, bits)))
                 assert parse_ok(ok, client.connection.capabilities).status & 2
             before = servers.primary.execute("SELECT @@gtid_binlog_state")
-            for bits in (refresh.MASTER, refresh.SLAVE, 0xFF):
+            for bits in (commands.MASTER, commands.SLAVE, 0xFF):
                 (error,) = await client.command(bytes((Command.REFRESH, bits)))
                 assert parse_error(error).errno == 1227
             assert servers.primary.execute("SELECT @@gtid_binlog_state") == before
-            await client.command(bytes((Command.REFRESH, refresh.GRANT)))
+            await client.command(bytes((Command.REFRESH, commands.GRANT)))
             servers.catch_up()
             assert servers.replica.execute("SELECT @@gtid_slave_pos") > before
         async with raw_client(proxy, capabilities, user="nopassword", password="") as client:
-            for bits in (refresh.TABLES, refresh.GRANT):
+            for bits in (commands.TABLES, commands.GRANT):
                 (error,) = await client.command(bytes((Command.REFRESH, bits)))
                 assert parse_error(error).errno == 1227
 

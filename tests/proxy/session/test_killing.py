@@ -11,8 +11,8 @@ import trio
 from pymysql.constants import CLIENT
 
 from tests.support.proxy.pair import Cluster, Pair, cluster, rows
-from wolfscale.proxy.cluster.bounds import Bounds
 from wolfscale.proxy.cluster.kill_calls import KillCall
+from wolfscale.proxy.cluster.limits import Bounds
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.session.ids import first_id
 

@@ -16,7 +16,7 @@ from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.mysql.framing import pieces
 from wolfscale.mysql.results import parse_error
 from wolfscale.proxy.backend.upload import MAX_COMMAND_BYTES
-from wolfscale.proxy.cluster.bounds import Bounds
+from wolfscale.proxy.cluster.limits import Bounds
 from wolfscale.proxy.execution.user_variable_reads import UserVariableReads
 from wolfscale.proxy.execution.waits import RECEIVING
 

@@ -14,8 +14,8 @@ import trio
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import raw_client
 from wolfscale.mysql.constants import Command
-from wolfscale.proxy.cluster.bounds import Bounds
-from wolfscale.proxy.session.process_list import INFO_CHARACTERS, command_name, node_name, shown_text
+from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.session.admin.process_list import INFO_CHARACTERS, command_name, node_name, shown_text
 
 
 @pytest.mark.parametrize(

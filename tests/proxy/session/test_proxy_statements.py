@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.errors import ProxyError
-from wolfscale.proxy.session.proxy_statements import (
+from wolfscale.proxy.session.admin.proxy_statements import (
     Choose,
     Explain,
     Hint,

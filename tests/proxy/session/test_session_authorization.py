@@ -6,7 +6,7 @@ import pymysql
 import pytest
 
 from tests.support.proxy.pair import Pair, cluster, rows
-from wolfscale.proxy.rules import judge
+from wolfscale.proxy.rules import classification
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 
 pytestmark = pytest.mark.mariadb
@@ -35,14 +35,14 @@ async def test_session_of_another_account_goes_on_with_the_leader_alone(
     servers: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """What follows it in the proxy; another SET stands in for the statement, which older servers lack."""
-    judged = judge._judge_set
+    judged = classification._judge_set
 
     def judge_set(tokens: Any, text: Any, mode: Any, node_account: str) -> Statement:
         if text.text == STANDS_IN:
             return Statement(kind=Kind.OTHER, reason="", effects=Effect.NEW_ACCOUNT, cacheable=False)
         return judged(tokens, text, mode, node_account)
 
-    monkeypatch.setattr(judge, "_judge_set", judge_set)
+    monkeypatch.setattr(classification, "_judge_set", judge_set)
     async with cluster(servers) as proxy:
         connection = await proxy.run(proxy.connect)
         read = "SELECT v FROM demo.t WHERE id = 1"

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from pymysql.constants import COMMAND
 
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
-from wolfscale.proxy.backend import spare_connections
+from wolfscale.proxy.backend import pool
 from wolfscale.proxy.login import recent_accounts
 
 pytestmark = pytest.mark.mariadb
@@ -116,8 +116,8 @@ def _accounts(servers: Pair) -> Iterator[None]:
     servers.primary.execute("SET GLOBAL thread_cache_size = 0", "FLUSH THREADS")
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(recent_accounts, "KEPT_SECONDS", 600.0)
-        patch.setattr(spare_connections, "LOCAL_SECONDS", 600.0)
-        patch.setattr(spare_connections, "RESET_SECONDS", 60.0)
+        patch.setattr(pool, "LOCAL_SECONDS", 600.0)
+        patch.setattr(pool, "RESET_SECONDS", 60.0)
         yield
     servers.primary.execute("SET GLOBAL thread_cache_size = DEFAULT")
 

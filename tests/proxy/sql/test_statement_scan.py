@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from wolfscale.proxy.sql.condenser import Condenser
 from wolfscale.proxy.sql.lexer import LexerMode, tokenize
+from wolfscale.proxy.sql.scanner import Condenser
 from wolfscale.proxy.sql.splitting import split_statements
 
 MODES = [

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from wolfscale.replication.lifecycle.definition_pace import LONGEST_SECONDS, MOST_WAITING, DefinitionPace
+from wolfscale.replication.lifecycle.ddl_throttle import LONGEST_SECONDS, MOST_WAITING, DefinitionPace
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import MemberNotice
 from wolfscale.replication.members.steps import DatabaseState

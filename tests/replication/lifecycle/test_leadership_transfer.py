@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from wolfscale.changes import Changes
-from wolfscale.replication.lifecycle.hand_over import HandOver
+from wolfscale.replication.lifecycle.leadership_transfer import HandOver
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import MemberNotice
 from wolfscale.replication.members.steps import DatabaseState

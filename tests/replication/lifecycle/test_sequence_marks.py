@@ -2,7 +2,7 @@
 
 import pytest
 
-from wolfscale.replication.lifecycle.given_values import SequenceState
+from wolfscale.replication.lifecycle.sequence_marks import SequenceState
 
 
 def state(value: int, *, step: int = 1, cache: int = 10) -> SequenceState:

@@ -21,7 +21,6 @@ from tests.support.single_server import (
     scratch,
     until_true,
 )
-from wolfscale.certificates import ServerCertificate
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.mariadb.children import servers_on
@@ -37,6 +36,7 @@ from wolfscale.replication.mariadb.process import (
 from wolfscale.replication.mariadb.scheduled_events import EventName
 from wolfscale.replication.mariadb.settings import Boot, Durability, statements_for
 from wolfscale.replication.server_errors import DataDirectoryUnusable, ServerStartFailed, ServerUnsupported
+from wolfscale.security.certificates import ServerCertificate
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from tests.support.mariadb import give_to_server_user
 from tests.support.single_server import MemoryLog, Node, Primary, fresh_node, scratch_node, until_true
 from wolfscale.mysql.binlog.gtid import parse_gtid
 from wolfscale.node import Credentials
-from wolfscale.node.tls import HOSTNAME
+from wolfscale.node.peers.tls import HOSTNAME
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.recovery import boot as recovery
 from wolfscale.replication.recovery import clone as clone_module

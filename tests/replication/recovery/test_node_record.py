@@ -10,7 +10,7 @@ import trio
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wolfscale.durability import replace_file
+from wolfscale.host.durability import replace_file
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.recovery import node_record as record_module
 from wolfscale.replication.recovery.node_record import (

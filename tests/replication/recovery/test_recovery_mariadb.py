@@ -7,8 +7,7 @@ from tests.support.single_server import Node, Primary, fresh_node, run_until_kil
 from wolfscale.replication.mariadb.binlog_files import delete_files
 from wolfscale.replication.mariadb.settings import Boot
 from wolfscale.replication.recovery import boot as recovery_module
-from wolfscale.replication.recovery.binlog_names import overwrite_names
-from wolfscale.replication.recovery.boot import stop_in_order
+from wolfscale.replication.recovery.boot import overwrite_names, stop_in_order
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, LogBehind, Position
 from wolfscale.replication.recovery.node_record import DataState, Settled
 

@@ -13,7 +13,7 @@ import trio
 from tests.support.proxy.pair import Cluster, Pair, cluster
 from tests.support.proxy.raw_client import RawClient
 from wolfscale.mysql.results import parse_error, parse_ok
-from wolfscale.sockets import NonblockingStream
+from wolfscale.net.streams import NonblockingStream
 
 
 class Dying:

@@ -10,11 +10,12 @@ import trio
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.transport import PacketStream
+from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
-from wolfscale.proxy.backend.spare_connections import SpareConnections
-from wolfscale.proxy.cluster.bounds import Bounds
+from wolfscale.proxy.backend.pool import SpareConnections
 from wolfscale.proxy.cluster.consistency import SessionConsistency
+from wolfscale.proxy.cluster.limits import Bounds
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.executor import Executor
@@ -28,7 +29,6 @@ from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 from wolfscale.proxy.statistics import Statistics
-from wolfscale.sockets import NonblockingStream
 
 READ = b"SELECT v FROM t WHERE id = 1"
 WRITE = b"UPDATE t SET v = 'x' WHERE id = 1"

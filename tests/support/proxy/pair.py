@@ -28,18 +28,18 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import literal
 from wolfscale.mysql.results import parse_ok
 from wolfscale.net.reactor import EventLoop
-from wolfscale.node.shared_link import SharedLink
+from wolfscale.net.shared_link import SharedLink
+from wolfscale.net.streams import NonblockingStream, open_unix_stream
 from wolfscale.proxy.cluster.accounts import Account, parse_accounts
-from wolfscale.proxy.cluster.bounds import Bounds
 from wolfscale.proxy.cluster.confirmed_socket import ConfirmedChannel
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
+from wolfscale.proxy.cluster.limits import Bounds
 from wolfscale.proxy.cluster.processes import NodeProcesses, Processes, merged
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.listener import Listener
 from wolfscale.proxy.login.client_tls import ClientTls
 from wolfscale.replication.mariadb.client_sessions import ClientSessions
-from wolfscale.sockets import NonblockingStream, open_unix_stream
 
 PASSWORD = "secret"
 FIRST_ID = 117_000_000_000_000_000

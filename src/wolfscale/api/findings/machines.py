@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from wolfscale.api.dashboard_models import Finding, Severity
 from wolfscale.api.findings.seen import Seen
 from wolfscale.api.findings.wording import duration, error, info, listed, names, warning
-from wolfscale.certificate_expiry import shown_time
 from wolfscale.mariadb_versions import NEWEST_TRIED, is_untried, shown
+from wolfscale.security.expiry import shown_time
 
 CLOCK_SECONDS = 2.0
 """Notices travel at once or within a second: a smaller difference may be none."""

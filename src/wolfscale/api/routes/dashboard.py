@@ -4,8 +4,8 @@ from importlib import resources
 
 from fastapi import APIRouter
 
-from wolfscale.api.pages import is_page_file, page_routes
 from wolfscale.api.services import Services
+from wolfscale.api.serving.pages import is_page_file, page_routes
 
 _DIRECTORY = "dashboard"
 _PAGE = "index.html"

@@ -2,8 +2,8 @@
 
 from fastapi import APIRouter
 
-from wolfscale.api.pages import page_routes
 from wolfscale.api.services import Services
+from wolfscale.api.serving.pages import page_routes
 
 _PATHS = {"index.html": "/docs", "docs.css": "/docs/docs.css", "docs.js": "/docs/docs.js"}
 

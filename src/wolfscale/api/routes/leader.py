@@ -5,9 +5,9 @@ from typing import Annotated
 from fastapi import APIRouter
 from pydantic import BaseModel, ConfigDict, Field
 
-from wolfscale.api.json_body import StrictJsonRoute
 from wolfscale.api.problems import Problem, ProblemBody, change_problem
 from wolfscale.api.services import Services
+from wolfscale.api.serving.json_body import StrictJsonRoute
 from wolfscale.api.switching import SwitchedOver, SwitchOverFailed
 
 _RESPONSES: dict[int | str, dict[str, object]] = {

@@ -5,10 +5,10 @@ from typing import Annotated
 from fastapi import APIRouter
 from pydantic import BaseModel, ConfigDict, Field
 
-from wolfscale.api.json_body import StrictJsonRoute
 from wolfscale.api.problems import Problem, ProblemBody, change_problem
 from wolfscale.api.removal import MemberRemoved, RemovalFailed
 from wolfscale.api.services import Services
+from wolfscale.api.serving.json_body import StrictJsonRoute
 
 _RESPONSES: dict[int | str, dict[str, object]] = {
     400: {"model": ProblemBody, "description": "No JSON."},

@@ -2,11 +2,11 @@
 
 from fastapi import APIRouter, Response
 
-from wolfscale.api.json_body import StrictJsonRoute
+from wolfscale.api.data.query_models import QueryAnswer, QueryRequest
+from wolfscale.api.data.querying import Reader
 from wolfscale.api.problems import Problem, ProblemBody
-from wolfscale.api.query_models import QueryAnswer, QueryRequest
-from wolfscale.api.querying import Reader
 from wolfscale.api.services import Services
+from wolfscale.api.serving.json_body import StrictJsonRoute
 
 RESPONSES: dict[int | str, dict[str, object]] = {
     400: {"model": ProblemBody, "description": "No JSON, or SQL that the server does not understand."},

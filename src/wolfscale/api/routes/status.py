@@ -6,8 +6,8 @@ from fastapi import APIRouter, Request, Response
 
 from wolfscale.api.health import WantedRole, cluster_nodes, cluster_summary, health
 from wolfscale.api.models import ClusterNodes, ClusterStatus, HealthStatus, NodeStatus
-from wolfscale.api.scopes import Scope
 from wolfscale.api.services import Services
+from wolfscale.api.serving.scopes import Scope
 
 _UNHEALTHY: dict[int | str, dict[str, Any]] = {
     503: {"model": HealthStatus, "description": "This node cannot serve, or not in the wanted role."}

@@ -5,14 +5,10 @@ from typing import Annotated, Any
 import msgspec
 from fastapi import APIRouter, Header, Request, Response
 
-from wolfscale.api.defining import define
-from wolfscale.api.gateway import SqlGateway
-from wolfscale.api.idempotency import HEADER, REPLAY_HEADER, RetryKey, retry_key
-from wolfscale.api.json_body import StrictJsonRoute
-from wolfscale.api.problems import Problem
-from wolfscale.api.routes.query import RESPONSES
-from wolfscale.api.services import Services
-from wolfscale.api.write_models import (
+from wolfscale.api.data.ddl import define
+from wolfscale.api.data.gateway import SqlGateway
+from wolfscale.api.data.idempotency import HEADER, REPLAY_HEADER, RetryKey, retry_key
+from wolfscale.api.data.write_models import (
     BatchAnswer,
     BatchRequest,
     DdlAnswer,
@@ -24,7 +20,11 @@ from wolfscale.api.write_models import (
     UpdateRequest,
     WriteAnswer,
 )
-from wolfscale.api.writing import Placed, Writer, Written
+from wolfscale.api.data.writing import Placed, Writer, Written
+from wolfscale.api.problems import Problem
+from wolfscale.api.routes.query import RESPONSES
+from wolfscale.api.services import Services
+from wolfscale.api.serving.json_body import StrictJsonRoute
 
 IdempotencyKey = Annotated[
     str | None,

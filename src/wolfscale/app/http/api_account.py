@@ -10,7 +10,7 @@ import hmac
 import trio
 
 from wolfscale import logs
-from wolfscale.api import idempotency
+from wolfscale.api.data import idempotency
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.auth import double_sha1, sha1_of_password, stored_hash
 from wolfscale.mysql.client import Connection

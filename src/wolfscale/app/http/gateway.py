@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 import trio
 
 from wolfscale import logs
-from wolfscale.api.gateway import NoLeaderError, NoReplicaError
+from wolfscale.api.data.gateway import NoLeaderError, NoReplicaError
 from wolfscale.app.http.connection_pool import Pool
 from wolfscale.app.proxies.intent_calls import IntentCalls
 from wolfscale.app.proxies.leader_links import LeaderLinks

@@ -10,10 +10,10 @@ import msgspec
 
 from wolfscale import __version__
 from wolfscale.app.node.identity import given_certificates
-from wolfscale.certificate_expiry import ExpiryWatch
 from wolfscale.config import Config
-from wolfscale.node.storage import WAL_NAME
+from wolfscale.node.storage.raft_storage import WAL_NAME
 from wolfscale.replication.members.notice import HostNotice, MemberNotice, Pace
+from wolfscale.security.expiry import ExpiryWatch
 
 LOOK_SECONDS = 10.0
 """How old the figures about disk and certificates may be."""

@@ -3,10 +3,9 @@
 from pathlib import Path
 
 from wolfscale import logs
-from wolfscale.certificates import ServerCertificate
 from wolfscale.config import Config, DatabaseMode, is_elsewhere
 from wolfscale.config import Durability as ConfiguredDurability
-from wolfscale.open_files import allow_open_files
+from wolfscale.host.process import allow_open_files
 from wolfscale.replication.mariadb.external import ExternalServer
 from wolfscale.replication.mariadb.managed import ManagedServer, find_program
 from wolfscale.replication.mariadb.process import Account, Server
@@ -14,6 +13,7 @@ from wolfscale.replication.mariadb.server_files import read_server_files
 from wolfscale.replication.mariadb.service import shell_commands, systemd_commands
 from wolfscale.replication.mariadb.settings import Durability, ServerOptions, overruled
 from wolfscale.replication.server_errors import ServerFilesRefused
+from wolfscale.security.certificates import ServerCertificate
 
 log = logs.logger("wolfscale.app.database")
 

@@ -7,7 +7,7 @@ import msgspec
 import trio
 
 from wolfscale.changes import Changes
-from wolfscale.durability import replace_file
+from wolfscale.host.durability import replace_file
 from wolfscale.replication.mariadb.database import Database
 
 FILE_NAME = "database-access"

@@ -8,9 +8,9 @@ from pathlib import Path
 
 from wolfscale.config import Config, find_secret, make_secret, secret_path
 from wolfscale.errors import WolfScaleError
-from wolfscale.node.dialer import Dialer
-from wolfscale.node.identity import ClusterSecret
-from wolfscale.node.tls import CertificateFiles, Credentials
+from wolfscale.node.membership.identity import ClusterSecret
+from wolfscale.node.peers.dialer import Dialer
+from wolfscale.node.peers.tls import CertificateFiles, Credentials
 from wolfscale.replication.mariadb.process import Account
 
 _ACCOUNT_PURPOSE = b"wolfscale node account"

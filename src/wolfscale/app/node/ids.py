@@ -13,7 +13,7 @@ import trio
 from wolfscale import logs
 from wolfscale.app.node.cluster import NodeCluster
 from wolfscale.changes import Changes
-from wolfscale.durability import replace_file
+from wolfscale.host.durability import replace_file
 from wolfscale.ids import (
     END_MS,
     EPOCH_MS,

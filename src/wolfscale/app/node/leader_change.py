@@ -7,9 +7,9 @@ import trio
 
 from wolfscale.api.switching import ClusterChangeFailed
 from wolfscale.node.errors import RpcFailed, RpcUnavailable, RpcUncertain
-from wolfscale.node.leader_calls import AtTermEnd
 from wolfscale.node.node import Node
-from wolfscale.node.rpc import UNKNOWN_CALL
+from wolfscale.node.peers.leader_calls import AtTermEnd
+from wolfscale.node.peers.rpc import UNKNOWN_CALL
 from wolfscale.raft.quorum import majority
 from wolfscale.raft.types import Member
 

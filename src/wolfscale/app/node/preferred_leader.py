@@ -5,7 +5,7 @@ import trio
 from wolfscale import logs
 from wolfscale.app.node.cluster import NodeCluster
 from wolfscale.app.node.switch_over import SwitchOvers
-from wolfscale.beat import sleep_a_beat
+from wolfscale.net.timers import sleep_a_beat
 from wolfscale.node.node import Node
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.members.notice import MemberNotice

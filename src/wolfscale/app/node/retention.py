@@ -8,7 +8,7 @@ import trio
 from wolfscale import logs
 from wolfscale.errors import WolfScaleError
 from wolfscale.node.node import Node
-from wolfscale.node.storage import RaftStorage
+from wolfscale.node.storage.raft_storage import RaftStorage
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.members.cluster import Cluster
 

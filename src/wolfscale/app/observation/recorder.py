@@ -1,21 +1,22 @@
 """Takes one sample a second of how a node does, and keeps its notable events."""
 
+import math
 import time
+from array import array
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 
 import trio
 
 from wolfscale import logs
-from wolfscale.api.dashboard_models import Event, History
+from wolfscale.api.dashboard_models import Event, History, HistorySeries
 from wolfscale.api.models import ProxyStatus
 from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.observation.events import EventLog
-from wolfscale.app.observation.history import INTERVAL_SECONDS, Samples
-from wolfscale.beat import next_beat
 from wolfscale.histogram import counts_between, quantile
+from wolfscale.net.timers import next_beat
 from wolfscale.node.node import Node
-from wolfscale.node.storage import RaftStorage
+from wolfscale.node.storage.raft_storage import RaftStorage
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.members.notice import Pace, decode_notice
 
@@ -23,6 +24,56 @@ REFUSALS_SECONDS = 10.0
 """How often refused statements are made an event, with their number."""
 FLOW_CONTROL_SAMPLES = 10
 """Flow control is reported as the mean of so many seconds, since it may hold few commits for long."""
+KEPT_SAMPLES = 600
+INTERVAL_SECONDS = 1
+NAMES = tuple(HistorySeries.model_fields)
+
+
+class Samples:
+    """A ring of samples; 8 bytes for each value, whatever happens.
+
+    Args:
+        kept: how many samples are kept.
+    """
+
+    def __init__(self, kept: int = KEPT_SAMPLES) -> None:
+        self._kept = kept
+        self._series = {name: array("d", [math.nan]) * kept for name in NAMES}
+        self._taken = 0
+        self._end_time = 0.0
+
+    def add(self, time: float, values: Mapping[str, float | None]) -> None:
+        """Add one sample, taken at a time in seconds since 1970; what it does not hold is unknown."""
+        place = self._taken % self._kept
+        for name, series in self._series.items():
+            value = values.get(name)
+            series[place] = math.nan if value is None else round(value, 3)
+        self._taken += 1
+        self._end_time = time
+
+    def add_gap(self, samples: int) -> None:
+        """Note that so many samples could not be taken."""
+        for _ in range(min(samples, self._kept)):
+            self.add(self._end_time, {})
+
+    def history(self) -> History:
+        """All samples, the oldest first."""
+        if self._taken < self._kept:
+            ordered = {name: values[: self._taken] for name, values in self._series.items()}
+        else:
+            oldest = self._taken % self._kept
+            ordered = {name: values[oldest:] + values[:oldest] for name, values in self._series.items()}
+        # Only NaN differs from itself.
+        series = {
+            name: tuple([None if value != value else value for value in values])  # noqa: PLR0124
+            for name, values in ordered.items()
+        }
+        # Built here from floats: checking thousands of them again would cost more than making them.
+        return History.model_construct(
+            interval_seconds=INTERVAL_SECONDS,
+            end_time=self._end_time,
+            series=HistorySeries.model_construct(None, **series),
+        )
 
 
 class Recorder:

@@ -5,8 +5,8 @@ import trio
 
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.errors import ConnectionLost
-from wolfscale.node.leader_calls import AtTermEnd
 from wolfscale.node.node import Node
+from wolfscale.node.peers.leader_calls import AtTermEnd
 from wolfscale.replication.mariadb.database import Database
 
 LEADERS = "accounts"

@@ -7,15 +7,15 @@ from select import EPOLLIN
 import trio
 
 from wolfscale.app.proxies.leader_session import open_leader_session
-from wolfscale.channels import Channel
+from wolfscale.net.channels import Channel
+from wolfscale.net.dead_peers import STALLED_MS, is_silent
 from wolfscale.net.reactor import EventLoop
-from wolfscale.node.dialer import OPEN_TIMEOUT, Dialer
+from wolfscale.net.shared_link import SharedLink
+from wolfscale.net.streams import NonblockingStream
 from wolfscale.node.errors import NodeError, StreamRefused, Unreachable
-from wolfscale.node.shared_link import SharedLink
+from wolfscale.node.peers.dialer import OPEN_TIMEOUT, Dialer
 from wolfscale.proxy.cluster.confirmed_socket import ConfirmedChannel
 from wolfscale.proxy.cluster.view import View
-from wolfscale.silent_machines import STALLED_MS, is_silent
-from wolfscale.sockets import NonblockingStream
 
 KIND = "shared-session"
 LOGIN_KIND = "login-session"

@@ -2,8 +2,8 @@
 
 import trio
 
-from wolfscale.node.dialer import Dialer
 from wolfscale.node.errors import NodeError
+from wolfscale.node.peers.dialer import Dialer
 from wolfscale.proxy.cluster.view import View
 
 

@@ -15,11 +15,11 @@ from wolfscale.app.proxies.leader_links import KIND, LOGIN_KIND
 from wolfscale.app.proxies.session_relay import log_in_and_relay, relay_session
 from wolfscale.changes import Changes
 from wolfscale.net.reactor import EventLoop
-from wolfscale.node.reception import Reception, StreamHandler
-from wolfscale.node.shared_link import SharedLink
+from wolfscale.net.shared_link import SharedLink
+from wolfscale.net.streams import NonblockingStream
+from wolfscale.node.peers.acceptor import Reception, StreamHandler
 from wolfscale.proxy.cluster.node_backends import open_local_socket
 from wolfscale.proxy.cluster.view import View, Views
-from wolfscale.sockets import NonblockingStream
 
 log = logs.logger("wolfscale.app.member")
 

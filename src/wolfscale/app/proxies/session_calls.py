@@ -14,7 +14,7 @@ from wolfscale.proxy.cluster.control_stream import Caller
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.processes import COLUMNS, NodeProcesses, Processes, Row, merged
 from wolfscale.proxy.errors import ControlLost
-from wolfscale.proxy.session.process_list import node_name
+from wolfscale.proxy.session.admin.process_list import node_name
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 

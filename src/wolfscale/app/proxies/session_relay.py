@@ -14,11 +14,11 @@ import trio
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.net.reactor import EventLoop
+from wolfscale.net.streams import NOT_NOW, NonblockingStream, open_unix_stream
 from wolfscale.proxy.backend.remote_login import serve_login
 from wolfscale.proxy.cluster.confirmed_socket import confirmed
 from wolfscale.proxy.cluster.node_backends import StreamOpener
 from wolfscale.proxy.cluster.view import Views
-from wolfscale.sockets import NOT_NOW, NonblockingStream, open_unix_stream
 
 CHUNK_BYTES = 64 * 1024
 """Received at a time. TLS gives a record of at most 16 KiB, and keeps nothing of it back."""

@@ -12,9 +12,9 @@ import trio
 
 from wolfscale.app.node.leader_change import missing_for_majority
 from wolfscale.app.proxies.local_reads import LocalReads
-from wolfscale.beat import sleep_a_beat
 from wolfscale.changes import Changes
 from wolfscale.config import Config
+from wolfscale.net.timers import sleep_a_beat
 from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.isolation import Contact, Isolation
 from wolfscale.proxy.cluster.progress import Progress

@@ -17,15 +17,15 @@ from wolfscale.app.proxies.leader_session import open_log
 from wolfscale.app.proxies.peer_sessions import PeerSessions, serve_passed_on
 from wolfscale.app.proxies.priority import raise_priority
 from wolfscale.app.proxies.worker_options import WorkerOptions, decoded
-from wolfscale.beat import sleep_a_beat
 from wolfscale.net.reactor import EventLoop
-from wolfscale.node.dialer import Dialer
-from wolfscale.node.reception import Reception
-from wolfscale.node.tls import CertificateFiles, Credentials
+from wolfscale.net.timers import sleep_a_beat
+from wolfscale.node.peers.acceptor import Reception
+from wolfscale.node.peers.dialer import Dialer
+from wolfscale.node.peers.tls import CertificateFiles, Credentials
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
-from wolfscale.proxy.cluster.bounds import Bounds
 from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.control_stream import ControlClient
+from wolfscale.proxy.cluster.limits import Bounds
 from wolfscale.proxy.cluster.node_backends import ControlledBackends, open_local_socket
 from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers

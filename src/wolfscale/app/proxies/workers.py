@@ -21,10 +21,10 @@ from wolfscale.api.models import ProxyStatus
 from wolfscale.app.node.ids import NodeIds
 from wolfscale.app.proxies.account_lookup import AccountLookup
 from wolfscale.app.proxies.client_tls import prepare
+from wolfscale.app.proxies.descriptor_passing import Handover
 from wolfscale.app.proxies.global_settings import GlobalSettingCalls
-from wolfscale.app.proxies.handover import Handover
 from wolfscale.app.proxies.intent_calls import IntentCalls
-from wolfscale.app.proxies.node_questions import NodeQuestions
+from wolfscale.app.proxies.node_queries import NodeQuestions
 from wolfscale.app.proxies.session_calls import SessionCalls
 from wolfscale.app.proxies.tls_settings import tls_options
 from wolfscale.app.proxies.views import ViewPublisher
@@ -32,9 +32,9 @@ from wolfscale.app.proxies.worker_options import WorkerOptions, encoded
 from wolfscale.changes import Changes
 from wolfscale.config import Config, parse_address
 from wolfscale.errors import WolfScaleError
-from wolfscale.proxy.cluster.bounds import DRAIN_SECONDS
 from wolfscale.proxy.cluster.control_stream import serve_control
 from wolfscale.proxy.cluster.kill_calls import KillCall
+from wolfscale.proxy.cluster.limits import DRAIN_SECONDS
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.session.ids import WORKERS
 from wolfscale.replication.log.interface import ReplicatedLog

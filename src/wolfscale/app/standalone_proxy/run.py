@@ -17,13 +17,13 @@ from wolfscale.app.proxies.tls_settings import tls_options
 from wolfscale.app.proxies.workers import bind_clients
 from wolfscale.app.standalone_proxy.followed_cluster import FollowedCluster
 from wolfscale.app.standalone_proxy.session_backends import SessionBackends, session_backends
-from wolfscale.certificate_expiry import ExpiryWatch
 from wolfscale.config import Config, find_secret
-from wolfscale.proxy.cluster.bounds import DRAIN_SECONDS, Bounds
 from wolfscale.proxy.cluster.consistency import Level
+from wolfscale.proxy.cluster.limits import DRAIN_SECONDS, Bounds
 from wolfscale.proxy.cluster.reader_choice import DELAY_SECONDS, Limits
 from wolfscale.proxy.cluster.staleness import Staleness
 from wolfscale.proxy.listener import Listener
+from wolfscale.security.expiry import ExpiryWatch
 
 log = logs.logger("wolfscale.app.standalone")
 

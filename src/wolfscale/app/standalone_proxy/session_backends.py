@@ -13,11 +13,11 @@ import trio
 from wolfscale.app.proxies.leader_session import open_log
 from wolfscale.app.standalone_proxy.followed_cluster import FollowedCluster, FollowedNode
 from wolfscale.mysql.binlog.log_request import LogRequest
+from wolfscale.net.streams import NonblockingStream
 from wolfscale.node.errors import NodeError
 from wolfscale.proxy.cluster.control_stream import ControlClient
 from wolfscale.proxy.cluster.node_backends import open_in_term
 from wolfscale.proxy.cluster.view import Views
-from wolfscale.sockets import NonblockingStream
 
 AVOID_SECONDS = 1.0
 """A server that has failed the session is not chosen for so long."""

@@ -16,6 +16,7 @@ from wolfscale.mysql.results import Column, parse_column, parse_text_row
 from wolfscale.mysql.session_reset import identity_check
 from wolfscale.mysql.tracker import ResponseTracker
 from wolfscale.mysql.transport import PacketStream
+from wolfscale.net.streams import NOT_NOW, NonblockingStream
 from wolfscale.proxy.backend.timeouts import TIMEOUT_VARIABLES, Timeouts
 from wolfscale.proxy.backend.tracked_variables import (
     ASK_MISREPORTED,
@@ -26,7 +27,6 @@ from wolfscale.proxy.backend.tracked_variables import (
 )
 from wolfscale.proxy.cluster.confirmed_socket import heads_of
 from wolfscale.proxy.rules.refusals import WATCHED_VARIABLES
-from wolfscale.sockets import NOT_NOW, NonblockingStream
 
 Rows = list[tuple[bytes | None, ...]]
 MOST_ROWS = 4096

@@ -22,7 +22,7 @@ from wolfscale.mysql.handshake import HandshakeResponse
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import RECEIVE_BYTES, BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
-from wolfscale.proxy.backend.log_in import log_in
+from wolfscale.proxy.backend.login import log_in
 from wolfscale.proxy.cluster.node_backends import StreamOpener
 from wolfscale.proxy.cluster.view import View, Views
 

@@ -8,8 +8,8 @@ from wolfscale.mysql.constants import Capability
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.mysql.handshake import Greeting, HandshakeResponse, build_tls_request
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.sockets import NonblockingStream, start_tls
-from wolfscale.tls_socket import TlsSocket
+from wolfscale.net.streams import NonblockingStream, start_tls
+from wolfscale.net.tls import TlsSocket
 
 
 def _unverified() -> ssl.SSLContext:

@@ -15,7 +15,7 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.backend.response import ClientGone
 from wolfscale.proxy.errors import ProxyError
-from wolfscale.proxy.sql.condenser import Condenser
+from wolfscale.proxy.sql.scanner import Condenser
 
 HEAD_BYTES = 1 << 20
 """The beginning that is kept. A shorter command is read whole."""

@@ -6,8 +6,8 @@ leader puts a head before everything that its MariaDB sends. The other direction
 
 import struct
 
-from wolfscale.channels import Carrier, Channel
-from wolfscale.sockets import NonblockingStream
+from wolfscale.net.channels import Carrier, Channel
+from wolfscale.net.streams import NonblockingStream
 
 _HEAD = struct.Struct(">QI")
 _HEAD_BYTES = _HEAD.size

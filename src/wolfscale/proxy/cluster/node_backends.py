@@ -12,9 +12,9 @@ import msgspec
 import trio
 
 from wolfscale.mysql.binlog.log_request import LogRequest
+from wolfscale.net.streams import open_unix_stream
 from wolfscale.proxy.cluster.control_stream import ControlClient
 from wolfscale.proxy.cluster.view import View, Views
-from wolfscale.sockets import open_unix_stream
 
 _StreamT = TypeVar("_StreamT")
 StreamOpener = Callable[[View, bytes], Awaitable[trio.abc.Stream]]

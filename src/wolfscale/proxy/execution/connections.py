@@ -11,12 +11,14 @@ from msgspec.structs import replace
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
+from wolfscale.net.dead_peers import end_if_silent
+from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.connection import ROLLBACK, BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
-from wolfscale.proxy.backend.log_in import log_in
-from wolfscale.proxy.backend.spare_connections import SpareConnections
+from wolfscale.proxy.backend.login import log_in
+from wolfscale.proxy.backend.pool import SpareConnections
 from wolfscale.proxy.cluster.backends import Backends
-from wolfscale.proxy.cluster.bounds import Bounds
+from wolfscale.proxy.cluster.limits import Bounds
 from wolfscale.proxy.errors import (
     ConnectionKilled,
     LeaderFull,
@@ -27,13 +29,11 @@ from wolfscale.proxy.errors import (
     TransactionLost,
 )
 from wolfscale.proxy.execution.leader_opening import LeaderOpening
-from wolfscale.proxy.execution.telling import tell_settings
+from wolfscale.proxy.execution.settings_replay import tell_settings
 from wolfscale.proxy.execution.waits import RECEIVING, LeaderWait, Waits
 from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 from wolfscale.proxy.statistics import Statistics
-from wolfscale.silent_machines import end_if_silent
-from wolfscale.sockets import NonblockingStream
 
 LOG_IN_REFUSED = frozenset(
     {

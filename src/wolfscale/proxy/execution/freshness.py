@@ -7,8 +7,8 @@ import trio
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.proxy.cluster.backends import Backends
-from wolfscale.proxy.cluster.bounds import Bounds
 from wolfscale.proxy.cluster.consistency import SessionConsistency, sequence_of
+from wolfscale.proxy.cluster.limits import Bounds
 from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.routing import Wait

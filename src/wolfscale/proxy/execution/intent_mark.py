@@ -11,7 +11,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.cluster.backends import Backends
-from wolfscale.proxy.cluster.bounds import Bounds
+from wolfscale.proxy.cluster.limits import Bounds
 from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.state.facts import RoutingFacts

@@ -10,14 +10,14 @@ from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
-from wolfscale.proxy.backend.log_in import log_in
+from wolfscale.proxy.backend.login import log_in
+from wolfscale.proxy.backend.pool import SpareConnections
 from wolfscale.proxy.backend.remote_login import LoginRefused, finish_login, login_request, pending_connection
 from wolfscale.proxy.backend.requests import Request
-from wolfscale.proxy.backend.spare_connections import SpareConnections
 from wolfscale.proxy.cluster.backends import Backends
-from wolfscale.proxy.cluster.bounds import Bounds
+from wolfscale.proxy.cluster.limits import Bounds
 from wolfscale.proxy.cluster.view import View
-from wolfscale.proxy.execution.telling import tell_settings
+from wolfscale.proxy.execution.settings_replay import tell_settings
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal

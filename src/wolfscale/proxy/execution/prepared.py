@@ -35,8 +35,8 @@ from wolfscale.proxy.execution.prepared_requests import (
     prepared_id,
 )
 from wolfscale.proxy.execution.runner import Runner
-from wolfscale.proxy.rules.earlier import Asked
-from wolfscale.proxy.rules.long_text import condensed
+from wolfscale.proxy.rules.diagnostics import Asked
+from wolfscale.proxy.rules.long_statements import condensed
 from wolfscale.proxy.rules.statement import Kind, Statement
 
 MAX_STATEMENTS = 16_382

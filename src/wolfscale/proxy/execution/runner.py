@@ -23,19 +23,19 @@ from wolfscale.proxy.backend.requests import CommandCutShort, NotCarriedOut, Req
 from wolfscale.proxy.backend.response import PartlySent, Rewriter, relay_response
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.backends import Backends
-from wolfscale.proxy.cluster.bounds import Bounds
 from wolfscale.proxy.cluster.consistency import SessionConsistency
+from wolfscale.proxy.cluster.limits import Bounds
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy.errors import NoLeader, RefusedStatement
-from wolfscale.proxy.execution.answers import Answers, is_sent_once
 from wolfscale.proxy.execution.connections import Connections
-from wolfscale.proxy.execution.earlier_answers import EarlierAnswers
+from wolfscale.proxy.execution.diagnostics import EarlierAnswers
 from wolfscale.proxy.execution.freshness import Freshness
 from wolfscale.proxy.execution.intent_mark import IntentMark, LeaderReplaced
-from wolfscale.proxy.execution.keeping import Keeping
+from wolfscale.proxy.execution.keepalive import Keeping
 from wolfscale.proxy.execution.leader_opening import LOGGING_IN, may_follow_login
-from wolfscale.proxy.execution.lost_answers import LostAnswers
+from wolfscale.proxy.execution.lost_responses import LostAnswers
 from wolfscale.proxy.execution.outcomes import Outcomes
+from wolfscale.proxy.execution.responses import Answers, is_sent_once
 from wolfscale.proxy.execution.second_runs import may_write_twice, reading_only
 from wolfscale.proxy.execution.table_checks import TableChecks
 from wolfscale.proxy.execution.user_variable_reads import UserVariableReads

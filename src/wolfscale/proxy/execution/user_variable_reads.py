@@ -16,7 +16,7 @@ from wolfscale.mysql.results import Column
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.tracked_variables import ASK_MISREPORTED, LEFT_BY_PROGRAMS
 from wolfscale.proxy.execution.connections import Connections
-from wolfscale.proxy.execution.earlier_answers import EarlierAnswers
+from wolfscale.proxy.execution.diagnostics import EarlierAnswers
 from wolfscale.proxy.rewrites.row_counts import (
     StatementCounts,
     leaves_found_rows,

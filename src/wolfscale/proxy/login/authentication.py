@@ -29,7 +29,7 @@ from wolfscale.mysql.results import (
 )
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import BackendConnection
-from wolfscale.proxy.backend.log_in import CLEAR_TEXT
+from wolfscale.proxy.backend.login import CLEAR_TEXT
 from wolfscale.proxy.cluster.accounts import (
     CLIENT_ED25519,
     PARSEC,

@@ -9,9 +9,9 @@ import trio
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.mysql.transport import PacketStream
+from wolfscale.net.streams import NonblockingStream, start_tls
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.login.compression import CompressedStream
-from wolfscale.sockets import NonblockingStream, start_tls
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -32,18 +32,12 @@ from wolfscale.mysql.results import build_error, parse_ok, rewrite_ok
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
-from wolfscale.proxy.backend.log_in import log_in_again
+from wolfscale.proxy.backend.login import log_in_again
+from wolfscale.proxy.backend.pool import SpareConnections
 from wolfscale.proxy.backend.server_tls import begin_tls
-from wolfscale.proxy.backend.spare_connections import SpareConnections
 from wolfscale.proxy.cluster.accounts import Account, Proof, Proven
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import ProxyError
-from wolfscale.proxy.login.answering_server import (
-    AnsweringServer,
-    ask_leader,
-    open_server,
-    wait_for_accounts,
-)
 from wolfscale.proxy.login.authentication import (
     KeptChallenge,
     LeaderWanted,
@@ -57,6 +51,12 @@ from wolfscale.proxy.login.authentication import (
 )
 from wolfscale.proxy.login.client_tls import ClientTls, InsecureTransport, is_secure, secure
 from wolfscale.proxy.login.compression import begin_compression
+from wolfscale.proxy.login.login_server import (
+    AnsweringServer,
+    ask_leader,
+    open_server,
+    wait_for_accounts,
+)
 from wolfscale.proxy.login.recent_accounts import RecentAccounts
 from wolfscale.proxy.login.restrictions import leader_only, refuse_node_account
 

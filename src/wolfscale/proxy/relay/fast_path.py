@@ -13,7 +13,7 @@ from wolfscale.proxy.execution.connections import Phase
 from wolfscale.proxy.execution.prepared import PreparedStatements, preparing
 from wolfscale.proxy.execution.prepared_requests import executed_in_place
 from wolfscale.proxy.execution.runner import Runner
-from wolfscale.proxy.relay.postponed import LONGEST_SET_BYTES, PostponedAnswers, Postponing, ok_packet
+from wolfscale.proxy.relay.deferred import LONGEST_SET_BYTES, PostponedAnswers, Postponing, ok_packet
 from wolfscale.proxy.relay.response_path import DONE, HAND_OVER, SEND, ResponsePath, Verdict
 from wolfscale.proxy.routing import LOCAL, NO_WAIT, route
 from wolfscale.proxy.rules.classifier import Classifier

@@ -13,7 +13,7 @@ from wolfscale.proxy.errors import ProxyError, is_interruption
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.prepared_requests import PrepareRequest
 from wolfscale.proxy.execution.runner import Runner
-from wolfscale.proxy.relay.postponed import PostponedAnswers
+from wolfscale.proxy.relay.deferred import PostponedAnswers
 from wolfscale.proxy.rules.statement import UNKNOWN as UNKNOWN_STATEMENT
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.statistics import Statistics

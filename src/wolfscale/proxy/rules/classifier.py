@@ -4,8 +4,8 @@ import functools
 
 import trio
 
+from wolfscale.proxy.rules.classification import classify_tokens
 from wolfscale.proxy.rules.digest import LONGEST_DIGESTED_BYTES, Digests
-from wolfscale.proxy.rules.judge import classify_tokens
 from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.sql.lexer import LexerMode, decode_sql, is_multibyte_unsafe, tokenize
 

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from wolfscale.proxy.rules.queries import classify_query
 from wolfscale.proxy.rules.replica_safe import REPLICA_SAFE_SHOWS, SYSTEM_SCHEMAS
 from wolfscale.proxy.rules.statement import UNKNOWN, WRITE_WORDS, Kind, Statement, other_statement
-from wolfscale.proxy.sql.condenser import QUERY_WORDS
 from wolfscale.proxy.sql.lexer import Token, TokenKind, starts_with, words_of
+from wolfscale.proxy.sql.scanner import QUERY_WORDS
 
 _EXPLAIN_OPTIONS = frozenset({"EXTENDED", "PARTITIONS"})
 

@@ -23,8 +23,8 @@ from wolfscale.proxy.rules.replica_safe import (
     is_replica_safe_function,
 )
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
-from wolfscale.proxy.sql.condenser import LONGEST_QUERY_TOKENS
 from wolfscale.proxy.sql.lexer import Token, TokenKind
+from wolfscale.proxy.sql.scanner import LONGEST_QUERY_TOKENS
 
 # It warns about syntax that it falls back on; we ask only whether it understands.
 logging.getLogger("sqlglot").setLevel(logging.CRITICAL)

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from enum import Enum, IntFlag, auto
 
 from wolfscale.mysql.result_rows import ResultHead
-from wolfscale.proxy.rules.earlier import Asked
+from wolfscale.proxy.rules.diagnostics import Asked
 from wolfscale.proxy.rules.global_variables import sets_globals
 from wolfscale.proxy.rules.refusals import Refusal
 from wolfscale.proxy.rules.table_definitions import LoggedTables

@@ -3,33 +3,33 @@
 import msgspec
 
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.proxy.backend.spare_connections import SpareConnections
+from wolfscale.net.streams import NonblockingStream
+from wolfscale.proxy.backend.pool import SpareConnections
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.backends import Backends
-from wolfscale.proxy.cluster.bounds import Bounds
+from wolfscale.proxy.cluster.limits import Bounds
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.sequences import Sequences
 from wolfscale.proxy.login.login import LoggedIn
-from wolfscale.proxy.relay.engine import Engine
 from wolfscale.proxy.relay.fast_path import FastPath
-from wolfscale.proxy.relay.lane import Lane
+from wolfscale.proxy.relay.relay import Engine
+from wolfscale.proxy.relay.relayed_session import Lane
 from wolfscale.proxy.rules.classifier import Classifier
-from wolfscale.proxy.session.activity import Activity
+from wolfscale.proxy.session.admin.activity import Activity
+from wolfscale.proxy.session.admin.kill import Killing
+from wolfscale.proxy.session.admin.process_lists import ProcessLists
+from wolfscale.proxy.session.admin.proxy_responses import ProxyAnswers
 from wolfscale.proxy.session.commands import Commands
 from wolfscale.proxy.session.held_connections import HeldConnections
 from wolfscale.proxy.session.idle import IdleSessions
 from wolfscale.proxy.session.interruption import Interruption
-from wolfscale.proxy.session.kill import Killing
-from wolfscale.proxy.session.process_lists import ProcessLists
-from wolfscale.proxy.session.proxy_answers import ProxyAnswers
 from wolfscale.proxy.session.queries import QueryHandler
 from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 from wolfscale.proxy.statistics import Statistics
-from wolfscale.sockets import NonblockingStream
 
 
 class Worker(msgspec.Struct, frozen=True, kw_only=True):

@@ -5,8 +5,8 @@ import socket
 
 from wolfscale.mysql.proxy_protocol import build_local, build_v1
 from wolfscale.mysql.transport import PacketStream
+from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.connection import RECEIVE_BYTES
-from wolfscale.sockets import NonblockingStream
 
 
 class Client:

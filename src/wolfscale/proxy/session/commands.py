@@ -1,4 +1,9 @@
-"""A client's commands: each byte that begins one, and what it comes to."""
+"""A client's commands: each byte that begins one, and what it comes to.
+
+COM_REFRESH: what FLUSH and RESET do, asked for by the bits of one byte. Pure.
+
+Source: MySQL's client/server protocol, COM_REFRESH; the bits are mysql_com.h's REFRESH_*.
+"""
 
 from wolfscale.mysql.auth import PROOF_BYTES
 from wolfscale.mysql.commands import ChangeUser, parse_command
@@ -18,10 +23,9 @@ from wolfscale.proxy.execution.waits import RECEIVING
 from wolfscale.proxy.login.authentication import LogInRefused
 from wolfscale.proxy.login.change_user import relay_change_user
 from wolfscale.proxy.rules.statement import Kind, Statement
+from wolfscale.proxy.session.admin.kill import Killing
 from wolfscale.proxy.session.binlog_dump import BinlogDump
-from wolfscale.proxy.session.kill import Killing
 from wolfscale.proxy.session.queries import QueryHandler
-from wolfscale.proxy.session.refresh import refresh_text
 from wolfscale.proxy.state.reuse import REUSABLE_AFTER
 from wolfscale.proxy.statistics import Statistics
 
@@ -36,6 +40,14 @@ _FIELD_LIST = Statement(kind=Kind.READ, reason="describes a table")
 _EITHER = Statement(kind=Kind.SETTINGS, reason="asks for what either server can say")
 _FLUSHING = Statement(kind=Kind.OTHER, reason="flushes what the leader's server keeps")
 _DEBUG = Statement(kind=Kind.OTHER, reason="has the leader's server describe itself in its own log")
+GRANT = 0x01
+LOG = 0x02
+TABLES = 0x04
+HOSTS = 0x08
+STATUS = 0x10
+THREADS = 0x20
+SLAVE = 0x40
+MASTER = 0x80
 
 
 class Commands:
@@ -230,3 +242,16 @@ class Commands:
         await connection.setup()
         self._runner.settings.on_new_session(connection)
         await self._client.write(ok)
+
+
+def refresh_text(payload: bytes) -> bytes | None:
+    """The statement to be judged and run instead of a COM_REFRESH; None: the command concerns one server.
+
+    RESET is refused like its text. FLUSH PRIVILEGES, as a text, is logged and reaches all servers.
+    """
+    bits = payload[1] if len(payload) > 1 else 0
+    if bits & MASTER:
+        return b"RESET MASTER"
+    if bits & SLAVE:
+        return b"RESET SLAVE"
+    return b"FLUSH PRIVILEGES" if bits == GRANT else None

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from typing import Protocol
 
-from wolfscale.beat import sleep_a_beat
+from wolfscale.net.timers import sleep_a_beat
 
 STEP_SECONDS = 0.25
 """Between two looks."""

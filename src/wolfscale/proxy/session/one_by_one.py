@@ -14,8 +14,8 @@ from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.results import ERROR_HEADER
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.errors import ProxyError
-from wolfscale.proxy.rules.judge import SOURCE_AMONG_OTHERS
-from wolfscale.proxy.rules.long_text import LONGEST_EXPRESSION_BYTES, ExpressionTooLong
+from wolfscale.proxy.rules.classification import SOURCE_AMONG_OTHERS
+from wolfscale.proxy.rules.long_statements import LONGEST_EXPRESSION_BYTES, ExpressionTooLong
 from wolfscale.proxy.sql.lexer import LexerMode
 from wolfscale.proxy.sql.splitting import statement_texts
 

@@ -30,23 +30,28 @@ from wolfscale.proxy.rewrites.process_tables import (
 from wolfscale.proxy.rewrites.row_counts import mentions_counts
 from wolfscale.proxy.rewrites.stored_programs import loggable, may_be_unloggable
 from wolfscale.proxy.rewrites.variable_scopes import may_lack_scope, with_scopes
+from wolfscale.proxy.rules.classification import SOURCE_AMONG_OTHERS, classify_tokens, other_mode_refusal
 from wolfscale.proxy.rules.classifier import Classifier
-from wolfscale.proxy.rules.judge import SOURCE_AMONG_OTHERS, classify_tokens, other_mode_refusal
-from wolfscale.proxy.rules.long_text import classify, classify_beginning, condensed, text_pieces
+from wolfscale.proxy.rules.long_statements import classify, classify_beginning, condensed, text_pieces
 from wolfscale.proxy.rules.refusals import NESTED_GLOBAL, NESTED_KILL
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.rules.table_definitions import LOSSLESS
 from wolfscale.proxy.rules.table_engines import with_engine
+from wolfscale.proxy.session.admin.kill import Killing
+from wolfscale.proxy.session.admin.process_lists import SHOWN, ProcessLists
+from wolfscale.proxy.session.admin.proxy_responses import ProxyAnswers
+from wolfscale.proxy.session.admin.proxy_statements import (
+    Choose,
+    Hint,
+    may_address_proxy,
+    parse_proxy_statement,
+)
 from wolfscale.proxy.session.ids import with_session_id
-from wolfscale.proxy.session.kill import Killing
 from wolfscale.proxy.session.one_by_one import run_one_by_one
-from wolfscale.proxy.session.process_lists import SHOWN, ProcessLists
-from wolfscale.proxy.session.proxy_answers import ProxyAnswers
-from wolfscale.proxy.session.proxy_statements import Choose, Hint, may_address_proxy, parse_proxy_statement
 from wolfscale.proxy.session.stream_status import asked_stream_status, stream_status
-from wolfscale.proxy.sql.condenser import Condenser
 from wolfscale.proxy.sql.kill_statement import first_kill
 from wolfscale.proxy.sql.lexer import tokenize
+from wolfscale.proxy.sql.scanner import Condenser
 from wolfscale.proxy.state.tracking import SettingsTracker
 from wolfscale.proxy.statistics import Statistics
 

@@ -10,6 +10,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.proxy_protocol import client_address
 from wolfscale.mysql.results import build_error
+from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.response import ClientGone, PartlySent
 from wolfscale.proxy.backend.upload import HEAD_BYTES, Upload
 from wolfscale.proxy.cluster.backends import Backends
@@ -19,12 +20,11 @@ from wolfscale.proxy.execution.connections import Phase
 from wolfscale.proxy.execution.release import ConnectionRelease
 from wolfscale.proxy.login.compression import CompressedStream
 from wolfscale.proxy.login.login import LoggedIn
-from wolfscale.proxy.relay.engine import Arrival
+from wolfscale.proxy.relay.relay import Arrival
+from wolfscale.proxy.session.admin.proxy_responses import SESSION_COLUMNS
 from wolfscale.proxy.session.assembly import Worker, assemble
 from wolfscale.proxy.session.client import Client
-from wolfscale.proxy.session.lifetime import Lifetime
-from wolfscale.proxy.session.proxy_answers import SESSION_COLUMNS
-from wolfscale.sockets import NonblockingStream
+from wolfscale.proxy.session.idle import Lifetime
 
 LEAVE_SECONDS = 0.5
 """A client that has asked for nothing for so long is not about to do so."""

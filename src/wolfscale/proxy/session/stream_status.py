@@ -9,9 +9,9 @@ import re
 
 import trio
 
+from wolfscale.net.streams import NonblockingStream
+from wolfscale.net.tls import TlsSocket
 from wolfscale.proxy.login.compression import CompressedStream
-from wolfscale.sockets import NonblockingStream
-from wolfscale.tls_socket import TlsSocket
 
 _LONGEST_BYTES = 160
 _QUESTION = re.compile(

@@ -8,6 +8,7 @@ connection is told the values that are known.
 
 import functools
 import operator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 import msgspec
@@ -16,9 +17,9 @@ from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.rules.statement import Effect
+from wolfscale.proxy.sql.lexer import Token, TokenKind, Tokens, starts_with, words_of
 from wolfscale.proxy.sql.set_statement import NAMES_VARIABLES, Assignment, Scope, role_command
-from wolfscale.proxy.state.named_objects import NamedObjects
-from wolfscale.proxy.state.temporary_tables import TemporaryTables
+from wolfscale.proxy.sql.splitting import split_statements
 from wolfscale.proxy.state.user_variable_values import KEPT_BYTES
 from wolfscale.proxy.state.user_variables import UserVariables
 
@@ -39,6 +40,129 @@ _ON_LEADER_NAMES = (
     (Effect.HANDLERS, "open handlers"),
 )
 _ON_LEADER = int(functools.reduce(operator.or_, (effect for effect, _ in _ON_LEADER_NAMES)))
+_UNKNOWN = ""
+"""Stands for what a text names that is not read in full: nothing gives it back."""
+_Name = tuple[str, str]
+_CREATIONS = (("CREATE", "TEMPORARY", "TABLE"), ("CREATE", "OR", "REPLACE", "TEMPORARY", "TABLE"))
+
+
+class TemporaryTables:
+    """The names of one session's temporary tables.
+
+    What is not plain counts as one more table, which nothing drops.
+    """
+
+    def __init__(self) -> None:
+        self._names: set[_Name] = set()
+        self._has_others = False
+
+    @property
+    def may_exist(self) -> bool:
+        """Whether there may be any."""
+        return self._has_others or bool(self._names)
+
+    def note(self, text: Tokens, schema: str, *, creates: bool, done: bool, warned: bool) -> None:
+        """The server has answered a text.
+
+        Args:
+            text: it.
+            schema: the session's default one.
+            creates: it makes a temporary table.
+            done: there was no error.
+            warned: there were warnings, as where there was nothing to drop.
+        """
+        tokens = text.tokens
+        plain = text.complete and not text.executable_comment
+        plain = plain and not any(token.word == ";" for token in tokens[:-1])
+        if creates:
+            creation = next((words for words in _CREATIONS if starts_with(tokens, words)), ())
+            name = next(_names(tokens, len(creation), schema), None)
+            if name is None or not plain or not creation:
+                self._has_others = True
+            elif done:
+                self._names.add(name)
+        elif "RENAME" in words_of(tokens):
+            self._has_others = True
+        elif plain and done and not warned and starts_with(tokens, ("DROP", "TEMPORARY", "TABLE")):
+            self._names -= set(_names(tokens, 3, schema))
+
+
+def _names(tokens: Sequence[Token], place: int, schema: str) -> Iterator[_Name]:
+    """The tables in a list that begins at a place, as far as it is one."""
+    for condition in (("IF", "NOT", "EXISTS"), ("IF", "EXISTS")):
+        if starts_with(tokens[place:], condition):
+            place += len(condition)
+    while True:
+        match tokens[place : place + 4]:
+            case [first, Token(word="."), second, *_] if _is_name(first) and _is_name(second):
+                yield first.value, second.value
+                place += 3
+            case [first, *_] if _is_name(first):
+                yield schema, first.value
+                place += 1
+            case _:
+                return
+        if place >= len(tokens) or tokens[place].word != ",":
+            return
+        place += 1
+
+
+def _is_name(token: Token) -> bool:
+    return token.kind in (TokenKind.WORD, TokenKind.QUOTED)
+
+
+class NamedObjects:
+    """The names of one session's."""
+
+    def __init__(self) -> None:
+        self._statements: set[str] = set()
+        self._handlers: set[str] = set()
+
+    @property
+    def effects(self) -> Effect:
+        """What there may be."""
+        statements = Effect.NAMED_STATEMENTS if self._statements else Effect.NONE
+        return statements | (Effect.HANDLERS if self._handlers else Effect.NONE)
+
+    def note(self, text: Tokens, *, done: bool) -> None:
+        """The server has answered a text that has to do with them.
+
+        Args:
+            text: it.
+            done: there was no error.
+        """
+        if not text.tokens or not text.complete or text.executable_comment:
+            self._note_unknown()
+            return
+        for part in split_statements(text.tokens):
+            self._note_one(part, done=done)
+
+    def _note_one(self, tokens: Sequence[Token], *, done: bool) -> None:
+        match [token.word for token in tokens[:2]], tokens[1:]:
+            case ["PREPARE", _], [name, *_]:
+                self._statements.add(_name(name))
+            case ["DEALLOCATE" | "DROP", "PREPARE"], [_, name, *_] if done:
+                self._statements.discard(_name(name))
+            case ["HANDLER", _], _:
+                self._note_handler(tokens, done=done)
+            case ["EXECUTE", "IMMEDIATE"] | ["SET", "STATEMENT"], _:
+                self._note_unknown()
+
+    def _note_unknown(self) -> None:
+        self._statements.add(_UNKNOWN)
+        self._handlers.add(_UNKNOWN)
+
+    def _note_handler(self, tokens: Sequence[Token], *, done: bool) -> None:
+        last = tokens[-1]
+        if last.word == "CLOSE":
+            if done:
+                self._handlers.discard(_name(tokens[-2]))
+        elif any(token.word == "OPEN" for token in tokens[2:]):
+            self._handlers.add(_name(tokens[-2] if last.word == "OPEN" else last))
+
+
+def _name(token: Token) -> str:
+    return token.value.lower()
 
 
 class Entry(msgspec.Struct, frozen=True):

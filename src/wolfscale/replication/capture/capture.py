@@ -31,8 +31,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.capture.dump import Dump
 from wolfscale.replication.capture.dump_commands import start_dump
-from wolfscale.replication.capture.flow_control import FlowControl
-from wolfscale.replication.capture.gate import Gate, Piece
+from wolfscale.replication.capture.flow_control import FlowControl, Gate, Piece
 from wolfscale.replication.capture.groups import CapturedGroup, CaptureStatistics, captured_group
 from wolfscale.replication.errors import BinlogGap, Diverged, LeadershipLost
 from wolfscale.replication.log.fragments import checkpoint_fragment, encode_fragment, fragment_of

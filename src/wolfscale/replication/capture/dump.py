@@ -9,9 +9,9 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.groups import GroupEnd
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost
+from wolfscale.net.streams import NonblockingStream
 from wolfscale.replication.capture.dump_commands import acknowledgement
 from wolfscale.replication.capture.groups import CapturedGroup
-from wolfscale.sockets import NonblockingStream
 
 
 class Dump:

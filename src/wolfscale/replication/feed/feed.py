@@ -21,6 +21,7 @@ from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid_position
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.transport import PacketStream
+from wolfscale.net.streams import NonblockingStream
 from wolfscale.replication.capture.dump_commands import NON_BLOCKING, DumpRequest
 from wolfscale.replication.feed.dump import FeedDump, FeedStatistics, Gate, NotPlainHook
 from wolfscale.replication.feed.joining import JOINED_BYTES, PARALLEL_JOINED_BYTES
@@ -29,7 +30,6 @@ from wolfscale.replication.log.group_reader import GroupReader
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.start_position import POSITION_ERRNO, find_start
 from wolfscale.replication.mariadb.demand import Demand, Pace
-from wolfscale.sockets import NonblockingStream
 
 log = logs.logger("wolfscale.replication.feed")
 

@@ -7,10 +7,10 @@ ALTER, and none of these is interrupted for it.
 import trio
 
 from wolfscale import logs
-from wolfscale.beat import next_beat
+from wolfscale.net.timers import next_beat
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
-from wolfscale.replication.lifecycle.hand_over import HandOver
+from wolfscale.replication.lifecycle.leadership_transfer import HandOver
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.members.succession import Outlook, Succession
 

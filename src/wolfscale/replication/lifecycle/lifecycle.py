@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable
 import trio
 
 from wolfscale import logs
+from wolfscale.changes import Changes
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.replication.feed.barriers import FeedBarriers
 from wolfscale.replication.feed.feed import Feed
@@ -18,13 +19,13 @@ from wolfscale.replication.lifecycle.clone_need import Cloning
 from wolfscale.replication.lifecycle.clone_step import CloneStep
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
-from wolfscale.replication.lifecycle.definition_pace import DefinitionPace
+from wolfscale.replication.lifecycle.ddl_throttle import DefinitionPace
 from wolfscale.replication.lifecycle.failures import FailureHandler
 from wolfscale.replication.lifecycle.fencing import fence
 from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
-from wolfscale.replication.lifecycle.hand_over import HandOver
 from wolfscale.replication.lifecycle.leader_choice import LeaderChoice
+from wolfscale.replication.lifecycle.leadership_transfer import HandOver
 from wolfscale.replication.lifecycle.lost_rows import EmptiedTables
 from wolfscale.replication.lifecycle.primary_step import PrimaryStep
 from wolfscale.replication.lifecycle.promotion import no_uploads
@@ -32,14 +33,13 @@ from wolfscale.replication.lifecycle.recovery_step import RecoveryStep
 from wolfscale.replication.lifecycle.replica import Replica
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
 from wolfscale.replication.lifecycle.statistics import LifecycleStatistics
-from wolfscale.replication.lifecycle.step_choice import StepChoice
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.held_up import HeldUp
 from wolfscale.replication.mariadb.process import Account
 from wolfscale.replication.members.cluster import Cluster
 from wolfscale.replication.members.notice import MemberNotice
-from wolfscale.replication.members.steps import DatabaseState, Step
+from wolfscale.replication.members.steps import DatabaseState, Situation, Step, next_step
 from wolfscale.replication.recovery.boot import stop_in_order
 from wolfscale.replication.recovery.decision import Position
 from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
@@ -49,6 +49,50 @@ from wolfscale.replication.recovery.open_intents import OpenIntents
 log = logs.logger("wolfscale.replication.lifecycle")
 
 RETRY_SECONDS = 1.0
+
+
+class StepChoice:
+    """Gathers the situation for `next_step`."""
+
+    def __init__(
+        self, cluster: Cluster, condition: Condition, versions: VersionRules, hand_over: HandOver
+    ) -> None:
+        self._cluster = cluster
+        self._condition = condition
+        self._versions = versions
+        self._hand_over = hand_over
+
+    def next(self) -> Step:
+        """The step for the present situation."""
+        return next_step(self._situation())
+
+    async def wait_for_another(self) -> None:
+        """Wait while the situation asks for the same step as now."""
+        current = self.next()
+        async with trio.open_nursery() as nursery:
+            for changes in (self._cluster.changes, self._condition.changes):
+                nursery.start_soon(self._cancel_at_another, current, changes, nursery.cancel_scope)
+
+    async def pause(self, seconds: float) -> None:
+        """Wait a while, or until another step is due."""
+        with trio.move_on_after(seconds):
+            await self.wait_for_another()
+
+    async def _cancel_at_another(self, current: Step, changes: Changes, scope: trio.CancelScope) -> None:
+        await changes.wait_until(lambda: self.next() is not current)
+        scope.cancel()
+
+    def _situation(self) -> Situation:
+        cluster, condition = self._cluster, self._condition
+        return Situation(
+            state=condition.state,
+            is_leader=cluster.is_leader,
+            term=cluster.term,
+            term_start_committed=cluster.term_start_committed,
+            tenure=condition.tenure,
+            stepping_down=self._hand_over.planned,
+            outdated=condition.state is DatabaseState.REPLICA and self._versions.outdated,
+        )
 
 
 class Lifecycle:

@@ -1,22 +1,31 @@
-"""The tasks that run while the server is the primary of one term, from promotion to the end of the tenure."""
+"""The tasks that run while the server is the primary of one term, from promotion to the end of the tenure.
 
+Which events are enabled on the primary, kept as rows for the next one.
+
+MariaDB logs what clients say of events, but not that it has run one that runs once: there it is disabled,
+while on the other servers it looks as if it were still to come.
+"""
+
+import contextlib
 from collections.abc import Awaitable, Callable, Iterable, Set
 
 import trio
 
+from wolfscale.changes import Changes
 from wolfscale.mysql.binlog.events import Statement
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
+from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.capture.capture import Capture
 from wolfscale.replication.capture.flow_control import FlowControl
 from wolfscale.replication.capture.follower_speed import Follower
 from wolfscale.replication.errors import Diverged
 from wolfscale.replication.lifecycle.context import DatabaseContext
-from wolfscale.replication.lifecycle.enabled_events import EnabledEvents
 from wolfscale.replication.lifecycle.first_database import create_missing
-from wolfscale.replication.lifecycle.given_values import GivenValues
 from wolfscale.replication.lifecycle.promotion import become_primary, drain
+from wolfscale.replication.lifecycle.sequence_marks import GivenValues
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.client_sessions import OpenTransaction
+from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
 from wolfscale.replication.mariadb.watchdog import Progress
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.ranking import ranked
@@ -27,6 +36,47 @@ from wolfscale.replication.recovery.settler import Settler, primary_position
 
 BURST_SECONDS = 0.25
 """Between two groups of a burst that are settled at once; those in between share the next round."""
+LOOK_SECONDS = 0.25
+
+
+class EnabledEvents:
+    """Writes down which events of a primary are enabled; of one tenure."""
+
+    def __init__(self, events: ScheduledEvents) -> None:
+        self._events = events
+        self._lock = trio.Lock()
+        self._changes = Changes()
+        self._some_run_once = True
+        self._over = False
+
+    async def record(self) -> None:
+        """Write it down.
+
+        Raises:
+            ServerError, ConnectionLost: the server refused, or is gone.
+        """
+        async with self._lock:
+            if self._over:
+                return
+            await self._events.record(await self._events.enabled())
+            self._some_run_once = await self._events.some_run_once()
+            self._changes.notify()
+
+    async def run(self) -> None:
+        """Notice, until cancelled, that an event has run which runs once."""
+        while not self._over:
+            await self._changes.wait_until(lambda: self._some_run_once)
+            with contextlib.suppress(ServerError, ConnectionLost):
+                await self.record()
+            await trio.sleep(LOOK_SECONDS)
+
+    async def finish(self) -> None:
+        """Write it down a last time: no event begins any more.
+
+        Raises: as `record`.
+        """
+        await self.record()
+        self._over = True
 
 
 def best_follower(peers: Iterable[Peer]) -> Follower | None:

@@ -10,7 +10,7 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.fencing import fence
-from wolfscale.replication.lifecycle.hand_over import HandOver
+from wolfscale.replication.lifecycle.leadership_transfer import HandOver
 from wolfscale.replication.lifecycle.obstacles import ending_obstacles
 from wolfscale.replication.lifecycle.primary import PrimaryRole
 from wolfscale.replication.lifecycle.promotion import end_transactions

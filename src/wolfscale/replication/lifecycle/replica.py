@@ -7,9 +7,9 @@ from contextlib import asynccontextmanager
 import trio
 
 from wolfscale import logs
-from wolfscale.beat import next_beat, sleep_a_beat
 from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
+from wolfscale.net.timers import next_beat, sleep_a_beat
 from wolfscale.replication.errors import DatabaseUnavailable, Superseded
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext

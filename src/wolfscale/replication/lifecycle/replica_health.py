@@ -8,10 +8,10 @@ from contextlib import suppress
 import trio
 
 from wolfscale import logs
-from wolfscale.beat import sleep_a_beat
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.net.timers import sleep_a_beat
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lost_rows import pass_lost_rows
 from wolfscale.replication.mariadb.applied import AppliedTracker

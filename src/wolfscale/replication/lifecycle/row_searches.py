@@ -15,9 +15,9 @@ from typing import Final
 import trio
 
 from wolfscale import logs
-from wolfscale.beat import sleep_a_beat
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import identifier, literal
+from wolfscale.net.timers import sleep_a_beat
 from wolfscale.replication.feed.barriers import FeedBarriers
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.lock_waits import lock_holders, used_tables

@@ -2,8 +2,8 @@
 
 import contextlib
 
-from wolfscale.beat import sleep_a_beat
 from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.net.timers import sleep_a_beat
 from wolfscale.replication.lifecycle.condition import SERVING, Condition
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.version_rules import VersionRules

@@ -16,7 +16,7 @@ from typing import IO
 
 import trio
 
-from wolfscale.namespaces import sees_same_paths
+from wolfscale.host.process import sees_same_paths
 
 _PR_SET_PDEATHSIG = 1
 _libc = ctypes.CDLL(None, use_errno=True)

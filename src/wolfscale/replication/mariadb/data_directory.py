@@ -9,7 +9,7 @@ from typing import IO
 
 import trio
 
-from wolfscale.durability import sync_directory
+from wolfscale.host.durability import sync_directory
 from wolfscale.mysql.auth import double_sha1, sha1_of_password, stored_hash
 from wolfscale.replication.mariadb.children import Owner, kill_servers_on, run_to_end
 from wolfscale.replication.mariadb.process import Account, excerpt

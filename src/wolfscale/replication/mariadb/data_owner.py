@@ -8,7 +8,7 @@ from wolfscale.replication.mariadb.children import Owner
 from wolfscale.replication.mariadb.filesystem import give_tree
 from wolfscale.replication.server_errors import DataDirectoryUnusable
 
-log = logs.logger(__name__)
+log = logs.logger("wolfscale.replication.mariadb.data_owner")
 
 _OF_ROOT = frozenset({"lost+found", "mariadb_upgrade_info", "mysql_upgrade_info"})
 """Where the node is root, so is mariadb-upgrade, which writes these."""

@@ -1,6 +1,11 @@
 """The MariaDB servers that run on this machine, as the kernel knows them: no log-in is needed.
 
 What only the same user sees (proc(5)) is missing where the node is neither root nor the server's user.
+
+Removes the empty shells of tables that a power cut can leave behind.
+
+A table that was being made or dropped when the power went may leave a file of zeros that InnoDB's dictionary
+does not know. InnoDB does not mind, but mariadb-backup refuses to copy such a server, for ever.
 """
 
 import os
@@ -10,11 +15,22 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+import trio
+
+from wolfscale import logs
+from wolfscale.replication.mariadb.database import Database
+
 _NAMES = frozenset({"mariadbd", "mysqld"})
 _LISTENS_UNIX, _LISTENS_TCP = "00010000", "0A"
 """How /proc/net says it (`__SO_ACCEPTCON`, `TCP_LISTEN`)."""
 _UNIT = re.compile(r"^(?:0:|\d+:name=systemd):.*/([^/\n]+)\.service(?:/[^\n]*)?$", re.MULTILINE)
 _WHICH_FILES = ("--defaults-", "--no-defaults")
+log = logs.logger("wolfscale.replication.orphans")
+
+HEADER_BYTES = 4096
+"""InnoDB's smallest page; the first page of a tablespace has its id, size and checksum in here."""
+
+_KNOWN_TABLES = "SELECT name FROM information_schema.innodb_sys_tables"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -111,3 +127,36 @@ def _tcp_listeners(process: Path, inodes: set[str]) -> Iterator[int]:
             fields = line.split()
             if fields[3] == _LISTENS_TCP and fields[9] in inodes:
                 yield int(fields[1].rpartition(":")[2], 16)
+
+
+async def remove_orphans(database: Database) -> None:
+    """Delete the tablespace files without content that the running server does not know.
+
+    Raises:
+        ServerError, ConnectionLost: the server refused or is gone.
+        OSError: a file cannot be read or deleted.
+    """
+    directory = database.data_directory
+    blank = await trio.to_thread.run_sync(blank_tablespaces, directory)
+    if not blank:
+        return
+    known = {row[0] for row in (await database.query(_KNOWN_TABLES)).rows}
+    for path in blank:
+        # Both are in the encoding of file names.
+        if f"{path.parent.name}/{path.stem}" not in known:
+            log.warning("removing what a power cut left of a table", path=path)
+            path.unlink(missing_ok=True)
+
+
+def blank_tablespaces(directory: Path) -> list[Path]:
+    """Return the files of single tables whose first page was never written. Blocks; reads a page of each.
+
+    Raises:
+        OSError: one cannot be read.
+    """
+    found = []
+    for path in directory.glob("*/*.ibd"):
+        with path.open("rb") as file:
+            if not any(file.read(HEADER_BYTES)):
+                found.append(path)
+    return found

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import trio
 
 from wolfscale import logs
-from wolfscale.beat import sleep_a_beat
+from wolfscale.net.timers import sleep_a_beat
 
 log = logs.logger("wolfscale.replication.waits")
 

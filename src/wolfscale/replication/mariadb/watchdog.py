@@ -16,11 +16,11 @@ from contextlib import suppress
 import trio
 
 from wolfscale import logs
-from wolfscale.beat import sleep_a_beat
 from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection, Result
 from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.net.timers import sleep_a_beat
 from wolfscale.replication.capture.capture import Capture
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.filesystem import write_unnamed_file

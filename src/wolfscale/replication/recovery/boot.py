@@ -7,6 +7,12 @@ what waited for its acknowledgement, says where InnoDB's last committed group en
 
 Everything may be killed at any point and is then started over; what must not get lost (the line that
 only the first boot prints) goes to the record at once.
+
+Makes the binlog position that InnoDB names after a crash one of this server's own.
+
+Each rollback segment keeps file and end of the last group that was committed in it, and InnoDB names the
+greatest of them by name. A copy brings its donor's, an adopted server those that it wrote before: a greater
+name among them would hide for ever how far this server has committed.
 """
 
 import re
@@ -28,9 +34,9 @@ from wolfscale.replication.mariadb.binlog_files import (
 )
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.filesystem import sync_file_system
-from wolfscale.replication.mariadb.orphans import remove_orphans
+from wolfscale.replication.mariadb.running_servers import remove_orphans
+from wolfscale.replication.mariadb.schema import SCHEMA
 from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID, Boot
-from wolfscale.replication.recovery.binlog_names import overwrite_names
 from wolfscale.replication.recovery.clone_files import CLONE_DIRECTORY, discard, empty, move_in
 from wolfscale.replication.recovery.decision import Position, Recovery
 from wolfscale.replication.recovery.node_record import (
@@ -67,6 +73,8 @@ _SYNC_INNODB_LOG = (
 _SYNC_SECONDS = 0.01
 
 _LAST_BINLOG = re.compile(r"InnoDB: Last binlog file '([^']+)', position (\d+)")
+ROLLBACK_SEGMENTS = 128
+"""Transactions take them in turn (MariaDB storage/innobase, `TRX_SYS_N_RSEGS`)."""
 
 
 async def recover(database: Database, store: RecordStore, *, number: int = 0) -> Recovery:
@@ -340,3 +348,23 @@ def last_binlog(text: str) -> BinlogPosition | None:
     if found is None:
         return None
     return BinlogPosition(file=found[1].rpartition("/")[2], offset=int(found[2]))
+
+
+async def overwrite_names(database: Database) -> None:
+    """Commit in each rollback segment, and leave data and binlog as they were.
+
+    The server must be a replica whose threads do not run; its binlog's present file may be thrown away.
+
+    Raises:
+        ServerError, ConnectionLost: the server refused or is gone.
+    """
+    # Twice in each, since the server's own transactions take segments meanwhile.
+    async with await database.connect() as connection:
+        await connection.query(f"DELETE FROM {SCHEMA}.term WHERE id = 0")
+        await connection.query(
+            f"BEGIN NOT ATOMIC FOR turn IN 1..{ROLLBACK_SEGMENTS} DO "
+            f"INSERT INTO {SCHEMA}.term VALUES (0, 0, '', NOW(6)); "
+            f"DELETE FROM {SCHEMA}.term WHERE id = 0; "
+            "END FOR; END"
+        )
+    await database.reset_binlog()

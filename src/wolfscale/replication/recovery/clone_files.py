@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from wolfscale.durability import sync_directory
+from wolfscale.host.durability import sync_directory
 from wolfscale.replication.log.gtid_position import parse_position
 from wolfscale.replication.mariadb.children import Owner
 from wolfscale.replication.mariadb.filesystem import give_tree, remove_entry, sync_file_system_now

@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 import trio
 
-from wolfscale.durability import replace_file
+from wolfscale.host.durability import replace_file
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.server_errors import RecordDamaged
 

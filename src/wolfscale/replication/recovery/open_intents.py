@@ -4,8 +4,8 @@ A proxy says when such a statement begins and ends. One that dies says nothing a
 MariaDB may still be executing: so an intent counts as open until the server no longer knows the session.
 """
 
-from wolfscale.beat import sleep_a_beat
 from wolfscale.mysql.errors import ServerError
+from wolfscale.net.timers import sleep_a_beat
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
 

@@ -15,8 +15,8 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
-from wolfscale.beat import sleep_a_beat
 from wolfscale.mysql.binlog.gtid import Gtid
+from wolfscale.net.timers import sleep_a_beat
 from wolfscale.replication.errors import WritebackLost
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition, order
 from wolfscale.replication.mariadb.database import Database

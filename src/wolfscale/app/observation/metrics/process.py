@@ -6,7 +6,7 @@ from pathlib import Path
 
 from wolfscale import __version__
 from wolfscale.api.models import ProcessStatus
-from wolfscale.api.requests import RequestCounts
+from wolfscale.api.serving.requests import RequestCounts
 from wolfscale.app.observation.metrics.metric import Sample, Samples, counter, gauge, histogram, info
 from wolfscale.replication.members.notice import HostNotice
 

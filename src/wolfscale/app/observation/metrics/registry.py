@@ -1,25 +1,95 @@
 """All metrics of one running node."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import accumulate
+from typing import cast
 
+import prometheus_client.core as prometheus
 from prometheus_client import CollectorRegistry
+from prometheus_client.registry import Collector
+from prometheus_client.utils import floatToGoString
 
 from wolfscale.api.health import cluster_summary, spare_voters
-from wolfscale.api.requests import RequestCounts
 from wolfscale.api.services import StatusSource
-from wolfscale.app.observation.metrics.collector import registry_of
+from wolfscale.api.serving.requests import RequestCounts
 from wolfscale.app.observation.metrics.database import database_samples, lifecycle_samples
-from wolfscale.app.observation.metrics.metric import Sample
+from wolfscale.app.observation.metrics.metric import Kind, Metric, Sample
 from wolfscale.app.observation.metrics.process import IDS, process_samples, request_samples
 from wolfscale.app.observation.metrics.proxy import proxy_samples
 from wolfscale.app.observation.metrics.raft import failover_samples, peer_samples, raft_samples
 from wolfscale.app.observation.metrics.replication import capture_samples, feed_samples
+from wolfscale.app.observation.metrics.table import METRICS
 from wolfscale.app.observation.metrics.wal import wal_samples
+from wolfscale.histogram import Histogram
 from wolfscale.node.node import Node
-from wolfscale.node.storage import RaftStorage
+from wolfscale.node.storage.raft_storage import RaftStorage
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.members.notice import MemberNotice
+
+
+class SampleCollector(Collector):
+    """Asks for all samples at each scrape.
+
+    Args:
+        samples: reads the live objects; must be quick.
+    """
+
+    def __init__(self, samples: Callable[[], Iterable[Sample]]) -> None:
+        self._samples = samples
+
+    def collect(self) -> Iterator[prometheus.Metric]:
+        """One family for each metric that has samples, in the table's order."""
+        found: dict[Metric, list[Sample]] = {}
+        for sample in self._samples():
+            found.setdefault(sample.metric, []).append(sample)
+        for metric in METRICS:
+            if metric in found:
+                yield _family(metric, found[metric])
+
+
+def registry_of(samples: Callable[[], Iterable[Sample]]) -> CollectorRegistry:
+    """A registry of its own with nothing else in it."""
+    registry = CollectorRegistry(auto_describe=False)
+    registry.register(SampleCollector(samples))
+    return registry
+
+
+def _family(metric: Metric, samples: Iterable[Sample]) -> prometheus.Metric:
+    name, meaning, labels = metric.name, metric.meaning, metric.labels
+    match metric.kind:
+        case Kind.GAUGE:
+            gauge = prometheus.GaugeMetricFamily(name, meaning, labels=labels)
+            for sample in samples:
+                gauge.add_metric(sample.labels, float(cast(float, sample.value)))
+            return gauge
+        case Kind.COUNTER:
+            counter = prometheus.CounterMetricFamily(name, meaning, labels=labels)
+            for sample in samples:
+                counter.add_metric(sample.labels, float(cast(float, sample.value)))
+            return counter
+        case Kind.HISTOGRAM:
+            histogram = prometheus.HistogramMetricFamily(name, meaning, labels=labels)
+            for sample in samples:
+                value = cast(Histogram, sample.value)
+                histogram.add_metric(sample.labels, _buckets(value), value.total)
+            return histogram
+        case Kind.INFO:
+            info = prometheus.InfoMetricFamily(name, meaning)
+            for sample in samples:
+                info.add_metric((), dict(cast(Mapping[str, str], sample.value)))
+            return info
+        case Kind.STATES:
+            states = prometheus.StateSetMetricFamily(name, meaning)
+            for sample in samples:
+                states.add_metric((), dict(cast(Mapping[str, bool], sample.value)))
+            return states
+
+
+def _buckets(histogram: Histogram) -> list[tuple[str, float]]:
+    """Prometheus' buckets count everything below their bound."""
+    bounds = [*map(floatToGoString, histogram.bounds), "+Inf"]
+    return [(bound, float(count)) for bound, count in zip(bounds, accumulate(histogram.counts), strict=True)]
 
 
 def build_registry(

@@ -1,7 +1,7 @@
 """Metrics of the log on the disk."""
 
 from wolfscale.app.observation.metrics.metric import Sample, Samples, counter, gauge, histogram
-from wolfscale.node.storage import RaftStorage
+from wolfscale.node.storage.raft_storage import RaftStorage
 
 WRITABLE = gauge("wal_writable", "1 while the log can be written, 0 while its disk is full or fails.")
 APPENDED = counter("wal_appended_bytes", "Bytes written to the log's segments.")

@@ -1,0 +1,1 @@
+"""This package takes HTTP connections, limits and authorizes requests, and serves static pages."""

@@ -1,0 +1,1 @@
+"""This package decides who belongs to the cluster: identities, joining, promotion and removal."""

@@ -1,0 +1,463 @@
+"""Raft's streams between the members: one outgoing for each peer, one incoming from each.
+
+A link is made again as fast as is sensible, for how soon a leader is missed, and how soon a node is
+back, depends on it. When both directions to a peer have been closed, its process is gone: that is
+reported at once.
+"""
+
+import random
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from select import EPOLLIN, EPOLLOUT
+
+import msgspec
+import trio
+
+from wolfscale import logs
+from wolfscale.net.channels import Handler
+from wolfscale.net.dead_peers import unheard_ms
+from wolfscale.net.frames import FrameError
+from wolfscale.net.reactor import EventLoop
+from wolfscale.net.streams import NOT_NOW, RECORD_BYTES, RECORDS, NonblockingStream
+from wolfscale.node.errors import LinkError
+from wolfscale.node.peers.dialer import USER_TIMEOUTS_MS, Dialer, describe
+from wolfscale.node.peers.mailboxes import MAX_NOTICE_BYTES, Inbox, Outbox, SharedEncoder
+from wolfscale.raft.errors import RaftError
+from wolfscale.raft.messages import Message
+from wolfscale.raft.types import Member, NodeId
+
+log = logs.logger("wolfscale.node.links")
+
+BATCHES = 8
+"""Batches that one peer is sent before the others have their turn."""
+FIRST_RETRY, LAST_RETRY = 0.05, 1.0
+"""Seconds between attempts to reach a peer: the first, and what it doubles to."""
+
+OPEN_TIMEOUT = 2.0
+NOTICE_INTERVAL = 1.2
+"""Seconds after which an unchanged notice is sent again, so that its age tells whether a peer lives. A node
+that publishes a new one each second never comes to that."""
+
+LOST_STREAMS = 2
+"""So many streams in a row on which nothing was acknowledged any more, though each could be opened, are no
+accident: opening one takes small packets only."""
+STEADY_SECONDS = 10.0
+"""A stream that lasts as long has shown that the way is free."""
+HEARD_MS = 1500
+"""A peer says something each second."""
+LOSES_PACKETS = "it answers, but large packets to it are lost: a network on the way has a smaller MTU"
+
+MAX_STRANGERS = 64
+"""Nodes that speak to this one and are not in its membership (it may lag behind)."""
+
+
+class RaftHello(msgspec.Struct, frozen=True, kw_only=True):
+    """The header of a raft stream: who speaks to whom.
+
+    A node that lost its disk comes back at the same address with another identity: what is meant for the
+    old one must not reach it.
+    """
+
+    sender: str
+    name: str
+    address: str
+    recipient: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LinkStatus:
+    """How one peer is connected.
+
+    Attributes:
+        outgoing: this node's stream to it is open.
+        incoming: its stream to this node is open.
+        error: why the last attempt to reach it failed, or what is wrong with the streams that can be opened;
+            None when all is well.
+        dropped: messages for it that were not sent.
+    """
+
+    peer: NodeId
+    address: str
+    outgoing: bool
+    incoming: bool
+    error: str | None
+    dropped: int
+
+
+class _Link:
+    """The state of one peer's two streams."""
+
+    __slots__ = (
+        "address",
+        "crowded",
+        "error",
+        "incoming",
+        "lost_streams",
+        "opened_at",
+        "outbox",
+        "outgoing",
+        "peer",
+        "retry",
+        "scope",
+        "stated",
+        "unsent",
+    )
+
+    def __init__(self, peer: NodeId, address: str, encoder: SharedEncoder) -> None:
+        self.peer = peer
+        self.address = address
+        self.stated: str | None = None
+        self.outbox = Outbox(encoder.encode)
+        self.unsent: memoryview | bytes = b""
+        """A batch that the socket had no room for."""
+        self.crowded = False
+        """Whether room in the socket is waited for."""
+        self.outgoing: NonblockingStream | None = None
+        self.incoming: NonblockingStream | None = None
+        self.error: str | None = None
+        self.opened_at = 0.0
+        self.lost_streams = 0
+        """So many of its last streams ended because nothing was acknowledged any more."""
+        self.retry = trio.Event()
+        self.scope: trio.CancelScope | None = None
+
+
+class Links:
+    """Connects this node with its peers.
+
+    Args:
+        dialer: opens the streams.
+        id: this node's identity.
+        name: its name.
+        loop: serves the streams once they are open.
+        on_messages: gets what a peer said, in order; called from the loop, must not block.
+        on_up: a peer has just become reachable.
+        on_lost: a peer's process is gone (both streams are closed).
+        on_notice: gets a peer's notice.
+        before_dialing: called with a peer's address before it is connected to.
+    """
+
+    def __init__(
+        self,
+        *,
+        dialer: Dialer,
+        id: NodeId,
+        name: str,
+        loop: EventLoop,
+        on_messages: Callable[[NodeId, Sequence[Message]], None],
+        on_up: Callable[[NodeId], None],
+        on_lost: Callable[[NodeId], None],
+        on_notice: Callable[[NodeId, bytes], None],
+        before_dialing: Callable[[str], Awaitable[None]],
+    ) -> None:
+        self._dialer = dialer
+        self._id = id
+        self._name = name
+        self._loop = loop
+        self._on_messages = on_messages
+        self._on_up = on_up
+        self._on_lost = on_lost
+        self._on_notice = on_notice
+        self._before_dialing = before_dialing
+        self._links: dict[NodeId, _Link] = {}
+        self._encoder = SharedEncoder()
+        self._members: dict[NodeId, str] = {}
+        self._nursery: trio.Nursery | None = None
+        self._notice: bytes | None = None
+        self._until_repeated = trio.CancelScope()
+        self.address = ""
+        """Where peers reach this node; set before `run`."""
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Keep the links until cancelled."""
+        async with trio.open_nursery() as nursery:
+            self._nursery = nursery
+            try:
+                self._update()
+                task_status.started()
+                while True:
+                    with trio.move_on_after(NOTICE_INTERVAL) as self._until_repeated:
+                        await trio.sleep_forever()
+                    self._send_notice()
+            finally:
+                self._nursery = None
+
+    def set_peers(self, members: Iterable[Member]) -> None:
+        """Connect with exactly these members (and with whoever speaks to this node)."""
+        wanted = {member.id: member.address for member in members if member.id != self._id}
+        for peer, link in self._links.items():
+            if wanted.get(peer) != self._members.get(peer):
+                link.stated = None  # the cluster has agreed on another address since
+        self._members = wanted
+        self._update()
+
+    def send(self, peer: NodeId, message: Message) -> None:
+        """Queue a message until `flush`; it may be dropped. Never blocks."""
+        link = self._links.get(peer)
+        if link is not None:
+            link.outbox.put(message)
+
+    def flush(self) -> None:
+        """Send what is queued, as far as there is room; the rest goes when there is."""
+        for link in self._links.values():
+            if link.outgoing is not None and not link.unsent and not link.outbox.empty:
+                self._send(link, link.outgoing)
+
+    def _send(self, link: _Link, stream: NonblockingStream) -> None:
+        descriptor = stream.socket.fileno()
+        try:
+            for _ in range(BATCHES):
+                # TLS wants the same bytes again when it could not send them.
+                link.unsent = link.unsent or memoryview(link.outbox.batch())
+                sent = stream.socket.send(link.unsent)
+                link.unsent = link.unsent[sent:]
+                if not link.unsent and link.outbox.empty:
+                    if link.crowded:
+                        link.crowded = False
+                        self._loop.watch(descriptor, partial(self._on_ready, link, stream))
+                    return
+        except NOT_NOW:
+            pass
+        except OSError as error:
+            self._broke(link, stream, error)
+            return
+        if not link.crowded:
+            link.crowded = True
+            self._loop.watch(descriptor, partial(self._on_ready, link, stream), EPOLLIN | EPOLLOUT)
+
+    def _on_ready(self, link: _Link, stream: NonblockingStream) -> None:
+        """There is room again, or the stream has ended: the other side never sends anything."""
+        try:
+            stream.socket.recv(1)
+        except NOT_NOW:
+            if link.unsent or not link.outbox.empty:
+                self._send(link, stream)
+        except OSError as error:
+            self._broke(link, stream, error)
+        else:
+            stream.close(farewell=False)
+
+    def _broke(self, link: _Link, stream: NonblockingStream, error: OSError) -> None:
+        log.debug("an outgoing stream broke", peer=link.peer, reason=describe(error))
+        # Where nothing arrives from there either, the line or the machine is down.
+        heard = link.incoming is not None and unheard_ms(link.incoming.plain_socket) < HEARD_MS
+        if heard and unheard_ms(stream.plain_socket) >= USER_TIMEOUTS_MS["raft"]:
+            link.lost_streams = 1 if _is_steady(link) else link.lost_streams + 1
+            if link.lost_streams == LOST_STREAMS:
+                log.warning(
+                    "a peer does not get what it is sent",
+                    peer=link.peer,
+                    address=link.address,
+                    reason=LOSES_PACKETS,
+                )
+        stream.close(farewell=False)
+
+    def publish(self, notice: bytes) -> None:
+        """Send a notice to every peer, now and again and again; a newer one takes its place.
+
+        Raises:
+            ValueError: it is longer than 64 KiB.
+        """
+        if len(notice) > MAX_NOTICE_BYTES:
+            raise ValueError(f"a notice of {len(notice)} bytes (at most {MAX_NOTICE_BYTES})")
+        if notice != self._notice:
+            self._notice = notice
+            self._until_repeated.deadline = trio.current_time() + NOTICE_INTERVAL
+            self._send_notice()
+
+    def connected(self, peer: NodeId) -> bool:
+        """Whether a stream from or to the peer is open: its process lives, or its host is silent."""
+        link = self._links.get(peer)
+        return link is not None and (link.outgoing is not None or link.incoming is not None)
+
+    def can_send_to(self, peer: NodeId) -> bool:
+        """Whether the stream to the peer is open."""
+        link = self._links.get(peer)
+        return link is not None and link.outgoing is not None
+
+    def status(self) -> tuple[LinkStatus, ...]:
+        """Every peer's link, by identity."""
+        return tuple(
+            LinkStatus(
+                peer=link.peer,
+                address=link.address,
+                outgoing=link.outgoing is not None,
+                incoming=link.incoming is not None,
+                error=_trouble(link),
+                dropped=link.outbox.dropped,
+            )
+            for link in sorted(self._links.values(), key=lambda link: link.peer)
+        )
+
+    def admit(self, header: bytes) -> str | None:
+        """Say why a raft stream with this header is not taken; None takes it."""
+        try:
+            hello = msgspec.msgpack.decode(header, type=RaftHello)
+        except msgspec.MsgspecError:
+            return "the raft stream's header makes no sense"
+        if hello.recipient != self._id:
+            return f"this node is {self._id}, not {hello.recipient}"
+        if hello.sender == self._id:
+            return f"{self._id} speaks to itself: check the peers' addresses"
+        strangers = len(self._links.keys() - self._members.keys())
+        if NodeId(hello.sender) not in self._members and strangers >= MAX_STRANGERS:
+            return "too many nodes that are not members speak to this one"
+        return None
+
+    async def serve(self, _kind: str, header: bytes, stream: NonblockingStream) -> None:
+        """Have a peer's raft stream read until it ends."""
+        hello = msgspec.msgpack.decode(header, type=RaftHello)
+        peer = NodeId(hello.sender)
+        link = self._links.get(peer)
+        if link is None:
+            link = self._links[peer] = _Link(peer, hello.address, self._encoder)
+        previous, link.incoming = link.incoming, stream
+        # The peer knows its own address best: the membership here may not have it yet.
+        link.stated = hello.address
+        self._update()
+        link.retry.set()
+        if previous is not None:
+            previous.close(farewell=False)
+        try:
+            ended = self._watch(stream, partial(self._receive, peer, stream, Inbox()))
+            if link.outgoing is not None:
+                # What the peer had answered before it could reach this node is lost: it is asked again.
+                self._on_up(peer)
+            await ended.wait()
+        finally:
+            stream.close(farewell=False)
+            if link.incoming is stream:
+                link.incoming = None
+                self._closed(link)
+                self._update()
+
+    def _watch(self, stream: NonblockingStream, handler: Handler) -> trio.Event:
+        """Leave a stream to the loop; the event is set when somebody has closed it."""
+        descriptor, ended = stream.socket.fileno(), trio.Event()
+
+        def on_closing() -> None:
+            self._loop.forget(descriptor)
+            ended.set()
+
+        stream.on_closing = on_closing
+        self._loop.watch(descriptor, handler)
+        return ended
+
+    def _receive(self, peer: NodeId, stream: NonblockingStream, inbox: Inbox) -> None:
+        messages: list[Message] = []
+        ended = False
+        try:
+            for _ in range(RECORDS):
+                data = stream.socket.recv(RECORD_BYTES)
+                messages += inbox.feed(data)
+                if len(data) < RECORD_BYTES:
+                    ended = not data
+                    break
+        except NOT_NOW:
+            pass
+        except OSError:
+            ended = True
+        except (FrameError, RaftError) as error:
+            log.warning("closed the stream of a peer that sent nonsense", peer=peer, reason=str(error))
+            stream.close()
+            return
+        if messages:
+            self._on_messages(peer, messages)
+        if inbox.notice is not None:
+            notice, inbox.notice = inbox.notice, None
+            self._on_notice(peer, notice)
+        if ended:
+            stream.close(farewell=False)
+
+    def learn_address(self, peer: NodeId, address: str) -> None:
+        """Dial a member at this address from now on, whatever the membership says."""
+        link = self._links.get(peer)
+        if link is not None:
+            link.stated = address
+            self._update()
+
+    def _update(self) -> None:
+        """Bring the links in line with who shall be connected: members, and whoever speaks to this node."""
+        for peer, link in list(self._links.items()):
+            if peer not in self._members and link.incoming is None:
+                del self._links[peer]
+                if link.scope is not None:
+                    link.scope.cancel()
+        for peer in self._members:
+            if peer not in self._links:
+                self._links[peer] = _Link(peer, self._members[peer], self._encoder)
+        for peer, link in self._links.items():
+            address = link.stated or self._members.get(peer, link.address)
+            if address != link.address:
+                link.address = address
+                link.retry.set()
+            if link.scope is None and self._nursery is not None:
+                link.scope = trio.CancelScope()
+                self._nursery.start_soon(self._dial, link, link.scope)
+
+    async def _dial(self, link: _Link, scope: trio.CancelScope) -> None:
+        delay = FIRST_RETRY
+        with scope:
+            while True:
+                link.retry = trio.Event()
+                started = trio.current_time()
+                try:
+                    await self._connect(link)
+                except LinkError as error:
+                    if link.error != error.reason:
+                        log.info(
+                            "cannot reach a peer", peer=link.peer, address=link.address, reason=error.reason
+                        )
+                    link.error, link.lost_streams = error.reason, 0
+                else:
+                    if trio.current_time() - started > LAST_RETRY:
+                        delay = FIRST_RETRY
+                # A peer that has just connected to this node lives again: no need to wait.
+                with trio.move_on_after(delay * random.uniform(0.75, 1.0)):
+                    await link.retry.wait()
+                delay = min(2 * delay, LAST_RETRY)
+
+    async def _connect(self, link: _Link) -> None:
+        await self._before_dialing(link.address)
+        hello = RaftHello(sender=self._id, name=self._name, address=self.address, recipient=link.peer)
+        stream = await self._dialer.open_nonblocking_stream(
+            link.address, "raft", msgspec.msgpack.encode(hello), timeout=OPEN_TIMEOUT
+        )
+        try:
+            link.error, link.opened_at = None, trio.current_time()
+            # Before anything is sent: that may have to wait for room in the socket.
+            ended = self._watch(stream, partial(self._on_ready, link, stream))
+            link.outgoing, link.outbox.connected = stream, True
+            log.info("connected to a peer", peer=link.peer, address=link.address)
+            if self._notice is not None:
+                link.outbox.put_notice(self._notice)
+            self._on_up(link.peer)
+            await ended.wait()
+        finally:
+            link.outgoing = None
+            link.outbox.disconnect()
+            link.unsent, link.crowded = b"", False
+            stream.close(farewell=False)
+            self._closed(link)
+
+    def _closed(self, link: _Link) -> None:
+        if link.outgoing is None and link.incoming is None:
+            self._on_lost(link.peer)
+
+    def _send_notice(self) -> None:
+        if self._notice is None:
+            return
+        for link in self._links.values():
+            if link.outgoing is not None:
+                link.outbox.put_notice(self._notice)
+        self.flush()
+
+
+def _is_steady(link: _Link) -> bool:
+    return link.outgoing is not None and trio.current_time() - link.opened_at > STEADY_SECONDS
+
+
+def _trouble(link: _Link) -> str | None:
+    """What keeps messages from the peer."""
+    return LOSES_PACKETS if link.lost_streams >= LOST_STREAMS and not _is_steady(link) else link.error

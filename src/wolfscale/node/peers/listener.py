@@ -1,0 +1,40 @@
+"""The peer port: accepts connections from other nodes."""
+
+import socket
+
+import trio
+
+from wolfscale.node.peers.acceptor import Reception
+from wolfscale.node.peers.dialer import format_address, parse_address
+
+
+class Listener:
+    """Owns the peer port's sockets; what comes in through them is the reception's."""
+
+    def __init__(self, reception: Reception, bind_address: str) -> None:
+        self._reception = reception
+        self._bind_address = bind_address
+        self.bound_address: str | None = None
+        """The address that is really listened on, known once `run` has started."""
+
+    async def run(self, *, task_status: trio.TaskStatus[str] = trio.TASK_STATUS_IGNORED) -> None:
+        """Listen until cancelled; started with the address bound.
+
+        Raises:
+            OSError: the address cannot be listened on.
+        """
+        host, port = parse_address(self._bind_address)
+        try:
+            listeners = await trio.open_tcp_listeners(port, host=host)
+        except OSError as error:
+            reason = f"cannot listen for peers at {self._bind_address}: {error.strerror or error}"
+            raise OSError(error.errno, f"{reason}. Choose another [node] bind_address") from error
+        bound = listeners[0].socket.getsockname()
+        self.bound_address = format_address(host, bound[1])
+        task_status.started(self.bound_address)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._reception.end_silent)
+            await trio.serve_listeners(self._serve, listeners)
+
+    async def _serve(self, transport: trio.SocketStream) -> None:
+        await self._reception.serve(socket.socket(fileno=transport.socket.detach()))

@@ -1,0 +1,247 @@
+"""Calls between nodes: requests and answers by name, many at a time over one stream for each address."""
+
+from collections.abc import Awaitable, Callable
+
+import msgspec
+import trio
+
+from wolfscale import logs
+from wolfscale.errors import InvariantError, WolfScaleError
+from wolfscale.net.dead_peers import STALLED_MS, is_silent
+from wolfscale.net.frames import FrameError
+from wolfscale.net.rpc import CallStream, PendingCalls
+from wolfscale.node.errors import LinkError, RpcFailed, RpcUnavailable, RpcUncertain
+from wolfscale.node.peers.dialer import Dialer
+
+log = logs.logger("wolfscale.node.rpc")
+
+MAX_FRAME_BYTES = 8 * 1024 * 1024
+MAX_CALLS_AT_ONCE = 256
+"""Calls of one stream that run at the same time; further ones wait in the socket."""
+
+IDLE_TIMEOUT = 60.0
+"""Seconds after which a stream that nobody uses is closed."""
+
+OPEN_TIMEOUT = 2.0
+"""Seconds for reaching a node that is not connected yet."""
+
+UNKNOWN_CALL = "UnknownCall"
+"""The kind of error that an older node answers to a call of a newer one."""
+
+RpcHandler = Callable[[bytes], Awaitable[bytes]]
+"""Gets a call's payload, returns the answer's. A `WolfScaleError` it raises goes to the caller."""
+
+
+class Request(msgspec.Struct, frozen=True, array_like=True):
+    """A call on the wire."""
+
+    number: int
+    name: str
+    payload: bytes
+
+
+class Response(msgspec.Struct, frozen=True, array_like=True):
+    """Its answer: a payload, or the class and the text of an error."""
+
+    number: int
+    payload: bytes
+    error_kind: str = ""
+    error_message: str = ""
+
+
+_REQUESTS = msgspec.msgpack.Decoder(Request)
+_RESPONSES = msgspec.msgpack.Decoder(Response)
+
+
+class RpcServer:
+    """The calls that this node answers."""
+
+    def __init__(self) -> None:
+        self._handlers: dict[str, RpcHandler] = {}
+
+    def handle(self, name: str, handler: RpcHandler) -> None:
+        """Answer calls of a name from now on.
+
+        Raises:
+            InvariantError: the name has a handler already.
+        """
+        if name in self._handlers:
+            raise InvariantError(f"calls of {name!r} have a handler already")
+        self._handlers[name] = handler
+
+    async def run_here(self, name: str, payload: bytes) -> bytes:
+        """Run a call's handler in this node itself.
+
+        Raises:
+            RpcFailed: the handler raised, or there is none.
+        """
+        handler = self._handlers.get(name)
+        if handler is None:
+            raise RpcFailed(name, UNKNOWN_CALL, "this node knows no such call")
+        try:
+            return await handler(payload)
+        except InvariantError:
+            raise
+        except WolfScaleError as error:
+            raise RpcFailed(name, type(error).__name__, str(error)) from error
+
+    async def serve(self, _kind: str, _header: bytes, stream: trio.abc.Stream) -> None:
+        """Answer the calls of one stream until it ends."""
+        calls = CallStream(stream, _REQUESTS, MAX_FRAME_BYTES)
+        places = trio.Semaphore(MAX_CALLS_AT_ONCE)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(calls.run)
+            while (request := await calls.receive()) is not None:
+                await places.acquire()
+                nursery.start_soon(self._answer, request, calls, places)
+            nursery.cancel_scope.cancel()
+
+    async def _answer(self, request: Request, calls: CallStream[Request], places: trio.Semaphore) -> None:
+        try:
+            try:
+                response = Response(request.number, await self.run_here(request.name, request.payload))
+            except RpcFailed as error:
+                reason = str(error.__cause__ or error)
+                response = Response(request.number, b"", error.kind, reason)
+            except InvariantError:
+                raise
+            except Exception as error:
+                log.error("the handler of a call failed", error=error, call=request.name)
+                response = Response(request.number, b"", type(error).__name__, str(error))
+            try:
+                await calls.send(response)
+            except trio.BrokenResourceError:
+                log.debug("a caller is gone", call=request.name)
+        finally:
+            places.release()
+
+
+class _Channel:
+    """One stream to one address, with the calls that wait for an answer on it."""
+
+    __slots__ = ("calls", "pending", "scope")
+
+    def __init__(self, stream: trio.abc.Stream) -> None:
+        self.calls = CallStream(stream, _RESPONSES, MAX_FRAME_BYTES)
+        self.pending = PendingCalls[Response]()
+        self.scope = trio.CancelScope()
+
+    def takes_calls(self) -> bool:
+        stream = self.calls.stream
+        stalled = isinstance(stream, trio.SSLStream) and is_silent(stream.transport_stream.socket, STALLED_MS)
+        return not (stalled or self.scope.cancel_called)
+
+
+class RpcClient:
+    """Calls other nodes; keeps its streams for a while."""
+
+    def __init__(self, dialer: Dialer) -> None:
+        self._dialer = dialer
+        self._channels: dict[str, _Channel] = {}
+        self._opening: dict[str, trio.Lock] = {}
+        self._failures: dict[str, tuple[float, LinkError]] = {}
+        self._nursery: trio.Nursery | None = None
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Own the streams until cancelled."""
+        async with trio.open_nursery() as nursery:
+            self._nursery = nursery
+            try:
+                task_status.started()
+                await trio.sleep_forever()
+            finally:
+                self._nursery = None
+
+    async def call(self, address: str, name: str, payload: bytes, *, timeout: float) -> bytes:
+        """Call a node and wait for its answer.
+
+        A checkpoint; a cancelled call may still run over there, and disturbs no other.
+
+        Raises:
+            RpcUnavailable: it did not run; its cause says why the node cannot be reached.
+            RpcUncertain: it may have run: no answer in time, or the connection was lost.
+            RpcFailed: its handler raised.
+        """
+        deadline = trio.current_time() + timeout
+        try:
+            with trio.fail_at(deadline):
+                channel = await self._channel(address)
+        except trio.TooSlowError:
+            raise RpcUnavailable(f"{name}: {address} could not be reached within {timeout:.3g} s") from None
+        channel.scope.deadline = max(channel.scope.deadline, deadline + IDLE_TIMEOUT)
+        with channel.pending.open() as call:
+            try:
+                with trio.move_on_at(deadline) as unsent:
+                    await channel.calls.send(Request(call.number, name, payload))
+            except trio.BrokenResourceError:
+                raise RpcUnavailable(f"{name}: the connection to {address} was lost") from None
+            if unsent.cancelled_caught:
+                raise RpcUnavailable(f"{name}: {address} did not take the call within {timeout:.3g} s")
+            with trio.move_on_at(deadline):
+                await call.ended.wait()
+        if (response := call.response) is None:
+            reason = "the connection was lost" if call.ended.is_set() else f"no answer within {timeout:.3g} s"
+            raise RpcUncertain(f"{name}: {reason} ({address}); whether that call was carried out is unknown")
+        if response.error_kind:
+            raise RpcFailed(name, response.error_kind, response.error_message)
+        return response.payload
+
+    async def _channel(self, address: str) -> _Channel:
+        arrived = trio.current_time()
+        async with self._opening.setdefault(address, trio.Lock()):
+            channel = self._channels.get(address)
+            if channel is not None and channel.takes_calls():
+                return channel
+            self._running(address)
+            failed_at, failure = self._failures.pop(address, (0.0, None))
+            if failure is not None and failed_at >= arrived:
+                # Everybody who waited for the same attempt learns its outcome; nobody queues for another.
+                self._failures[address] = failed_at, failure
+                raise RpcUnavailable(str(failure)) from failure
+            try:
+                stream = await self._dialer.open_stream(address, "rpc", timeout=OPEN_TIMEOUT)
+            except LinkError as error:
+                self._failures[address] = trio.current_time(), error
+                raise RpcUnavailable(str(error)) from error
+            try:
+                nursery = self._running(address)
+            except RpcUnavailable:
+                await trio.aclose_forcefully(stream)
+                raise
+            channel = self._channels[address] = _Channel(stream)
+            channel.scope.deadline = trio.current_time() + IDLE_TIMEOUT
+            nursery.start_soon(self._keep, address, channel)
+            return channel
+
+    def _running(self, address: str) -> trio.Nursery:
+        """What the streams live in; it may end while one is opened."""
+        if self._nursery is None:
+            raise RpcUnavailable(f"{address}: this node is not running")
+        return self._nursery
+
+    async def _keep(self, address: str, channel: _Channel) -> None:
+        """Send and receive until either direction ends, or the stream has been idle for long."""
+
+        async def send() -> None:
+            await channel.calls.run()
+            channel.scope.cancel()
+
+        try:
+            with channel.scope:
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(send)
+                    await _read_answers(address, channel)
+                    channel.scope.cancel()
+        finally:
+            if self._channels.get(address) is channel:
+                del self._channels[address]
+            channel.pending.close()
+            await trio.aclose_forcefully(channel.calls.stream)
+
+
+async def _read_answers(address: str, channel: _Channel) -> None:
+    try:
+        while (response := await channel.calls.receive()) is not None:
+            channel.pending.resolve(response.number, response)
+    except FrameError as error:
+        log.warning("closed the calls to a peer that answered nonsense", address=address, reason=str(error))

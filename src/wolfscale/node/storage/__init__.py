@@ -1,0 +1,1 @@
+"""This package keeps the Raft log and the hard state on disk, in a thread of its own."""

@@ -1,0 +1,181 @@
+"""Log-ins of a session's further connections, with what its client has proved."""
+
+import contextlib
+import functools
+
+import trio
+
+from wolfscale.mysql.auth import scramble
+from wolfscale.mysql.commands import ChangeUser
+from wolfscale.mysql.constants import NATIVE_PASSWORD, UTF8MB4_GENERAL_CI, Capability, Command
+from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError
+from wolfscale.mysql.handshake import (
+    AuthSwitch,
+    HandshakeResponse,
+    build_handshake_response,
+    parse_auth_switch,
+    parse_greeting,
+)
+from wolfscale.mysql.results import EOF_HEADER
+from wolfscale.mysql.session_reset import expect_ok, queue_change_user, read_change_user
+from wolfscale.mysql.transport import PacketStream
+from wolfscale.proxy.backend.connection import RECEIVE_BYTES, BackendConnection
+from wolfscale.proxy.backend.credentials import Credentials
+from wolfscale.proxy.backend.pool import Spare
+from wolfscale.proxy.backend.server_tls import begin_tls
+
+CLEAR_TEXT = frozenset({"dialog", "mysql_clear_password"})
+"""Client plugins whose answer is the password itself, ended by a NUL byte."""
+
+_LAST_OF_LOG_IN = 0xFF
+"""The last collation that the log-in packet's one byte can name; COM_CHANGE_USER has two."""
+
+
+async def log_in(
+    stream: trio.abc.Stream, credentials: Credentials, *, leader: bool, term: int
+) -> BackendConnection:
+    """Log in as the client's user on a stream whose PROXY header has been sent.
+
+    Raises:
+        ServerError: the server refused: the account or its password has changed meanwhile.
+        ConnectionLost: the server went away.
+        RemoteProtocolError: it speaks another protocol, or wants another plugin.
+    """
+    packets = PacketStream(stream, receive_bytes=RECEIVE_BYTES)
+    try:
+        greeting = parse_greeting(await packets.read())
+        response = credentials.response
+        # Capabilities that this server lacks would change the packets under the client's feet.
+        missing = response.capabilities & ~greeting.capabilities & ~int(Capability.MYSQL)
+        if missing & ~int(Capability.CONNECT_WITH_DB | Capability.CONNECT_ATTRS):
+            raise RemoteProtocolError(f"the server {greeting.server_version} lacks capabilities {missing:#x}")
+        sha1 = credentials.sha1_password
+        answer = scramble(sha1, greeting.salt) if sha1 else b""
+        encrypted = await begin_tls(packets, greeting, response) if credentials.tls else 0
+        is_named_later = response.collation > _LAST_OF_LOG_IN
+        answered = HandshakeResponse(
+            capabilities=response.capabilities | encrypted,
+            user=response.user,
+            answer=answer,
+            database=b"",
+            plugin=NATIVE_PASSWORD.encode(),
+            max_packet_bytes=response.max_packet_bytes,
+            collation=UTF8MB4_GENERAL_CI if is_named_later else response.collation,
+            attributes=response.attributes,
+        )
+        # A server that turns the client's address away has said so by now, and reads no more.
+        with contextlib.suppress(ConnectionLost):
+            await packets.write(build_handshake_response(answered))
+        await _finish(packets, credentials)
+        if is_named_later:
+            await _change_user(packets, credentials)
+        connection = BackendConnection(
+            packets,
+            capabilities=response.capabilities,
+            status=2,
+            connection_id=greeting.connection_id,
+            term=term,
+            leader=leader,
+            server_version=greeting.server_version,
+        )
+        await connection.setup(_of_log_in(response.capabilities) if is_named_later else ())
+    except BaseException:
+        await packets.aclose_forcefully()
+        raise
+    return connection
+
+
+async def log_in_again(
+    spare: Spare, credentials: Credentials, *, database: bytes = b""
+) -> tuple[BackendConnection, bytes]:
+    """Log in on a pooled connection.
+
+    Args:
+        spare: fits the client.
+        credentials: the client's.
+        database: its default schema, in the client's character set; empty: none.
+
+    Returns:
+        The connection, and the OK packet that the login ended in.
+
+    Raises: as `log_in`, and `ConnectionLost` where it is not as a new one would be; it is closed then.
+    """
+    packets, challenge, sha1 = spare.connection.packets, spare.connection.challenge, credentials.sha1_password
+    again = spare.connection.for_next_session()
+    ok = b""
+
+    async def read_login() -> None:
+        nonlocal ok
+        ok = ok or await read_change_user(packets, challenge)
+        if database:
+            ok = expect_ok(await packets.read())
+
+    try:
+        if challenge and sha1:
+            # All goes at once, which saves two round trips.
+            queue_change_user(packets, _change_of_user(credentials), sha1, challenge)
+        else:
+            ok, again.challenge = await _change_user(packets, credentials)
+        if database:
+            # Not with COM_CHANGE_USER, after whose failure the server sleeps for a second.
+            packets.queue(bytes((Command.INIT_DB,)) + database, sequence=0)
+        settings = _of_log_in(credentials.response.capabilities)
+        await again.setup(settings, log_in=read_login, identity=spare.identity)
+    except BaseException:
+        await packets.aclose_forcefully()
+        raise
+    return again, ok
+
+
+@functools.lru_cache(maxsize=16)
+def _of_log_in(capabilities: int) -> tuple[bytes, ...]:
+    """What a client's options have a server set when it logs in, but not at COM_CHANGE_USER."""
+    options = (
+        (Capability.IGNORE_SPACE, b"sql_mode=CONCAT(@@sql_mode,',IGNORE_SPACE')"),
+        (Capability.INTERACTIVE, b"wait_timeout=@@interactive_timeout"),
+    )
+    return tuple(
+        b"%cSET SESSION %b" % (Command.QUERY, setting) for option, setting in options if capabilities & option
+    )
+
+
+def _change_of_user(credentials: Credentials) -> ChangeUser:
+    """COM_CHANGE_USER without an answer, so that the server sends its challenge."""
+    response = credentials.response
+    return ChangeUser(
+        user=response.user,
+        collation=response.collation,
+        plugin=NATIVE_PASSWORD.encode(),
+        attributes=response.attributes,
+    )
+
+
+async def _change_user(packets: PacketStream, credentials: Credentials) -> tuple[bytes, bytes]:
+    """Become the client; as `_finish`."""
+    await packets.command(_change_of_user(credentials).build())
+    return await _finish(packets, credentials)
+
+
+async def _finish(packets: PacketStream, credentials: Credentials) -> tuple[bytes, bytes]:
+    """Answer what a server asks, up to its OK.
+
+    Returns:
+        That, and the server's challenge, if it has sent one for a native password.
+    """
+    payload = await packets.read()
+    challenge = b""
+    if payload[:1] == bytes((EOF_HEADER,)):
+        switch = parse_auth_switch(payload)
+        challenge = switch.salt if switch.plugin == NATIVE_PASSWORD else b""
+        await packets.write(_answer_to(switch, credentials))
+        payload = await packets.read()
+    return expect_ok(payload), challenge
+
+
+def _answer_to(switch: AuthSwitch, credentials: Credentials) -> bytes:
+    if switch.plugin == NATIVE_PASSWORD:
+        sha1 = credentials.sha1_password
+        return scramble(sha1, switch.salt) if sha1 else b""
+    if switch.plugin in CLEAR_TEXT and credentials.clear_password is not None:
+        return credentials.clear_password + b"\0"
+    raise RemoteProtocolError(f"the server wants {switch.plugin} now")

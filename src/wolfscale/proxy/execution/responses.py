@@ -1,0 +1,200 @@
+"""What is done with a response once its server has sent all of it, before the client gets its end."""
+
+from dataclasses import replace
+
+from wolfscale.mysql.constants import Capability, Command
+from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.mysql.transport import PacketStream
+from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.backend.requests import NotCarriedOut, Request
+from wolfscale.proxy.backend.response import ClientGone, Rewriter, without_error, without_tracking
+from wolfscale.proxy.cluster.backends import Backends
+from wolfscale.proxy.consequences import Consequences, Decline
+from wolfscale.proxy.errors import PasswordExpired, TransactionLost
+from wolfscale.proxy.execution.connections import Connections, Phase
+from wolfscale.proxy.execution.diagnostics import EarlierAnswers
+from wolfscale.proxy.execution.outcomes import Outcomes
+from wolfscale.proxy.rules.statement import Effect, Statement
+from wolfscale.proxy.state.facts import RoutingFacts
+from wolfscale.proxy.state.settings_journal import SettingsJournal
+from wolfscale.proxy.state.tracking import SettingsTracker
+from wolfscale.proxy.statistics import Statistics
+
+
+class Answers:
+    """Those of one session.
+
+    Attributes:
+        misjudged: a query that a replica has refused, since it writes.
+    """
+
+    def __init__(
+        self,
+        *,
+        client: PacketStream,
+        client_capabilities: int,
+        connections: Connections,
+        backends: Backends,
+        journal: SettingsJournal,
+        facts: RoutingFacts,
+        settings: SettingsTracker,
+        outcomes: Outcomes,
+        earlier: EarlierAnswers,
+        statistics: Statistics,
+    ) -> None:
+        self.misjudged: Statement | None = None
+        self._client = client
+        self._client_capabilities = client_capabilities
+        self._rewrites = not client_capabilities & Capability.SESSION_TRACK
+        self._connections = connections
+        self._backends = backends
+        self._journal = journal
+        self._facts = facts
+        self._settings = settings
+        self._outcomes = outcomes
+        self._earlier = earlier
+        self._statistics = statistics
+
+    async def finish(
+        self,
+        connection: BackendConnection,
+        statement: Statement,
+        request: Request,
+        sql: bytes,
+        data: bytes | bytearray,
+        *,
+        sent: bool,
+        rewriter: Rewriter | None,
+        may_decline: bool = False,
+        resumed: bool = False,
+    ) -> bool:
+        """Do what a response asks for, and send its end.
+
+        Args:
+            connection: its tracker has seen the response.
+            statement: what was answered.
+            request: how it was sent.
+            sql: its text.
+            data: the response's end.
+            sent: whether the client has got what came before.
+            rewriter: has been fed the response; None: nothing needs taking out, or only from its end.
+            may_decline: another server may run what this one has refused.
+            resumed: the relay engine has sent the command, and cannot send it again.
+
+        Returns:
+            False when it was declined and another server must run it; never if it was resumed.
+
+        Raises: see `Executor.execute`.
+        """
+        error, once = connection.tracker.error, is_sent_once(request, connection)
+        if error is not None and error.errno == Errno.NET_PACKET_TOO_LARGE:
+            # The server has not even read it.
+            statement = replace(statement, effects=Effect.NONE)
+        due = self._outcomes.of_response(connection, statement)
+        if error is not None:
+            if connection.runs_again and error.errno == Errno.CANT_EXECUTE_IN_READ_ONLY_TRANSACTION:
+                await self._outcomes.on_lost(statement, error)
+            if (sent or resumed) and due.decline is Decline.DEMOTED:
+                rest = without_error(data, error)
+                if rest is not None:
+                    # Behind the part that the client gets it is told what happened, and only it can go on.
+                    data, self._client.next_sequence = rest
+                    await self._send(data)
+                    sent, once, may_decline = False, True, not self._facts.dies_with_connection
+            if not sent and await self._is_declined(
+                connection, statement, error, due.decline, may_decline=may_decline, once=once
+            ):
+                return False
+            if error.errno == Errno.NO_DB_ERROR and self._lacks_settings(connection):
+                raise PasswordExpired
+        if self._rewrites and rewriter is None and request.command != Command.STMT_PREPARE:
+            # The proxy's own questions, which may follow, have the tracker forget this response.
+            data = without_tracking(connection, data, self._client_capabilities)
+        self._earlier.note(connection, statement, prepares=request.command == Command.STMT_PREPARE)
+        await self._apply(connection, statement, request.command, sql, due, sent=sent)
+        await self._send(request.on_response(connection, data))
+        if error is None and self._is_released(connection, statement):
+            self._connections.phase = Phase.RELEASED
+        return True
+
+    async def _is_declined(
+        self,
+        connection: BackendConnection,
+        statement: Statement,
+        error: ServerError,
+        decline: Decline | None,
+        *,
+        may_decline: bool,
+        once: bool,
+    ) -> bool:
+        """Whether another server is to run what ended with an error, of which the client knows nothing yet.
+
+        Raises:
+            NotCarriedOut: another could, but only the client can send the command again.
+            TransactionLost: it was part of a transaction that is lost.
+            ProxyError: see `Outcomes.check_nothing_committed`.
+        """
+        reason = decline if may_decline else None
+        if reason is Decline.DEMOTED:
+            await self._outcomes.check_nothing_committed(connection, statement, error)
+            if not statement.one_result:
+                await self._connections.drop_writer()  # with a transaction that the text may have begun
+        if reason is not None:
+            connection.sandboxed |= reason is Decline.EXPIRED_PASSWORD
+            if reason is Decline.MISJUDGED:
+                self._statistics.misjudged_reads += 1
+                self.misjudged = statement
+            if once:
+                raise NotCarriedOut("The cluster's leader is giving up its role") from error
+            return True
+        if self._facts.in_transaction and decline is Decline.DEMOTED:
+            await self._outcomes.check_nothing_committed(connection, statement, error)
+            # The old leader did not wait for its end. Only from its beginning can it run on another.
+            self._facts.in_transaction = False
+            await self._connections.drop_writer()
+            self._statistics.transactions_lost += 1
+            raise TransactionLost
+        return False
+
+    def _is_released(self, connection: BackendConnection, statement: Statement) -> bool:
+        if statement.releases is not None:
+            return statement.releases
+        # Only the leader's connection is told of it.
+        settings = (self._connections.writer or connection).variables
+        return settings.get(b"completion_type") == b"RELEASE"
+
+    async def _apply(
+        self,
+        connection: BackendConnection,
+        statement: Statement,
+        command: int,
+        sql: bytes,
+        due: Consequences,
+        *,
+        sent: bool,
+    ) -> None:
+        """Draw the response's consequences for the session."""
+        if connection.leader:
+            self._statistics.leader_statements += 1
+            if command != Command.STMT_PREPARE:
+                await self._outcomes.apply(connection, statement, command, sql, due, sent=sent)
+        else:
+            self._statistics.local_statements += 1
+            if due.changes_session:
+                await self._settings.on_statement(connection, statement, sql)
+
+    async def _send(self, data: bytes | bytearray) -> None:
+        try:
+            await self._client.send_raw(data)
+        except ConnectionLost as lost:
+            raise ClientGone from lost
+
+    def _lacks_settings(self, connection: BackendConnection) -> bool:
+        """Whether a server has taken no default schema, as before an expired password is changed."""
+        return connection.applied_settings != self._journal.last_number and bool(self._journal.schema)
+
+
+def is_sent_once(request: Request, connection: BackendConnection) -> bool:
+    """Whether only the client can send a command again: nobody has kept it, or the file that it loads."""
+    return request.once or connection.tracker.asked_for_file

@@ -1,0 +1,375 @@
+"""The rules: from a lexed text to a `Statement`, by its first words.
+
+Queries are judged in `queries`, refusals in `refusals`. What is not known here is `Kind.OTHER` with an intent
+mark: the leader's, and treated as if it changed anything.
+"""
+
+import functools
+import operator
+from collections.abc import Sequence
+from dataclasses import replace
+
+from wolfscale.proxy.rules.assignments import assigns_mode, judge_assignments, told_names
+from wolfscale.proxy.rules.ddl import judge_definition
+from wolfscale.proxy.rules.descriptions import judge_explain, judge_show
+from wolfscale.proxy.rules.diagnostics import Asked, asked_by, keeps_found_rows, keeps_warnings
+from wolfscale.proxy.rules.expression_effects import expression_effects, with_user_variables
+from wolfscale.proxy.rules.queries import classify_query, may_call_a_writer
+from wolfscale.proxy.rules.refusals import NESTED_KILL, Refusal, compound_refusal, passes_by_value, refusal_of
+from wolfscale.proxy.rules.replica_safe import SYSTEM_SCHEMAS
+from wolfscale.proxy.rules.statement import (
+    UNKNOWN,
+    WRITE_WORDS,
+    Effect,
+    Kind,
+    Statement,
+    is_no_transaction,
+    other_statement,
+)
+from wolfscale.proxy.rules.table_definitions import LoggedTables, logged_tables, what_changes
+from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, Tokens, starts_with, tokenize, words_of
+from wolfscale.proxy.sql.scanner import QUERY_WORDS
+from wolfscale.proxy.sql.set_statement import Assignment, Scope, parse_assignments
+from wolfscale.proxy.sql.splitting import is_compound, split_statements
+
+_ACCOUNT_WORDS = frozenset({"GRANT", "REVOKE"})
+
+SOURCE_AMONG_OTHERS = Refusal("a statement prepared from an expression must come by itself, to be looked at")
+"""The text can be run one by one, unless the client sends a file with it."""
+
+
+def classify_tokens(tokens: Tokens, mode: LexerMode, node_account: str) -> Statement:
+    """Classify a lexed text by the rules, without a cache."""
+    parts = split_statements(tokens.tokens)
+    if not parts:
+        # Only comments or nothing: the server's error is the answer, and a ping-like one is harmless.
+        return other_statement("empty", cacheable=False)
+    judged = [_judge_one(part, tokens, mode, node_account) for part in parts]
+    statement = judged[0] if len(judged) == 1 else _combine(judged, tokens, mode, node_account)
+    if tokens.executable_comment or not tokens.complete:
+        statement = _never_local(statement, tokens)
+    tables = _tables(parts, judged)
+    return replace(
+        statement,
+        tables=tables,
+        cacheable=statement.cacheable and tables is None,
+        asks=functools.reduce(operator.or_, map(asked_by, parts), Asked.NOTHING),
+        keeps_found_rows=all(map(keeps_found_rows, parts)),
+        keeps_warnings=all(map(keeps_warnings, parts)),
+    )
+
+
+def _tables(parts: list[Sequence[Token]], judged: list[Statement]) -> LoggedTables | None:
+    """The tables that a text makes, literals that it runs or prepares included."""
+    found: LoggedTables | None = None
+    for part, statement in zip(parts, judged, strict=True):
+        # What a stored program will do is not seen here.
+        program = is_compound(part) and part[0].word in ("CREATE", "ALTER")
+        for tables in (None if program else logged_tables(part), statement.tables):
+            if tables is not None:
+                found = tables if found is None else found | tables
+    if found is not None and len(parts) > 1:
+        # The other statements matter too.
+        for part in parts:
+            found |= what_changes(part)
+    return found
+
+
+def _never_local(statement: Statement, tokens: Tokens) -> Statement:
+    local = statement.kind in (Kind.READ, Kind.DIAGNOSTICS)
+    return Statement(
+        kind=Kind.OTHER if local else statement.kind,
+        reason=statement.reason if tokens.complete else "not closed: a quote or a comment",
+        intent=statement.intent or not tokens.complete,
+        effects=statement.effects,
+        refusal=statement.refusal,
+        assignments=statement.assignments,
+        schema=statement.schema,
+        may_write=True,
+        one_result=statement.one_result,
+        cacheable=False,
+        rollback=statement.rollback,
+        commit=statement.commit,
+        source=statement.source,
+        begins=statement.begins,
+        prepares=statement.prepares,
+        kill=statement.kill,
+        passing=statement.passing,
+    )
+
+
+def _combine(judged: list[Statement], tokens: Tokens, mode: LexerMode, node_account: str) -> Statement:
+    effects = Effect.NONE
+    for statement in judged:
+        effects |= statement.effects
+    refusal = next((statement.refusal for statement in judged if statement.refusal is not None), None)
+    assignments = _assignments(judged)
+    if refusal is None and assigns_mode(assignments):
+        # A mode set by the first statement changes how the server reads the second.
+        refusal = other_mode_refusal(tokens.text, mode, node_account)
+    if refusal is None and any(statement.kill for statement in judged):
+        refusal = NESTED_KILL
+    if refusal is None and any(statement.source is not None for statement in judged):
+        refusal = SOURCE_AMONG_OTHERS
+    return Statement(
+        kind=Kind.OTHER,
+        reason="several statements in one text",
+        intent=any(statement.intent for statement in judged),
+        effects=effects,
+        refusal=refusal,
+        assignments=assignments,
+        schema=any(statement.schema for statement in judged),
+        may_write=True,
+        one_result=False,
+        prepares=judged[-1].prepares,
+        releases=judged[-1].releases,
+        # What the other mode makes of the text depends on its literals.
+        cacheable=all(statement.cacheable for statement in judged) and not assigns_mode(assignments),
+        passing=frozenset().union(*(statement.passing for statement in judged)) - told_names(assignments),
+    )
+
+
+def _assignments(judged: list[Statement]) -> tuple[Assignment, ...]:
+    """What several statements set, but for properties of a transaction that the text has begun itself."""
+    kept: list[Assignment] = []
+    for statement in judged:
+        if not is_no_transaction(statement):
+            kept = [item for item in kept if item.scope is not Scope.NEXT_TRANSACTION]
+        kept += statement.assignments
+    return tuple(kept)
+
+
+def other_mode_refusal(text: str, mode: LexerMode, node_account: str) -> Refusal | None:
+    """Why a text of several statements is refused if a backslash means the opposite in it."""
+    other = mode.with_other_escapes()
+    for part in split_statements(tokenize(text, other).tokens):
+        refusal = compound_refusal(part, node_account)
+        if refusal is not None:
+            return refusal
+    return None
+
+
+def _judge_one(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_account: str) -> Statement:
+    if is_compound(tokens):
+        return other_statement(
+            "a stored program or compound statement",
+            intent=True,
+            refusal=compound_refusal(tokens, node_account),
+            # What runs at once may leave anything; what is stored only leaves itself.
+            effects=Effect.NONE if tokens[0].word in ("CREATE", "ALTER") else Effect.PERHAPS_TEMPORARY_TABLES,
+            may_write=True,
+            one_result=tokens[0].word in ("CREATE", "ALTER"),
+            cacheable=False,
+        )
+    refusal = refusal_of(tokens, node_account)
+    if refusal is not None:
+        return other_statement("refused", refusal=refusal, cacheable=False)
+    statement = with_user_variables(_judge_by_words(tokens, text, mode, node_account), tokens)
+    # In a definition a parenthesis may follow the table's name.
+    calls = statement.kind is Kind.OTHER and not statement.effects & Effect.TEMPORARY_TABLES
+    if calls and not statement.may_write and may_call_a_writer(tokens):
+        statement = replace(statement, may_write=True)
+    if tokens[0].word == "SET" and passes_by_value(tokens):
+        return replace(statement, cacheable=False)
+    return statement
+
+
+def _judge_by_words(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_account: str) -> Statement:
+    first = tokens[0].word
+    second = tokens[1].word if len(tokens) > 1 else ""
+    if first in QUERY_WORDS:
+        return classify_query(tokens)
+    if first in WRITE_WORDS or first == "LOAD":
+        return _row_change(tokens)
+    match first:
+        case "SET":
+            return _judge_set(tokens, text, mode, node_account)
+        case "USE":
+            return Statement(kind=Kind.SETTINGS, reason="changes the default schema", schema=True)
+        case "SHOW":
+            return judge_show(tokens)
+        case "SAVEPOINT" | "RELEASE":
+            return Statement(kind=Kind.TRANSACTION, reason="transaction control", savepoint=True)
+        case "BEGIN":
+            return Statement(kind=Kind.TRANSACTION, reason="transaction control", begins=True)
+        case "COMMIT" | "ROLLBACK":
+            plain = len(tokens) < 3
+            return Statement(
+                kind=Kind.TRANSACTION,
+                reason="transaction control",
+                commit=plain and first == "COMMIT",
+                rollback=plain and first == "ROLLBACK",
+                savepoint=not plain and first == "ROLLBACK",
+                releases=_releases(tokens),
+            )
+        case "START" if second == "TRANSACTION":
+            reads = {"READ", "ONLY"} <= words_of(tokens)
+            return Statement(
+                kind=Kind.TRANSACTION,
+                reason="begins a transaction that only reads" if reads else "transaction control",
+                begins=True,
+                read_only_start=reads,
+            )
+        case "PREPARE" | "EXECUTE":
+            return _judge_prepare(tokens, text, mode, node_account)
+        case "DEALLOCATE" | "DROP" if first == "DEALLOCATE" or second == "PREPARE":
+            return other_statement("drops a prepared statement", effects=Effect.NAMED_STATEMENTS)
+        case "EXPLAIN" | "DESCRIBE" | "DESC":
+            return judge_explain(tokens)
+        case "ANALYZE":
+            if second in ("TABLE", "TABLES", "LOCAL", "NO_WRITE_TO_BINLOG"):
+                return other_statement("writes statistics", intent=True, may_write=True)
+            return other_statement("runs the statement that it explains", may_write=True)
+        case "GET":
+            return Statement(
+                kind=Kind.DIAGNOSTICS,
+                reason="asks about the session's previous statement",
+                effects=expression_effects(tokens),
+            )
+        case "DO" | "HELP" | "CHECKSUM" | "SIGNAL" | "RESIGNAL":
+            return other_statement(
+                "the leader's",
+                evaluates=first in ("DO", "CHECKSUM"),
+                effects=expression_effects(tokens),
+            )
+        case "HANDLER":
+            return other_statement("opens tables for one session", effects=Effect.HANDLERS)
+        case "LOCK" | "UNLOCK":
+            locks = Effect.TABLE_LOCKS if first == "LOCK" else Effect.UNLOCKS_TABLES
+            return other_statement("locks or unlocks tables", effects=locks)
+        case "FLUSH" | "BACKUP":
+            locking = first == "BACKUP" or {"LOCK", "EXPORT"} & words_of(tokens)
+            return other_statement(
+                "the leader's", intent=True, effects=Effect.TABLE_LOCKS if locking else Effect.NONE
+            )
+        case "KILL":
+            return other_statement(
+                "ends a session or its statement, wherever it runs", kill=True, cacheable=False
+            )
+        case "CALL":
+            return other_statement(
+                "calls a procedure, which may do anything",
+                intent=True,
+                may_write=True,
+                one_result=False,
+                effects=Effect.PERHAPS_TEMPORARY_TABLES | expression_effects(tokens),
+            )
+        case "CREATE" | "ALTER" | "DROP" | "RENAME" | "TRUNCATE":
+            return judge_definition(tokens)
+        case "XA" if second in ("START", "BEGIN", "END", "RECOVER"):
+            begins = second in ("START", "BEGIN")
+            return other_statement("an XA transaction that is not prepared", begins=begins)
+        case "XA" if second == "PREPARE":
+            return replace(UNKNOWN, prepares=True)
+    if first in _ACCOUNT_WORDS:
+        return other_statement("changes accounts", intent=True, cacheable=False, may_write=True)
+    return UNKNOWN
+
+
+def _releases(tokens: Sequence[Token]) -> bool | None:
+    """Whether a COMMIT or ROLLBACK ends the session; see `Statement.releases`."""
+    if tokens[-1].word == "RELEASE":
+        return tokens[-2].word != "NO"
+    return False if "TO" in words_of(tokens) else None
+
+
+def _row_change(tokens: Sequence[Token]) -> Statement:
+    effects = expression_effects(tokens)
+    assigns = tokens[0].word == "LOAD" or any(token.word == ":=" for token in tokens)
+    if not assigns:
+        effects &= ~Effect.USER_VARIABLES
+    system = any(
+        token.name in SYSTEM_SCHEMAS and tokens[number + 1].word == "."
+        for number, token in enumerate(tokens[:-1])
+    )
+    # The tables of `mysql` are Aria: a change of them is no plain transaction.
+    if system:
+        return other_statement("changes a system table", intent=True, may_write=True, effects=effects)
+    return Statement(kind=Kind.WRITE, reason="a change of rows", may_write=True, effects=effects)
+
+
+def _judge_set(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_account: str) -> Statement:
+    if starts_with(tokens, ("SET", "STATEMENT")):
+        position = next((number for number, token in enumerate(tokens) if token.word == "FOR"), None)
+        if position is None or position + 1 >= len(tokens):
+            return UNKNOWN
+        inner = _judge_one(tokens[position + 1 :], text, mode, node_account)
+        settings = parse_assignments(tokens[2:position]) or ()
+        return Statement(
+            kind=Kind.WRITE if inner.kind is Kind.WRITE else Kind.OTHER,
+            reason="runs under settings of its own",
+            intent=inner.intent,
+            effects=inner.effects,
+            refusal=inner.refusal,
+            may_write=True,
+            one_result=inner.one_result,
+            cacheable=inner.cacheable,
+            source=inner.source,
+            passing=told_names(settings),
+        )
+    if starts_with(tokens, ("SET", "SESSION", "AUTHORIZATION")):
+        return other_statement(
+            "makes the session another account's", effects=Effect.NEW_ACCOUNT, cacheable=False
+        )
+    assignments = parse_assignments(tokens[1:])
+    if assignments is None:
+        return UNKNOWN
+    return judge_assignments(tuple(assignments))
+
+
+def _using(tokens: Sequence[Token]) -> int:
+    """Where the USING of EXECUTE IMMEDIATE stands, not that of a CONVERT; else the number of tokens."""
+    depth = 0
+    for number, token in enumerate(tokens):
+        depth += (token.word == "(") - (token.word == ")")
+        if not depth and token.word == "USING":
+            return number
+    return len(tokens)
+
+
+def _judge_prepare(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_account: str) -> Statement:
+    """PREPARE name FROM x, EXECUTE IMMEDIATE x, EXECUTE name."""
+    immediate = starts_with(tokens, ("EXECUTE", "IMMEDIATE"))
+    if tokens[0].word == "EXECUTE" and not immediate:
+        return other_statement(
+            "executes a statement by name",
+            intent=True,
+            may_write=True,
+            one_result=False,
+            effects=Effect.PERHAPS_TEMPORARY_TABLES | expression_effects(tokens),
+        )
+    keyword = 1 if immediate else 2
+    if not immediate and (len(tokens) < 4 or tokens[2].word != "FROM"):
+        return UNKNOWN
+    source = tokens[keyword + 1 :]
+    if immediate:
+        source = source[: _using(source)]
+    if not source:
+        return UNKNOWN
+    effects = Effect.PERHAPS_TEMPORARY_TABLES if immediate else Effect.NAMED_STATEMENTS
+    if len(source) == 1 and source[0].kind is TokenKind.STRING:
+        inner = classify_tokens(tokenize(source[0].value, mode), mode, node_account)
+        return other_statement(
+            "prepares a statement in SQL",
+            intent=immediate and inner.intent,
+            refusal=NESTED_KILL if inner.kill else inner.refusal,
+            effects=(inner.effects if immediate else Effect.NAMED_STATEMENTS) | expression_effects(tokens),
+            may_write=immediate,
+            one_result=not immediate or inner.one_result,
+            prepares=immediate and inner.prepares,
+            releases=immediate and inner.releases,
+            assignments=inner.assignments if immediate else (),
+            cacheable=False,
+            # A statement that prepares another from an expression, inside a literal: known when it runs.
+            source=(source[0].start, source[0].end) if inner.source is not None else None,
+            tables=replace(inner.tables, alone=False) if inner.tables is not None else None,
+        )
+    return other_statement(
+        "prepares a statement whose text is not known yet",
+        intent=immediate,
+        effects=effects | expression_effects(tokens),
+        may_write=True,
+        one_result=False,
+        cacheable=False,
+        source=(source[0].start, source[-1].end),
+    )

@@ -1,0 +1,147 @@
+"""SHOW PROCESSLIST and what else one session asks about all sessions of the cluster."""
+
+import re
+
+from wolfscale.mysql.constants import ColumnType, Command
+from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.mysql.literals import literal
+from wolfscale.mysql.results import Column
+from wolfscale.proxy.backend.requests import TextRequest
+from wolfscale.proxy.cluster.backends import Backends
+from wolfscale.proxy.cluster.processes import COLUMNS, SHORT_TEXT, Processes, Row
+from wolfscale.proxy.errors import ControlLost, ProxyError
+from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.rewrites.process_tables import with_processes
+from wolfscale.proxy.rules.statement import Kind, Statement
+from wolfscale.proxy.session.admin.kill import may_see_others
+from wolfscale.proxy.session.admin.process_list import node_name
+
+_EXPLAINS = re.compile(
+    rb"\s*(?:SHOW\s+(?:EXPLAIN|ANALYZE)|EXPLAIN)\s(?:\s*FORMAT\s*=\s*\w+\s)?"
+    rb"\s*FOR\s+(?:CONNECTION\s+)?(\d+)[\s;]*\Z",
+    re.IGNORECASE,
+)
+_EXPLANATION = Statement(kind=Kind.READ, reason="explains what the server runs")
+_BINARY = 63
+_NOT_NULL = 1
+
+
+def _number(name: str, type: ColumnType, length: int, decimals: int = 0) -> Column:
+    return Column(
+        name=name.encode(),
+        type=int(type),
+        collation=_BINARY,
+        length=length,
+        flags=_NOT_NULL,
+        decimals=decimals,
+    )
+
+
+SHOWN = (
+    _number("Id", ColumnType.LONGLONG, 11),
+    Column(name=b"User", length=384, flags=_NOT_NULL),
+    Column(name=b"Host", length=192, flags=_NOT_NULL),
+    Column(name=b"db", length=192),
+    Column(name=b"Command", length=48, flags=_NOT_NULL),
+    _number("Time", ColumnType.LONG, 7),
+    Column(name=b"State", length=192),
+    Column(name=b"Info", length=65535),
+    _number("Progress", ColumnType.DOUBLE, 7, 3),
+)
+"""The columns of SHOW PROCESSLIST."""
+_PLACES = [COLUMNS.index(column.name.decode().upper()) for column in SHOWN]
+
+
+class ProcessLists:
+    """The process lists that one session asks for.
+
+    Attributes:
+        missing: why the newest list is not whole, until `warn`; "" if it is.
+    """
+
+    def __init__(self, runner: Runner, backends: Backends) -> None:
+        self.missing = ""
+        self._runner = runner
+        self._backends = backends
+
+    async def shown(self, *, full: bool) -> list[list[bytes | None]]:
+        """The rows of SHOW PROCESSLIST.
+
+        Raises:
+            ProxyError: the node cannot tell.
+        """
+        shown = [[row[place] for place in _PLACES] for row in await self._rows()]
+        return [
+            [None if value is None else (value if full else value[:SHORT_TEXT]).encode() for value in row]
+            for row in shown
+        ]
+
+    async def fill(self, sql: bytes) -> bytes:
+        """A text of `with_process_table` with the rows of now.
+
+        Raises:
+            ProxyError: the node cannot tell.
+        """
+        return with_processes(sql, await self._rows())
+
+    async def explain(self, sql: bytes) -> bytes | None:
+        """Carry out SHOW EXPLAIN FOR a session whose statement the server beside the node runs.
+
+        Returns:
+            None when that was done; else the text for the leader, by the leader's own id of the session.
+
+        Raises:
+            ProxyError: another server runs it.
+        """
+        asked = _EXPLAINS.match(sql)
+        place = (await self._processes()).places.get(asked[1].decode()) if asked is not None else None
+        if asked is None or place is None:
+            return sql
+        node, id = place
+        sql = sql[: asked.start(1)] + id.encode() + sql[asked.end(1) :]
+        view = self._runner.views.current
+        if node == view.leader:
+            return sql
+        request = TextRequest(bytes((Command.QUERY,)) + sql)
+        if node != view.node or not await self._runner.run_locally(_EXPLANATION, request, sql):
+            raise ProxyError(
+                Errno.NO_SUCH_THREAD,
+                "HY000",
+                f"The statement of session {asked[1].decode()} runs on {node_name(node)}: ask there",
+            )
+        return None
+
+    async def _processes(self) -> Processes:
+        try:
+            return await self._backends.node.processes()
+        except ControlLost as error:
+            raise ProxyError(
+                Errno.UNKNOWN_ERROR, "HY000", f"The node cannot tell which sessions there are: {error}"
+            ) from error
+
+    async def _rows(self) -> list[Row]:
+        """The client's own, and those of others if it may see them."""
+        processes = await self._processes()
+        own = processes.of(self._runner.connections.credentials.response.user_name)
+        if processes.silent:
+            names = ", ".join(processes.silent)
+            self.missing = f"The sessions of {names} are missing: no answer came in time"
+        if len(own) < len(processes.rows) and await may_see_others(self._runner):
+            return processes.rows
+        return own
+
+    def explains(self, sql: bytes) -> bool:
+        """Whether a text asks for the plan of what a session runs."""
+        return _EXPLAINS.match(sql) is not None
+
+    async def warn(self) -> None:
+        """Have SHOW WARNINGS tell what is missing."""
+        missing, self.missing = self.missing, ""
+        last = self._runner.last
+        signal = f"SIGNAL SQLSTATE '01000' SET MESSAGE_TEXT = {literal(missing)}, MYSQL_ERRNO = 1105"
+        if not last.closed:
+            try:
+                await last.run((bytes((Command.QUERY,)) + signal.encode(),))
+            except (ConnectionLost, ServerError):
+                return

@@ -1,0 +1,178 @@
+"""The answers to statements that are addressed to the proxy (`proxy_statements`), as rows of text."""
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+
+from wolfscale.mysql.error_numbers import Errno
+from wolfscale.proxy.cluster.backends import Backends
+from wolfscale.proxy.cluster.node_link import NodeLink
+from wolfscale.proxy.cluster.processes import SPARE
+from wolfscale.proxy.errors import ControlLost, ProxyError
+from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.rewrites.new_ids import id_template
+from wolfscale.proxy.rewrites.process_tables import judged, mentions_processes, with_process_table
+from wolfscale.proxy.routing import Target
+from wolfscale.proxy.rules.classifier import Classifier
+from wolfscale.proxy.rules.statement import Kind, Statement
+from wolfscale.proxy.session.admin.kill import may_see_others
+from wolfscale.proxy.session.admin.process_list import node_name
+from wolfscale.proxy.session.admin.proxy_statements import (
+    Explain,
+    Question,
+    ShowLevel,
+    ShowMembers,
+    ShowReplicas,
+    ShowSessions,
+    ShowSettings,
+    ShowStatus,
+    is_like,
+)
+from wolfscale.proxy.statistics import Statistics
+
+SESSION_COLUMNS = (
+    *("Id", "User", "Host", "Db", "Command", "Time", "State", "Info"),
+    *("Runs_on", "Connected_seconds", "Leader_id"),
+)
+"""Those of SHOW PROCESSLIST first, then what only the proxy knows."""
+Rows = tuple[Sequence[str], list[Sequence[str]]]
+"""Column names, and rows of as many values."""
+
+_KINDS = {
+    Kind.READ: "a plain read",
+    Kind.DIAGNOSTICS: "a question about the previous statement",
+    Kind.SETTINGS: "session settings",
+    Kind.TRANSACTION: "transaction control",
+    Kind.WRITE: "a change of rows",
+    Kind.OTHER: "anything else",
+}
+
+
+class ProxyAnswers:
+    """Answers one session's statements to the proxy."""
+
+    def __init__(
+        self,
+        *,
+        runner: Runner,
+        classifier: Classifier,
+        backends: Backends,
+        statistics: Statistics,
+    ) -> None:
+        self._runner = runner
+        self._classifier = classifier
+        self._backends = backends
+        self._statistics = statistics
+
+    async def answer(self, asked: Question) -> Rows:
+        """What was asked for.
+
+        Raises:
+            ProxyError: it cannot be told now.
+        """
+        match asked:
+            case Explain(sql):
+                await self._runner.connections.reselect_reader()
+                return self._explain(sql)
+            case ShowStatus(pattern):
+                await self._runner.connections.reselect_reader()
+                rows = [row for row in self._status() if pattern is None or is_like(row[0], pattern)]
+                return ("Variable_name", "Value"), rows
+            case ShowMembers():
+                return await self._table(("Name",), lambda node: node.members(), "who is in the cluster")
+            case ShowSessions():
+                return await self._sessions()
+            case ShowSettings():
+                columns = ("Name", "Value", "Set_by", "Changed_at")
+                return await self._table(columns, lambda node: node.settings(), "what is set for the cluster")
+            case ShowReplicas():
+                # MariaDB would name the node's own connection, as a server at port 0.
+                return ("Server_id", "Host", "Port", "Master_id"), []
+            case ShowLevel(column):
+                return (column,), [(self._runner.consistency.level.value,)]
+
+    async def _table(
+        self,
+        columns: Sequence[str],
+        ask: Callable[[NodeLink], Awaitable[Sequence[Mapping[str, str]]]],
+        what: str,
+    ) -> Rows:
+        """What the node tells, under its own column names, or these when it has no row.
+
+        Raises:
+            ProxyError: it cannot tell.
+        """
+        try:
+            told = await ask(self._backends.node)
+        except ControlLost as error:
+            raise ProxyError(Errno.UNKNOWN_ERROR, "HY000", f"The node cannot tell {what}: {error}") from error
+        names = list(told[0]) if told else list(columns)
+        return names, [[row.get(name, "") for name in names] for row in told]
+
+    async def _sessions(self) -> Rows:
+        """The client's own, and those of others if it may see them."""
+
+        async def sessions(node: NodeLink) -> Sequence[Mapping[str, str]]:
+            return [row for row in await node.sessions() if SPARE not in row]
+
+        told, rows = await self._table(SESSION_COLUMNS, sessions, "which sessions there are")
+        columns = [name for name in told if name in SESSION_COLUMNS]
+        rows = [[value for name, value in zip(told, row, strict=True) if name in columns] for row in rows]
+        user = self._runner.connections.credentials.response.user_name
+        own = [row for row in rows if row[1] == user]
+        if len(own) < len(rows) and await may_see_others(self._runner):
+            return columns, rows
+        return columns, own
+
+    def _explain(self, sql: bytes) -> Rows:
+        settings = self._runner.settings
+        if mentions_processes(sql) and not settings.character_set:
+            in_schema = self._runner.facts.system_schema
+            sql = judged(with_process_table(sql, settings.mode, in_schema=in_schema) or sql, settings.mode)
+        ids = id_template(sql, settings.mode, settings.character_set)
+        statement = self._classifier.classify(
+            ids.example() if ids else sql, settings.mode, character_set=settings.character_set
+        )
+        target, why = self._target(statement)
+        columns = ("Runs on", "Because", "Kind", "Consistency", "Intent mark")
+        kind = f"{_KINDS[statement.kind]}: {statement.reason}"
+        level = self._runner.consistency.now.value
+        return columns, [(target, why, kind, level, "yes" if statement.intent else "no")]
+
+    def _target(self, statement: Statement) -> tuple[str, str]:
+        if statement.refusal is not None:
+            return "nowhere", str(statement.refusal.error())
+        chosen, view = self._runner.route(statement), self._backends.views.whole()
+        if chosen.target is Target.PREVIOUS:
+            knows = self._runner.earlier.who_knows(statement.asks)
+            return ("leader" if knows.leader else self._here), chosen.reason
+        if chosen.target is Target.EITHER:
+            return "both" if statement.kind is Kind.SETTINGS else "either", chosen.reason
+        remark = chosen.remark.format(
+            here=self._here,
+            lag=view.committed_sequence - view.applied_sequence,
+            required=self._runner.consistency.bound,
+        )
+        return self._here if chosen.target is Target.LOCAL else "leader", chosen.reason + remark
+
+    @property
+    def _here(self) -> str:
+        """The node that the session reads at, as its client may call it."""
+        view = self._backends.views.current
+        return node_name(view.node) if view.elsewhere else "this node"
+
+    def _status(self) -> list[Sequence[str]]:
+        view, consistency = self._backends.views.whole(), self._runner.consistency
+        facts = {
+            "Wolfscale_node": node_name(view.node),
+            "Wolfscale_leader": node_name(view.leader or ""),
+            "Wolfscale_leads": "ON" if view.is_leader else "OFF",
+            "Wolfscale_writable": "ON" if view.writable else "OFF",
+            "Wolfscale_term": view.term,
+            "Wolfscale_committed_sequence": view.committed_sequence,
+            "Wolfscale_applied_sequence": view.applied_sequence,
+            "Wolfscale_lag": max(0, view.committed_sequence - view.applied_sequence),
+            "Wolfscale_database_ready": "ON" if view.database_ready else "OFF",
+            "Wolfscale_consistency": consistency.level.value,
+            "Wolfscale_session_required_sequence": consistency.bound,
+        }
+        counters = {f"Wolfscale_{name}": value for name, value in self._statistics.as_dict().items()}
+        return [(name, str(value)) for name, value in (facts | counters).items()]
