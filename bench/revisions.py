@@ -23,7 +23,7 @@ from pathlib import Path
 import pymysql
 import trio
 
-from wolfscale.app.node.database_access import admin_connection_info
+from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo import ClusterPlan, DemoCluster, running_cluster
 from wolfscale.demo.conditions import level
 

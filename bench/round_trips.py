@@ -17,7 +17,7 @@ from bench import page
 from bench.scale import Scale
 from bench.sysbench import Endpoint
 from bench.systems import Systems, proxies
-from wolfscale.app.node.database_access import admin_connection_info
+from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo.cluster import running_cluster
 from wolfscale.demo.conditions import level
 from wolfscale.demo.plan import LOOPBACK, ClusterPlan

@@ -15,7 +15,7 @@ import trio
 from bench import servers, sysbench
 from bench.scale import FULL
 from bench.sysbench import Endpoint
-from wolfscale.app.node.database_access import admin_connection_info
+from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo import ClusterPlan, DemoCluster
 from wolfscale.demo.conditions import level
 from wolfscale.demo.plan import free_ports

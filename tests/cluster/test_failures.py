@@ -13,7 +13,7 @@ from tests.support.cluster.logs import CANARY, logged
 from tests.support.cluster.under_test import POLL_SECONDS, ClusterUnderTest
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
 from wolfscale.api.models import RaftRole
-from wolfscale.app.node.database_access import admin_connection_info
+from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.conditions import Statuses
 

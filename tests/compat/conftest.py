@@ -7,7 +7,7 @@ import trio
 
 from tests.compat.compat_addresses import Address, Addresses
 from tests.support.mariadb import ScratchMariaDB, scratch_directory
-from wolfscale.app.node.database_access import admin_connection_info
+from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo.accounts import account_statements, database_statement
 from wolfscale.demo.cluster import DemoCluster
 from wolfscale.demo.plan import ClusterPlan

@@ -10,7 +10,7 @@ import trio
 from tests.support.mariadb import scratch_directory
 from tests.support.paths import ROOT
 from wolfscale.api.client import fetch_diagnosis
-from wolfscale.app.node.database_access import admin_connection_info
+from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo.accounts import DATABASE
 from wolfscale.demo.cluster import DemoCluster
 from wolfscale.demo.comparison import compare_servers, judge, written_keys

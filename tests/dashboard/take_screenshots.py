@@ -19,7 +19,7 @@ import trio
 
 from tests.support.browser.chromium import Chromium, Page, find_chromium
 from tests.support.paths import ROOT
-from wolfscale.app.node.database_access import admin_connection_info
+from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo import ClusterPlan, DemoCluster, Part, running_cluster
 from wolfscale.demo.conditions import serving
 from wolfscale.demo.writers import CREATE_TABLE, TABLE, Client, connect

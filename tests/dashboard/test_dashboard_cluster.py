@@ -8,7 +8,7 @@ import trio
 
 from tests.dashboard.page_inspection import contrasts, foreign_requests, overflow
 from tests.support.browser.chromium import Chromium, Page
-from wolfscale.app.node.database_access import admin_connection_info
+from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo import ClusterPlan, DemoCluster, Part, running_cluster
 from wolfscale.demo.conditions import serving
 from wolfscale.demo.writers import CREATE_TABLE, Writers

@@ -13,7 +13,7 @@ import trio
 from tests.support.forked_nodes import ForkedCluster
 from tests.support.places import roomy_place
 from wolfscale.api.models import NodeStatus
-from wolfscale.app.node.database_access import admin_connection_info
+from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.conditions import level, writable_node

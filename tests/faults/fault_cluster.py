@@ -13,7 +13,7 @@ from tests.faults.fault_workload import TABLES, Workload, connect_to
 from tests.support.forked_nodes import ForkedCluster
 from tests.support.loop_disk import LoopDisk
 from tests.support.single_server import scratch
-from wolfscale.app.node.database_access import admin_connection_info
+from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.comparison import compare_servers
 from wolfscale.demo.conditions import level, serving

@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from tests.support.forked_worker import PR_SET_PDEATHSIG, keep_worker_ready
+from wolfscale.app.admin import admin_connection_info
 from wolfscale.app.node import retention
-from wolfscale.app.node.database_access import admin_connection_info
 from wolfscale.cli import main
 from wolfscale.demo.cluster import DemoCluster
 from wolfscale.demo.plan import ClusterPlan, NodePlan

@@ -8,10 +8,4 @@ A request comes through `connection` (hypercorn, bounded), is counted in `reques
 `gate` (which asks `access`, over the table in `scopes`), and answered by one of `routes`.
 
 Data goes through `gateway` (what the node gives: a session on the leader's MariaDB, one on its own):
-
-Public API: `wolfscale.api.services` (`Services` and its parts), `wolfscale.api.app` (`build_app`),
-`wolfscale.api.server` (`bind_http`, `serve_http`, `ServerOptions`), `wolfscale.api.access` (`AccessPolicy`),
-`wolfscale.api.tokens` (made, stored, read),
-`wolfscale.api.models` (what is shown), `wolfscale.api.health` (`health`, `cluster_summary`),
-`wolfscale.api.client` (`ask`, `fetch_status`, `fetch_cluster`), `wolfscale.api.errors`.
 """

@@ -1,7 +1,4 @@
 """The composition root: builds a node's or a proxy's parts, opens the one nursery, owns start and stop.
 
 It imports everything and decides nothing: what happens when is in the packages that it connects.
-
-Public API: `app.member.run`, `app.standalone_proxy.run.run_proxy`,
-`app.node.database_access.admin_connection_info`.
 """

@@ -11,7 +11,7 @@ from wolfscale.api.client import fetch_status
 from wolfscale.api.errors import ApiError
 from wolfscale.api.health import cluster_summary, spare_voters
 from wolfscale.api.models import DatabaseState, NodeStatus
-from wolfscale.app.node.database_access import admin_connection_info
+from wolfscale.app.admin import admin_connection_info
 from wolfscale.backup.take import ServerAnswer, ask
 from wolfscale.cli.endpoint import target
 from wolfscale.cli.exits import CommandError, Exit

@@ -10,7 +10,7 @@ import trio
 import typer
 from rich.live import Live
 
-from wolfscale.app.node.database_access import admin_connection_info
+from wolfscale.app.admin import admin_connection_info
 from wolfscale.cli.exits import CommandError, Exit
 from wolfscale.cli.tables import node_table, wide_console
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD

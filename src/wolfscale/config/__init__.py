@@ -4,11 +4,6 @@ The package knows every key and every rule between keys, expands `${NAME}`, and 
 likely intended key of whatever it refuses. It knows nothing of how the values are used; it opens no
 socket but to learn an address of this machine, and reads no file but the configuration and the secrets
 it names.
-
-Public API: `load`, `parse`, `find_config`, `Config` and its sections, `Durability`, `DatabaseMode`,
-`ConfigError`, `InvalidConfigError`, `SecretMissingError`, `Address`, `parse_address`, `advertised_address`,
-`outward_addresses`, `find_secret`, `make_secret`, `secret_path`, `commented_document`, `toml_value`,
-`configuration_reference`, `misleading_address`.
 """
 
 from wolfscale.config.addresses import (

@@ -13,6 +13,7 @@ import trio
 from wolfscale.api.client import fetch_status
 from wolfscale.api.errors import ApiError
 from wolfscale.api.models import NodeStatus
+from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo.accounts import account_statements, database_statement, users_statement
 from wolfscale.demo.conditions import Condition, Statuses, describe, has_writable, serving, writable_node
 from wolfscale.demo.errors import DemoError, NodeEndedError, WaitedInVainError
@@ -65,7 +66,7 @@ class DemoCluster:
         access: the same.
     """
 
-    def __init__(self, plan: ClusterPlan, *, access: DatabaseAccess) -> None:
+    def __init__(self, plan: ClusterPlan, *, access: DatabaseAccess = admin_connection_info) -> None:
         self._plan = plan
         self.access = access
         self._processes: dict[int, NodeProcess] = {}
@@ -349,7 +350,7 @@ class DemoCluster:
 
 @asynccontextmanager
 async def running_cluster(
-    plan: ClusterPlan, *, access: DatabaseAccess, report: Reporter = lambda _: None
+    plan: ClusterPlan, *, access: DatabaseAccess = admin_connection_info, report: Reporter = lambda _: None
 ) -> AsyncIterator[DemoCluster]:
     """A started cluster that is stopped and cleaned of processes on the way out; its files stay."""
     cluster = DemoCluster(plan, access=access)

@@ -4,9 +4,6 @@ Knows how entries become durable and committed, who belongs to the cluster, how 
 each other and how they talk. Does not know what the entries mean: databases and clients are others'
 business. The application makes a `Node` over an opened storage, registers handlers for streams and
 calls, and runs it.
-
-Public: `Node`, `NodeOptions`, `NodeStatus`, `MemberStatus`, `Notice`, `CommittedLog`, `RaftStorage`,
-`Dialer`, `Credentials`, `CertificateFiles`, `ClusterSecret`, and the errors.
 """
 
 from wolfscale.node.errors import (

@@ -4,8 +4,8 @@ import re
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from wolfscale.app.admin import admin_connection_info
 from wolfscale.app.http.api_account import api_account
-from wolfscale.app.node.database_access import admin_connection_info
 
 if TYPE_CHECKING:
     from tests.support.cluster.under_test import ClusterUnderTest

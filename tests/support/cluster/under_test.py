@@ -15,7 +15,7 @@ from tests.support.cluster.clients import Clients
 from tests.support.forked_nodes import ForkedCluster
 from tests.support.places import roomy_place
 from wolfscale.api.models import NodeStatus
-from wolfscale.app.node.database_access import admin_connection_info
+from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.conditions import level, serving, writable_node
 from wolfscale.demo.plan import ClusterPlan, NodePlan, Settings, free_ports

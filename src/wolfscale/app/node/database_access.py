@@ -1,4 +1,4 @@
-"""How tools beside a node reach its MariaDB: a file in the data directory that only its owner reads."""
+"""The node writes the file by which tools reach its MariaDB. `admin_connection_info` is public here too."""
 
 from functools import partial
 from pathlib import Path
@@ -6,19 +6,12 @@ from pathlib import Path
 import msgspec
 import trio
 
+from wolfscale.app.admin import FILE_NAME, DatabaseAccess, admin_connection_info
 from wolfscale.changes import Changes
 from wolfscale.host.durability import replace_file
 from wolfscale.replication.mariadb.database import Database
 
-FILE_NAME = "database-access"
-
-
-class DatabaseAccess(msgspec.Struct, frozen=True, kw_only=True):
-    """The node's account on its own MariaDB."""
-
-    socket_path: str
-    user: str
-    password: str
+__all__ = ["admin_connection_info", "keep_database_access", "save_database_access"]
 
 
 def save_database_access(data_dir: Path, access: DatabaseAccess) -> None:
@@ -37,13 +30,3 @@ async def keep_database_access(data_dir: Path, database: Database, changes: Chan
 
 def _has_moved(database: Database, socket: str) -> bool:
     return database.socket_path != socket
-
-
-def admin_connection_info(data_dir: Path) -> tuple[str, str, str]:
-    """Return socket path, user and password of a node's account on its own MariaDB.
-
-    Raises:
-        OSError: the node has not been started yet, or its files may not be read.
-    """
-    access = msgspec.json.decode((data_dir / FILE_NAME).read_bytes(), type=DatabaseAccess)
-    return access.socket_path, access.user, access.password
