@@ -53,7 +53,7 @@ def _ssl_context(connection: object, settings: object) -> Any:
 _connections._create_ssl_ctx = _ssl_context
 
 
-LONGEST_FIRST = ("faults", "cluster", "browser", "mariadb", "slow")
+MAX_FIRST = ("faults", "cluster", "browser", "mariadb", "slow")
 """Kinds of tests by how long their files take."""
 
 
@@ -93,8 +93,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     ranks: dict[object, int] = {}
     for item in items:
         rank = next(
-            (rank for rank, mark in enumerate(LONGEST_FIRST) if item.get_closest_marker(mark)),
-            len(LONGEST_FIRST),
+            (rank for rank, mark in enumerate(MAX_FIRST) if item.get_closest_marker(mark)),
+            len(MAX_FIRST),
         )
         ranks[item.path] = min(rank, ranks.get(item.path, rank))
     sizes = Counter(item.path for item in items)

@@ -86,7 +86,7 @@ STORAGE_ENGINE = Trait(until=(12, 0))
 """`storage_engine`, the older name of `default_storage_engine`."""
 TRANSACTION_VARIABLES = Trait(since=(11, 1))
 """`transaction_isolation` and `transaction_read_only`; the older names, `tx_...`, cause warnings since."""
-TELLS_EACH_OPTION = Trait(until=(11, 0))
+REPORTS_EACH_OPTION = Trait(until=(11, 0))
 """Session tracking tells each variable by its own name.
 
 Later only one is told of those that share their storage: `autocommit` for `sql_auto_is_null`,

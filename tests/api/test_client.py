@@ -22,7 +22,7 @@ from wolfscale.api.errors import (
     NodeUnreachableError,
     TokenRefusedError,
 )
-from wolfscale.cli.endpoint import no_answer
+from wolfscale.cli.endpoint import no_response
 
 OK = b'HTTP/1.1 200 OK\r\nContent-Length: 11\r\n\r\n{"up":true}'
 
@@ -130,7 +130,7 @@ async def test_https_with_another_authority_is_refused(certificate: Path) -> Non
         with pytest.raises(CertificateNotTrustedError, match="its certificate is not trusted") as refused:
             await ask(f"https://127.0.0.1:{port}", "/status", access=Access(token="secret-token"))
     assert requests == []
-    assert "with --ca-file" in no_answer(refused.value).next_step
+    assert "with --ca-file" in no_response(refused.value).next_step
 
 
 async def test_https_to_a_plain_port_says_so() -> None:

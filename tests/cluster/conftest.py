@@ -25,7 +25,7 @@ def pytest_runtest_makereport(
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    # PyMySQL leaks its socket when a connection is refused or breaks during the log-in (1.1, `connect`).
+    # PyMySQL leaks its socket when a connection is refused or breaks during the login (1.1, `connect`).
     leaks = pytest.mark.filterwarnings(r"ignore:.*socket.socket (.*family=1|\[closed\]):Warning")
     for item in items:
         if item.path.parent == Path(__file__).parent:

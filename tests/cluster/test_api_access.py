@@ -34,7 +34,7 @@ pytestmark = pytest.mark.cluster
 
 SEED = int(os.environ.get("WOLFSCALE_API_FUZZ_SEED", "1"))
 FUZZ_SECONDS = int(os.environ.get("WOLFSCALE_API_FUZZ_SECONDS", "20"))
-MOST_MEMORY = 160 << 20
+MAX_MEMORY = 160 << 20
 """A node has under 120 MiB at first, and thousands of requests must leave nothing behind."""
 EXAMPLES = 1_000_000
 """More than fit into the time."""
@@ -268,7 +268,7 @@ async def find_nothing(opened: OpenCluster, place: str) -> None:
     assert "generated" in found.stdout
     assert {number: opened.process_ids(number)[0] for number in opened.numbers} == processes
     assert {
-        number: size for number, pid in processes.items() if (size := resident_bytes(pid)) > MOST_MEMORY
+        number: size for number, pid in processes.items() if (size := resident_bytes(pid)) > MAX_MEMORY
     } == {}
     for number in opened.numbers:
         log = opened.node(number).log_path.read_text(encoding="utf-8")

@@ -22,8 +22,8 @@ SETTINGS = {}
 MEBIBYTE = 1 << 20
 LARGE_MEBIBYTES = 200
 ROWS_A_STATEMENT = 4
-MOST_BEFORE = 120 * MEBIBYTE
-MOST_DURING = 200 * MEBIBYTE
+MAX_BEFORE = 120 * MEBIBYTE
+MAX_DURING = 200 * MEBIBYTE
 
 MEASURED_SECONDS = 10.0
 IDLE_SHARE_OF_A_CORE = 0.02
@@ -78,12 +78,12 @@ async def test_transaction_of_200_mebibytes_goes_through_in_bounded_memory(clust
     await cluster.on_writable(["CREATE OR REPLACE TABLE demo.large (number INT PRIMARY KEY, data LONGBLOB)"])
     await cluster.wait_level()
     memory = PeakMemory(cluster)
-    assert all(peak < MOST_BEFORE for peak in memory.peaks.values()), memory.peaks
+    assert all(peak < MAX_BEFORE for peak in memory.peaks.values()), memory.peaks
     with memory.watched():
         connection = await trio.to_thread.run_sync(lambda: cluster.clients.connect(1, read_timeout=60))
         await trio.to_thread.run_sync(insert_large, connection)
         await cluster.wait_level()
-    assert all(peak < MOST_DURING for peak in memory.peaks.values()), memory.peaks
+    assert all(peak < MAX_DURING for peak in memory.peaks.values()), memory.peaks
     for number in cluster.numbers:
         assert await cluster.query(number, "SELECT COUNT(*) FROM demo.large") == ((LARGE_MEBIBYTES,),)
     await assert_identical(cluster)

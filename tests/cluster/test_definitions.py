@@ -10,11 +10,11 @@ import trio
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.under_test import ClusterUnderTest
 from wolfscale.demo.cluster import Part
-from wolfscale.replication.lifecycle.ddl_throttle import MOST_WAITING
+from wolfscale.replication.lifecycle.ddl_throttle import MAX_WAITING
 
 pytestmark = pytest.mark.cluster
 
-DEFINITIONS = 4 * MOST_WAITING
+DEFINITIONS = 4 * MAX_WAITING
 UNKNOWN_OUTCOME, LOST_CONNECTION = 1180, frozenset({2003, 2006, 2013})
 
 
@@ -57,11 +57,11 @@ async def test_successor_is_there_soon_whatever_clients_define(cluster: ClusterU
             lags = [(await cluster.status_of(node)).applied.lag_groups for node in cluster.followers(leader)]
             cluster.kill(leader, Part.BOTH)
             await cluster.wait_successor(leader)
-            await definitions.wait_more(MOST_WAITING)
+            await definitions.wait_more(MAX_WAITING)
             cluster.launch(leader)
             await cluster.wait_serving()
         finally:
             definitions.stop.set()
-    assert min(lags) < 2 * MOST_WAITING
+    assert min(lags) < 2 * MAX_WAITING
     assert all(str(UNKNOWN_OUTCOME) in error for error in definitions.errors), definitions.errors
     await assert_identical(cluster)

@@ -341,7 +341,7 @@ def _ask_on(client: Client) -> None:
 
 
 def _say_a_password(cluster: ClusterUnderTest, number: int) -> None:
-    """Use a password where it could get into a log: in a statement, and to be refused at a log-in."""
+    """Use a password where it could get into a log: in a statement, and to be refused at a login."""
     with cluster.clients.connect(number) as client, client.cursor() as cursor:
         cursor.execute(f"CREATE USER IF NOT EXISTS 'canary'@'%' IDENTIFIED BY '{CANARY}'")
         cursor.execute("DROP USER 'canary'@'%'")

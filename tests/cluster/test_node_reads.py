@@ -17,7 +17,7 @@ pytestmark = pytest.mark.cluster
 SETTINGS = {"proxy": {"workers": 2}}
 
 READERS = 8
-MOST_READERS = 64
+MAX_READERS = 64
 ROUNDS = 300 if os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos" else 100
 TABLE = "CREATE OR REPLACE TABLE demo.news (id INT PRIMARY KEY, number INT NOT NULL)"
 QUERY = "SELECT number FROM news WHERE id = 1"
@@ -28,7 +28,7 @@ def _connected_to_all_workers(cluster: ClusterUnderTest, node: int) -> list[Clie
     connections: list[Client] = []
     served: list[int] = []
     while len(served) < READERS or min(map(served.count, served)) < 2 or len(set(served)) < 2:
-        assert len(connections) < MOST_READERS, f"all clients are served by one worker: {served}"
+        assert len(connections) < MAX_READERS, f"all clients are served by one worker: {served}"
         connections.append(cluster.clients.connect(node))
         served.append(_one(connections[-1], "SELECT CONNECTION_ID()") // (FIRST_ID // WORKERS))
     return connections

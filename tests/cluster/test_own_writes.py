@@ -16,7 +16,7 @@ pytestmark = pytest.mark.cluster
 READS = 10_000 if os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos" else 3000
 SECONDS = 60.0
 """The test ends here at the latest, with as many reads as were made; the count is printed."""
-LEAST_READS = 200
+MIN_READS = 200
 SESSIONS = 12
 IMPORTED = 1000
 TABLE = "CREATE OR REPLACE TABLE demo.own (session INT PRIMARY KEY, number INT NOT NULL)"
@@ -78,7 +78,7 @@ async def test_reads_on_followers_never_miss_their_sessions_own_write_under_load
         f"{tally.reads} reads after own writes; the followers' servers ran {local} SELECTs, their nodes' too"
     )
     assert tally.missed == []
-    assert tally.reads >= LEAST_READS
+    assert tally.reads >= MIN_READS
     assert local >= tally.reads * 0.9, "the leader answered what the followers should have"
     await assert_nothing_lost(cluster, writers)
 

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.cluster
 
 MEBIBYTE = 1 << 20
 MEBIBYTES = 192
-MOST_GROWTH = 16 * MEBIBYTE
+MAX_GROWTH = 16 * MEBIBYTE
 LINE = b"x" * (MEBIBYTE - 1) + b"\n"
 
 
@@ -84,7 +84,7 @@ async def test_clients_file_goes_to_the_leader_in_bounded_memory(cluster: Cluste
             assert await client.connection.value("SELECT SUM(n + 1) FROM lengths") == str(
                 MEBIBYTES * MEBIBYTE
             )
-            assert client.most < MOST_GROWTH, f"{client.most / MEBIBYTE:.1f} MiB more than before"
+            assert client.most < MAX_GROWTH, f"{client.most / MEBIBYTE:.1f} MiB more than before"
 
 
 async def test_parts_of_a_parameter_go_to_the_leader_in_bounded_memory(cluster: ClusterUnderTest) -> None:
@@ -107,4 +107,4 @@ async def test_parts_of_a_parameter_go_to_the_leader_in_bounded_memory(cluster: 
             assert (await client.answer())[:1] == b"\x00"
             length = parts * (len(full) - len(head) + 1)
             assert await client.connection.value("SELECT SUM(n) FROM lengths") == str(length)
-            assert client.most < MOST_GROWTH, f"{client.most / MEBIBYTE:.1f} MiB more than before"
+            assert client.most < MAX_GROWTH, f"{client.most / MEBIBYTE:.1f} MiB more than before"

@@ -1,4 +1,4 @@
-"""A planned switch-over lets long commands end that are on their way to the leader, from whichever proxy."""
+"""A planned switchover lets long commands end that are on their way to the leader, from whichever proxy."""
 
 import zlib
 
@@ -21,7 +21,7 @@ MEBIBYTE = 1 << 20
 VALUE = bytes(range(256)).replace(b"'", b"").replace(b"\\", b"") * (17 * MEBIBYTE // 254)
 INSERT = bytes((Command.QUERY,)) + b"INSERT INTO uploaded (v) VALUES ('" + VALUE + b"')"
 WIRE = b"".join(pieces(INSERT, 0))
-MOST = len(WIRE) - 64 * 1024
+MAX_ENTRIES = len(WIRE) - 64 * 1024
 """So little is left that a busy machine takes it before the drain's patience ends."""
 
 
@@ -57,10 +57,10 @@ async def test_long_command_under_way_is_carried_out_by_the_leader_that_goes(
             "standalone": proxy.port,
         }
         async with await connected(ports[way]) as client, trio.open_nursery() as nursery:
-            await client.packets.send_raw(WIRE[:MOST])
+            await client.packets.send_raw(WIRE[:MAX_ENTRIES])
             nursery.start_soon(Http(cluster).done, other, "/cluster/leader", {"to": cluster.node(heir).name})
             await until_it_drains(cluster, old)
-            await client.packets.send_raw(WIRE[MOST:])
+            await client.packets.send_raw(WIRE[MAX_ENTRIES:])
             answer = await client.packets.read()
             assert answer[:1] == b"\x00", parse_error(answer)
             assert await client.value("SELECT COUNT(*) FROM uploaded") == "1"
@@ -79,11 +79,11 @@ async def test_client_that_stops_in_the_middle_holds_no_switch_over_up_for_long(
     old = await cluster.wait_writable()
     heir = cluster.followers(old)[0]
     async with await connected(cluster.node(old).mysql_port) as client:
-        await client.packets.send_raw(WIRE[:MOST])
+        await client.packets.send_raw(WIRE[:MAX_ENTRIES])
         with trio.fail_after(PATIENCE):
             await Http(cluster).done(heir, "/cluster/leader", {"to": cluster.node(heir).name})
         assert await cluster.wait_writable() == heir
-        await client.packets.send_raw(WIRE[MOST:])
+        await client.packets.send_raw(WIRE[MAX_ENTRIES:])
         assert parse_error(await client.packets.read()).errno == 1213
         assert await client.value("SELECT COUNT(*) FROM uploaded") == "0"
     await cluster.wait_serving()

@@ -66,7 +66,7 @@ async def assert_witness_passes_requests_on(cluster: DemoCluster) -> None:
 
 
 async def assert_witness_is_no_heir(cluster: DemoCluster) -> None:
-    """Whoever asks for a switch-over to a member without data is told why not, and nothing changes."""
+    """Whoever asks for a switchover to a member without data is told why not, and nothing changes."""
     http_client = Http(cluster)
     before = (await cluster.statuses())[1]
     asked = await http_client.post(2, "/cluster/leader", {"to": "node-3"})

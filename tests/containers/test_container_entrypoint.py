@@ -12,7 +12,7 @@ from wolfscale.container.errors import ContainerError
 from wolfscale.errors import WolfScaleError
 from wolfscale.node.membership.identity import new_identity
 
-PATIENCE_SECONDS = 60
+TIMEOUT_SECONDS = 60
 
 
 class Container:
@@ -160,7 +160,7 @@ def test_secret_is_made_by_the_founder_and_reaches_the_others(tmp_path: Path) ->
     waiting = threading.Thread(target=second.start, daemon=True)
     waiting.start()
     first.start()
-    waiting.join(PATIENCE_SECONDS)
+    waiting.join(TIMEOUT_SECONDS)
     assert not waiting.is_alive()
     assert len(first.secret) == 64
     assert second.secret == first.secret
@@ -205,7 +205,7 @@ def test_two_founders_at_once_agree_on_one_secret(tmp_path: Path) -> None:
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(PATIENCE_SECONDS)
+        thread.join(TIMEOUT_SECONDS)
     assert len({node.secret for node in nodes}) == 1
     assert not list(nodes[0].cluster.glob(".secret*"))
 

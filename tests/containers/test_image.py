@@ -19,12 +19,12 @@ pytestmark = [
 ]
 
 NAMES = ("node-1", "node-2", "node-3")
-PATIENCE_SECONDS = 180.0
+TIMEOUT_SECONDS = 180.0
 DUMP = "mariadb-dump --host=127.0.0.1 --port=3307 --user=app --single-transaction --routines --triggers demo"
 
 
 def wait_for(condition: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while not condition():
         assert time.monotonic() < deadline, f"waited in vain for {what}"
         time.sleep(0.5)

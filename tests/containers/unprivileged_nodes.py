@@ -20,7 +20,7 @@ import pymysql
 import wolfscale
 
 IMAGE_USER: Final = 7400
-PATIENCE_SECONDS: Final = 120.0
+TIMEOUT_SECONDS: Final = 120.0
 _POLL_SECONDS: Final = 0.5
 
 _ENTER = """
@@ -41,7 +41,7 @@ exec setpriv --reuid="$IMAGE_USER" --regid="$IMAGE_USER" --clear-groups --no-new
 
 def wait_for(condition: Callable[[], bool], what: str) -> None:
     """Poll until something is so; fails after two minutes."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while not condition():
         assert time.monotonic() < deadline, f"waited in vain for {what}"
         time.sleep(_POLL_SECONDS)
@@ -121,13 +121,13 @@ class UnprivilegedNode:
         """Stop it as an engine does, and return its exit code."""
         assert self._process is not None
         self._process.send_signal(signal.SIGTERM)
-        return self._process.wait(PATIENCE_SECONDS)
+        return self._process.wait(TIMEOUT_SECONDS)
 
     def end(self) -> None:
         """Kill it if it runs."""
         if self._process is not None and self._process.poll() is None:
             self._process.kill()
-            self._process.wait(PATIENCE_SECONDS)
+            self._process.wait(TIMEOUT_SECONDS)
 
     def execute(self, *command: str, text: str = "") -> subprocess.CompletedProcess[str]:
         """Run something of Python's in the running container, as `docker exec` does."""
@@ -140,7 +140,7 @@ class UnprivilegedNode:
             input=text,
             capture_output=True,
             text=True,
-            timeout=PATIENCE_SECONDS,
+            timeout=TIMEOUT_SECONDS,
             check=False,
         )
 

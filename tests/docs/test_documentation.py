@@ -38,8 +38,8 @@ ALL_PAGES = [
     *PAGES,
 ]
 LINK = re.compile(r"\]\((?!https?:)([^)#\s]*)(?:#([^)\s]+))?\)")
-LONGEST_LINE = 100
-LONGEST_CELL = 200
+MAX_LINE = 100
+MAX_CELL = 200
 ANY_PAGE = pytest.mark.parametrize("page", ALL_PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 
 
@@ -117,9 +117,9 @@ def test_links_of_a_page_lead_somewhere(page: Path) -> None:
 def test_lines_and_cells_of_a_page_are_short(page: Path) -> None:
     for kind, line in parts(page):
         if kind == "table":
-            assert max(map(len, cells(line))) <= LONGEST_CELL, line
+            assert max(map(len, cells(line))) <= MAX_CELL, line
         elif kind == "prose":
-            assert len(line) <= LONGEST_LINE, line
+            assert len(line) <= MAX_LINE, line
 
 
 def options(command: Any) -> set[str]:

@@ -19,7 +19,7 @@ from wolfscale.demo.cluster import Part
 from wolfscale.demo.conditions import level, writable_node
 from wolfscale.demo.plan import LOOPBACK, ClusterPlan
 
-PATIENCE_SECONDS = 60
+TIMEOUT_SECONDS = 60
 POLL_SECONDS = 0.02
 Client = Any
 """A PyMySQL connection."""
@@ -123,7 +123,7 @@ class FactCluster:
             "database": DATABASE,
             "autocommit": True,
             "charset": "utf8mb4",
-            "read_timeout": PATIENCE_SECONDS,
+            "read_timeout": TIMEOUT_SECONDS,
         } | options
         connection = pymysql.connect(
             host=LOOPBACK, port=self._cluster.node(number).mysql_port, user=user, **arguments
@@ -174,7 +174,7 @@ def rows(connection: Client, sql: str, *parameters: Any) -> list[tuple[Any, ...]
 
 
 def error_of(connection: Client, sql: str) -> tuple[int, str]:
-    """The error that a statement gets; (0, "") when it is carried out."""
+    """The error that a statement gets; (0, "") when it is executed."""
     try:
         rows(connection, sql)
     except pymysql.err.MySQLError as error:
@@ -189,7 +189,7 @@ def run_all(connection: Client, statements: Sequence[str]) -> None:
 
 def until(condition: Callable[[], bool], what: str) -> None:
     """Poll; fails after a minute."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while not condition():
         assert time.monotonic() < deadline, f"in vain for {what}"
         time.sleep(POLL_SECONDS)

@@ -14,7 +14,7 @@ from wolfscale.replication.feed.dump import NotPlainHook
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.mariadb.database import Database
 
-PATIENCE_SECONDS = 60
+TIMEOUT_SECONDS = 60
 PASSWORD = "secret"
 ACCOUNTS = (
     "CREATE DATABASE app",
@@ -66,7 +66,7 @@ async def following(
 
 async def applied(database: Database, gtid: Gtid) -> None:
     """Wait until the replica threads have applied a group; fails on an error of theirs."""
-    with trio.fail_after(PATIENCE_SECONDS):
+    with trio.fail_after(TIMEOUT_SECONDS):
         while await database.position() != gtid:
             status = await database.replica.status()
             assert not status.io_errno, status
@@ -78,7 +78,7 @@ class Attempt:
     """One statement of a session, running in the background.
 
     Attributes:
-        outcome: None while it runs; then "" when it was carried out, else the error.
+        outcome: None while it runs; then "" when it was executed, else the error.
     """
 
     def __init__(self, nursery: trio.Nursery, connection: Connection, sql: str) -> None:

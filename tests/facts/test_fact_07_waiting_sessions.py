@@ -50,7 +50,7 @@ async def test_fact_08_fencing_undoes_waiting_commits_and_is_bounded() -> None:
 
 
 async def test_fact_09_waiting_account_statement_hangs_nothing_of_the_nodes() -> None:
-    """It hangs whoever reads mysql.user, unkillably: log-ins may wait for it, the node's work must not."""
+    """It hangs whoever reads mysql.user, unkillably: logins may wait for it, the node's work must not."""
     async with capturing_primary() as (node, primary):
         node.log.held = True
         await primary.leave_waiting("CREATE USER newcomer@localhost IDENTIFIED BY 'x'")
@@ -72,7 +72,7 @@ async def test_fact_09_waiting_account_statement_hangs_nothing_of_the_nodes() ->
         assert outcome.reason is CloneReason.UNSETTLED
 
 
-async def test_fact_09_log_in_that_waited_for_an_account_statement_goes_on_after_it() -> None:
+async def test_fact_09_login_that_waited_for_an_account_statement_goes_on_after_it() -> None:
     async with capturing_primary() as (node, primary), trio.open_nursery() as nursery:
         node.log.held = True
         await primary.leave_waiting("CREATE USER newcomer@localhost IDENTIFIED BY 'x'")

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from tests.facts.facts_on_a_cluster import PATIENCE_SECONDS, FactCluster, rows, until
+from tests.facts.facts_on_a_cluster import TIMEOUT_SECONDS, FactCluster, rows, until
 
 pytestmark = pytest.mark.cluster
 
@@ -36,7 +36,7 @@ def test_fact_27_writers_wait_for_a_backup_on_the_leader_and_nobody_else_notices
     assert write.is_alive()
     assert rows(backup, "SELECT COUNT(*) FROM t27") == [(0,)]
     rows(backup, "UNLOCK TABLES")
-    write.join(PATIENCE_SECONDS)
+    write.join(TIMEOUT_SECONDS)
     until(lambda: holder_of(cluster, leader) is None, "the leader to name nobody")
     assert rows(backup, "SELECT COUNT(*) FROM t27") == [(1,)]
     assert (server_of(cluster, leader), cluster.status(leader).term) == (server, term)

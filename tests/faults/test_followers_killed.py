@@ -10,7 +10,7 @@ from tests.support.seeds import chance_from
 pytestmark = pytest.mark.faults
 
 SEED = 4
-LONGEST_APPLY_SECONDS = 0.01
+MAX_APPLY_SECONDS = 0.01
 
 
 async def test_follower_killed_while_it_applies_each_kind_rejoins_equal() -> None:
@@ -20,7 +20,7 @@ async def test_follower_killed_while_it_applies_each_kind_rejoins_equal() -> Non
         await rig.level()
         follower = rig.members[2]
         for kind in TRIED:
-            await _kill_while_sent(rig, follower, KINDS[kind], chance.uniform(0, LONGEST_APPLY_SECONDS))
+            await _kill_while_sent(rig, follower, KINDS[kind], chance.uniform(0, MAX_APPLY_SECONDS))
             # What may be half done is never gone on from.
             assert any("which is no plain transaction" in text for text in follower.clone_reasons), kind
             follower.clone_reasons.clear()

@@ -26,7 +26,7 @@ from wolfscale.replication.recovery.log_evidence import CommittedLog
 pytestmark = pytest.mark.faults
 
 SEED = 5
-LONGEST_WAIT_SECONDS = 1.3
+MAX_WAIT_SECONDS = 1.3
 """InnoDB writes its log out about once a second: what a cut leaves of a statement depends on its time."""
 DISK_MB = 256
 
@@ -85,7 +85,7 @@ async def _cut_while_waiting(node: Node, disk: LoopDisk, kind: str, chance: rand
         if kind not in UNMARKED:
             await node.intent_mark.begin(kind)
         await send_in_vain(primary, session, statement)
-        await trio.sleep(chance.uniform(0, LONGEST_WAIT_SECONDS))
+        await trio.sleep(chance.uniform(0, MAX_WAIT_SECONDS))
         os.kill(node.server.process_id, signal.SIGSTOP)
         disk.fail()
         await node.database.kill()

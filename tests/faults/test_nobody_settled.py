@@ -17,7 +17,7 @@ from wolfscale.replication.recovery.node_record import RecordStore, Settled
 pytestmark = pytest.mark.faults
 
 SEED = 6
-LONGEST_APPLY_SECONDS = 0.01
+MAX_APPLY_SECONDS = 0.01
 
 
 async def test_members_that_all_die_when_only_the_primary_has_done_each_kind_come_back_identical() -> None:
@@ -94,7 +94,7 @@ async def test_replay_is_given_up_when_a_member_with_good_data_returns_and_is_el
         replaying.set()
         await trio.sleep_forever()
 
-    monkeypatch.setattr(clone_need, "PATIENCE_SECONDS", 0.0)
+    monkeypatch.setattr(clone_need, "TIMEOUT_SECONDS", 0.0)
     monkeypatch.setattr(clone_step, "replay_tolerantly", replay_for_hours)
     async with running_rig(members=2) as rig:
         await rig.on_leader(*SETUP)
@@ -145,7 +145,7 @@ async def _die_during(rig: Rig, statements: tuple[str, ...], chance: random.Rand
         nursery.start_soon(partial(_run_in_vain, leader, statements))
         await until(lambda: len(reached) == len(followers), rig.describe)
         await until(lambda: rig.log.commit_index > rig.log.acknowledged_index, rig.describe)
-        await trio.sleep(chance.uniform(0, LONGEST_APPLY_SECONDS))
+        await trio.sleep(chance.uniform(0, MAX_APPLY_SECONDS))
         for member in rig.members.values():
             member.kill()
         rig.log.depose()

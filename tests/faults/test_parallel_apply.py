@@ -33,7 +33,7 @@ def soon_behind(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(parallel_apply, "BEHIND_SECONDS", 0.02)
     monkeypatch.setattr(parallel_apply, "MIN_BACKLOG", 0)
     monkeypatch.setattr(parallel_apply, "CURRENT_SECONDS", 3600)
-    monkeypatch.setattr(parallel_apply, "TRIAL_LOOKS", 1_000_000)
+    monkeypatch.setattr(parallel_apply, "TRIAL_POLLS", 1_000_000)
 
 
 @asynccontextmanager
@@ -187,7 +187,7 @@ async def test_worker_threads_end_if_they_are_slower_or_not_needed(monkeypatch: 
         with monkeypatch.context() as patch:
             patch.setattr(parallel_apply, "CURRENT_SECONDS", 0)
             await until(lambda: not threads.parallel)
-        monkeypatch.setattr(parallel_apply, "TRIAL_LOOKS", 1)
+        monkeypatch.setattr(parallel_apply, "TRIAL_POLLS", 1)
 
         async def is_serial() -> bool:
             await write(rig, chance, 100)
@@ -277,7 +277,7 @@ async def test_deadlock_of_two_worker_threads_with_a_reader_ends() -> None:
 async def test_worker_thread_that_searches_rows_without_a_key_gets_an_index(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(row_searches, "PATIENCE_SECONDS", 0.0)
+    monkeypatch.setattr(row_searches, "TIMEOUT_SECONDS", 0.0)
     async with busy_rig() as (rig, follower):
         await rig.on_leader("INSERT INTO busy.keyless SELECT seq, seq FROM busy.seq_1_to_100000")
         await start_workers(rig, follower)

@@ -378,7 +378,7 @@ def steps_with_ping(scenario: Scenario) -> tuple[tuple[bytes, Says], ...]:
 
 
 def wire_of(scenario: Scenario, capabilities: int) -> bytes:
-    """Everything that the client sends after its log-in."""
+    """Everything that the client sends after its login."""
     parts = []
     for number, (payload, _) in enumerate(scenario.steps):
         parts.append(packet(payload, 0))
@@ -390,7 +390,7 @@ def wire_of(scenario: Scenario, capabilities: int) -> bytes:
 
 
 async def record(server: ScratchMariaDB, capabilities: int, scenario: Scenario) -> bytes:
-    """Everything that a real server sends after the log-in."""
+    """Everything that a real server sends after the login."""
     connection = await server.connect(capabilities=capabilities)
     assert connection.capabilities == capabilities
     await connection.packets.send_raw(wire_of(scenario, capabilities))

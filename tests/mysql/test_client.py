@@ -60,7 +60,7 @@ async def test_query_whose_answer_breaks_off_anywhere_is_a_lost_connection() -> 
             await connection.query("SELECT a")
 
 
-async def test_log_in_that_breaks_off_anywhere_closes_the_stream() -> None:
+async def test_login_that_breaks_off_anywhere_closes_the_stream() -> None:
     log_in = GREETING + LOGGED_IN
     for length in range(len(log_in)):
         stream = ScriptedStream(*([log_in[:length]] if length else []))

@@ -1,4 +1,4 @@
-"""Our client, log-in and headers against a real MariaDB."""
+"""Our client, login and headers against a real MariaDB."""
 
 from collections.abc import Iterator
 
@@ -127,7 +127,7 @@ async def test_killed_connection_is_lost(server: ScratchMariaDB) -> None:
             await connection.query("SELECT 1")
 
 
-async def test_log_in_by_password_and_by_its_hash(server: ScratchMariaDB) -> None:
+async def test_login_by_password_and_by_its_hash(server: ScratchMariaDB) -> None:
     for options in ({"password": "secret"}, {"sha1_password": sha1_of_password("secret")}):
         async with await server.connect(user="app", tcp=True, database="app", **options) as connection:
             assert await connection.value("SELECT CONCAT(CURRENT_USER(), DATABASE())") == "app@%app"

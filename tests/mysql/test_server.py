@@ -21,7 +21,7 @@ from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerEr
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.handshake import HandshakeResponse, build_handshake_response, parse_greeting
 from wolfscale.mysql.results import Column, Ok, build_error, build_ok, build_text_result
-from wolfscale.mysql.server import SERVER_CAPABILITIES, LoggedIn, accept_log_in
+from wolfscale.mysql.server import SERVER_CAPABILITIES, LoggedIn, accept_login
 from wolfscale.mysql.transport import PacketStream
 
 HASHES = {b"app": [double_sha1(sha1_of_password("secret"))], b"open": [b""]}
@@ -62,7 +62,7 @@ class SmallServer:
         packets = PacketStream(stream)
         async with stream:
             try:
-                client = await accept_log_in(
+                client = await accept_login(
                     packets,
                     double_hashes=hashes_of,
                     server_version="5.5.5-10.11.0-MariaDB",
@@ -200,7 +200,7 @@ async def test_client_of_another_plugin_is_switched() -> None:
 
     async def accept() -> None:
         accepted.append(
-            await accept_log_in(
+            await accept_login(
                 PacketStream(near), double_hashes=hashes_of, server_version="10.11", connection_id=1
             )
         )
@@ -245,7 +245,7 @@ class SwitchingStream(trio.abc.Stream):
     ],
     ids=["nothing", "http", "empty", "short", "tls", "name without an end", "endless"],
 )
-async def test_hostile_log_in_is_refused_and_never_more(sent: bytes) -> None:
+async def test_hostile_login_is_refused_and_never_more(sent: bytes) -> None:
     near, far = trio.testing.memory_stream_pair()
 
     async def attack() -> None:
@@ -255,12 +255,12 @@ async def test_hostile_log_in_is_refused_and_never_more(sent: bytes) -> None:
     async with trio.open_nursery() as nursery:
         nursery.start_soon(attack)
         with pytest.raises((RemoteProtocolError, ConnectionLost)):
-            await accept_log_in(
+            await accept_login(
                 PacketStream(near), double_hashes=hashes_of, server_version="10.11", connection_id=1
             )
 
 
-async def test_log_in_under_tls(tmp_path: Path) -> None:
+async def test_login_under_tls(tmp_path: Path) -> None:
     server_context, client_context = make_contexts(tmp_path)
     async with small_server() as (server, port):
         server.tls = server_context
@@ -287,7 +287,7 @@ async def test_response_that_names_no_plugin_is_taken_as_native() -> None:
             assert (await client.read())[0] == 0
 
         nursery.start_soon(log_in)
-        accepted = await accept_log_in(
+        accepted = await accept_login(
             PacketStream(near), double_hashes=hashes_of, server_version="10.11", connection_id=1
         )
     assert accepted.sha1_password is None

@@ -17,7 +17,7 @@ from wolfscale.node.storage.disk_thread import DiskThread
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy.relay.relay import Engine
 
-PATIENCE_SECONDS = 60
+TIMEOUT_SECONDS = 60
 
 
 def pair() -> tuple[socket.socket, socket.socket]:
@@ -44,7 +44,7 @@ async def test_what_is_ready_together_is_followed_by_one_pass() -> None:
         loop.watch(ours.fileno(), handler)
         theirs.send(b"x")
     loop.after = after
-    with trio.fail_after(PATIENCE_SECONDS):
+    with trio.fail_after(TIMEOUT_SECONDS):
         async with trio.open_nursery() as nursery:
             await nursery.start(loop.run)
             await finished.wait()
@@ -71,7 +71,7 @@ async def test_descriptor_that_another_handler_has_taken_out_is_not_served() -> 
     loop.after = finished.set
     for _, theirs in pairs:
         theirs.send(b"x")
-    with trio.fail_after(PATIENCE_SECONDS):
+    with trio.fail_after(TIMEOUT_SECONDS):
         async with trio.open_nursery() as nursery:
             await nursery.start(loop.run)
             await finished.wait()
@@ -97,7 +97,7 @@ async def test_other_tasks_get_their_turn_soon_while_descriptors_keep_being_read
             engine.watch(ours.fileno(), EPOLLIN, handler)
         else:
             loop.watch(ours.fileno(), handler)
-    with trio.fail_after(PATIENCE_SECONDS):
+    with trio.fail_after(TIMEOUT_SECONDS):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(engine.run if proxy else loop.run)
             while not served:
@@ -124,7 +124,7 @@ async def test_pass_that_is_due_comes_although_nothing_is_ready() -> None:
         passed.set()
 
     loop.after, loop.due_at = after, due_at
-    with trio.fail_after(PATIENCE_SECONDS):
+    with trio.fail_after(TIMEOUT_SECONDS):
         async with trio.open_nursery() as nursery:
             await nursery.start(loop.run)
             await passed.wait()
@@ -134,11 +134,11 @@ async def test_pass_that_is_due_comes_although_nothing_is_ready() -> None:
 async def test_disk_thread_is_waited_for_a_moment_only() -> None:
     loop = EventLoop()
     disk, release, done = DiskThread(loop), threading.Event(), trio.Event()
-    with trio.fail_after(PATIENCE_SECONDS):
+    with trio.fail_after(TIMEOUT_SECONDS):
         async with trio.open_nursery() as nursery:
             await nursery.start(loop.run)
             disk.start()
-            disk.submit(lambda: release.wait(PATIENCE_SECONDS), lambda _result, _error: done.set())
+            disk.submit(lambda: release.wait(TIMEOUT_SECONDS), lambda _result, _error: done.set())
             assert not disk.wait()
             release.set()
             await done.wait()
@@ -147,7 +147,7 @@ async def test_disk_thread_is_waited_for_a_moment_only() -> None:
 
 
 async def test_disk_thread_that_is_waited_for_needs_no_loop(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(disk_thread, "WAIT_SECONDS", PATIENCE_SECONDS)
+    monkeypatch.setattr(disk_thread, "WAIT_SECONDS", TIMEOUT_SECONDS)
     disk, done = DiskThread(EventLoop()), []
     disk.start()
     disk.submit(lambda: 1, lambda result, _error: done.append(result))
@@ -162,7 +162,7 @@ async def test_disk_thread_does_work_in_order_and_tells_what_it_raised() -> None
     disk = DiskThread(loop)
     done: list[object] = []
     disk.submit(lambda: 1, lambda result, error: done.append((result, error)))
-    with trio.fail_after(PATIENCE_SECONDS):
+    with trio.fail_after(TIMEOUT_SECONDS):
         async with trio.open_nursery() as nursery:
             await nursery.start(loop.run)
             disk.start()
@@ -179,7 +179,7 @@ async def test_disk_thread_wakes_nobody_for_what_is_collected_later() -> None:
     disk = DiskThread(loop)
     disk.tells = False
     worked, done = threading.Event(), []
-    with trio.fail_after(PATIENCE_SECONDS):
+    with trio.fail_after(TIMEOUT_SECONDS):
         async with trio.open_nursery() as nursery:
             await nursery.start(loop.run)
             disk.start()
@@ -202,10 +202,10 @@ async def test_disk_thread_that_is_stopped_ends_what_is_under_way_and_nothing_be
 
     def hang() -> None:
         begun.set()
-        release.wait(PATIENCE_SECONDS)
+        release.wait(TIMEOUT_SECONDS)
         done.append("under way")
 
-    with trio.fail_after(PATIENCE_SECONDS):
+    with trio.fail_after(TIMEOUT_SECONDS):
         async with trio.open_nursery() as nursery:
             await nursery.start(loop.run)
             disk.start()

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from wolfscale.net.timers import sleep_a_beat
+from wolfscale.net.timers import sleep_aligned
 
 
 @pytest.mark.autojump
@@ -13,7 +13,7 @@ async def test_looks_that_began_apart_come_together_and_never_in_a_hurry():
     async def look(began, takes):
         await trio.sleep(began)
         for _ in range(3):
-            await sleep_a_beat(1.0)
+            await sleep_aligned(1.0)
             woken.setdefault(began, []).append(trio.current_time())
             await trio.sleep(takes)
 

@@ -14,7 +14,7 @@ from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnde
 from tests.support.cluster.writing import TABLES, WriteKey, Writers, written_wholly
 
 NOT_RUN = frozenset({1053, 1213, 1290})
-"""docs/errors.md says of these errors that nothing was carried out."""
+"""docs/errors.md says of these errors that nothing was executed."""
 IN_DOUBT = frozenset({1180, 2006, 2013})
 """After these the write may be there or not. Any other error is a fault: a write that ran twice gets 1062."""
 LEVELS = ("strong", "node")

@@ -12,7 +12,7 @@ from tests.node.node_cluster import Cluster, Running, cluster, committed_everywh
 from tests.support.mariadb import free_port
 from wolfscale.app.node.bootstrap import creates_first_data
 from wolfscale.node import BootstrapRefused
-from wolfscale.node.membership.admission import JOIN, JoinAnswer, JoinRequest, Standing
+from wolfscale.node.membership.admission import JOIN, JoinRequest, JoinResponse, Standing
 from wolfscale.node.membership.identity import load_or_create_identity, save_identity
 from wolfscale.node.node import Node
 from wolfscale.raft.types import Suffrage
@@ -44,7 +44,7 @@ async def test_founder_whose_peers_join_it_while_it_asks_them_goes_on(tmp_path: 
 
     async def answer_as_member(node: Node, original: Handler, payload: bytes) -> bytes:
         await node.wait_member()
-        answer = msgspec.msgpack.decode(await original(payload), type=JoinAnswer)
+        answer = msgspec.msgpack.decode(await original(payload), type=JoinResponse)
         if version == "the first":
             answer = msgspec.structs.replace(answer, standing=Standing.ALIVE, reason="")
         answers.append(answer.name)

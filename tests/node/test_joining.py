@@ -13,7 +13,7 @@ from tests.node.node_cluster import PATIENCE, cluster, committed_everywhere, ope
 from wolfscale.demo.plan import free_ports
 from wolfscale.node import BootstrapRefused, ClusterSecret, JoinRefused, NodeOptions
 from wolfscale.node.membership import keeper as membership_keeper
-from wolfscale.node.membership.admission import JoinAnswer, JoinRequest
+from wolfscale.node.membership.admission import JoinRequest, JoinResponse
 from wolfscale.node.membership.identity import Identity, load_or_create_identity, save_identity
 from wolfscale.node.membership.join import Joiner
 from wolfscale.node.membership.keeper import MembershipKeeper
@@ -39,7 +39,7 @@ async def test_joiner_that_waits_for_a_long_log_says_so_once(
     caplog.set_level(logging.INFO, logger="wolfscale.node.residence")
     asked, ask, is_known = 0, Joiner.join, MembershipKeeper._is_known
 
-    async def counted(joiner: Joiner, request: JoinRequest, also: Iterable[str] = ()) -> JoinAnswer:
+    async def counted(joiner: Joiner, request: JoinRequest, also: Iterable[str] = ()) -> JoinResponse:
         nonlocal asked
         asked += 1
         return await ask(joiner, request, also)

@@ -170,7 +170,7 @@ async def test_dialer_with_another_secret_is_refused_and_counted(tmp_path: Path,
         with pytest.raises(SecretMismatch):
             await opens(Dialer.from_secret(b"another secret of a stranger", "x"), one.node.address, "rpc")
         while True:
-            status = one.node.status().reception
+            status = one.node.status().acceptor
             if status.failed_handshakes + status.wrong_secret:
                 break
             await trio.sleep(0.005)
@@ -203,7 +203,7 @@ async def test_garbage_on_the_peer_port_hurts_nobody(tmp_path: Path, garbage: by
         await propose(await nodes.leader(), b"1")
         with trio.fail_after(PATIENCE):
             # The node asks its own address, too, whether another one has its identity.
-            while one.node.status().reception.handshakes:
+            while one.node.status().acceptor.handshakes:
                 await trio.sleep(0.01)
 
 
@@ -221,7 +221,7 @@ async def test_connection_that_is_reset_before_it_is_served_hurts_nobody(tmp_pat
         # The node runs in this thread, so it finds each connection when the reset is there already.
         for _ in range(3):
             reset(socket.create_connection((host, int(port))))
-        while one.node.status().reception.failed_handshakes < 3:
+        while one.node.status().acceptor.failed_handshakes < 3:
             await trio.sleep(0.005)
         await propose(await nodes.leader(), b"1")
 
@@ -276,7 +276,7 @@ async def test_half_open_connections_are_bounded_in_number_and_time(
             with contextlib.suppress(trio.BrokenResourceError):
                 assert await stream.receive_some() == b""
             await stream.aclose()
-        assert one.node.status().reception.turned_away == 3
+        assert one.node.status().acceptor.turned_away == 3
         two = await nodes.start("node-2")
         await two.node.wait_member()
 
@@ -334,7 +334,7 @@ async def test_status_shows_members_and_links(tmp_path: Path) -> None:
         assert all(member.connected for member in status.members)
         assert status.leader_name == leader.node.name
         assert {link.outgoing for link in status.links} == {True}
-        assert status.reception.open_streams >= 2
+        assert status.acceptor.open_streams >= 2
         follower = next(one for one in nodes.running if one is not leader)
         assert {member.match_index for member in follower.node.status().members} == {None}
 

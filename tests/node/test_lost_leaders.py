@@ -90,7 +90,7 @@ async def test_call_takes_a_new_stream_when_nothing_is_acknowledged_on_the_old_o
 async def test_idle_link_outlasts_a_peer_that_does_not_read_and_ends_when_its_machine_is_lost(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(shared_link, "LOOK_SECONDS", 0.01)
+    monkeypatch.setattr(shared_link, "POLL_SECONDS", 0.01)
     monkeypatch.setattr(shared_link, "IDLE_MS", 10)
     monkeypatch.setattr(shared_link, "MIN_SILENT_SECONDS", 0.0)
     with socket.create_server(("127.0.0.1", 0)) as server:

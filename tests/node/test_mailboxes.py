@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from wolfscale.net.frames import FrameBuffer, FrameError, build_frame, read_frame
 from wolfscale.node.peers import mailboxes
-from wolfscale.node.peers.hello import Hello, decode_answer, decode_hello, encode_answer, encode_hello
+from wolfscale.node.peers.hello import Hello, decode_hello, decode_response, encode_hello, encode_response
 from wolfscale.node.peers.mailboxes import CHUNK_BYTES, MAX_BULK_BYTES, MAX_KEPT, Inbox, Outbox
 from wolfscale.raft.errors import RaftError
 from wolfscale.raft.messages import Append, Heartbeat, Message
@@ -79,15 +79,15 @@ def test_hello_survives_the_wire(kind: str, header: bytes) -> None:
 
 @given(st.binary(max_size=20))
 def test_hello_and_answer_of_hostile_bytes_are_frame_errors_at_worst(payload: bytes) -> None:
-    for decode in (decode_hello, decode_answer):
+    for decode in (decode_hello, decode_response):
         with contextlib.suppress(FrameError):
             decode(payload)
 
 
 def test_answer_survives_the_wire() -> None:
-    assert decode_answer(encode_answer(None)) is None
-    assert decode_answer(encode_answer("no")) == "no"
-    assert len(encode_answer("é" * 2000)) < 2000
+    assert decode_response(encode_response(None)) is None
+    assert decode_response(encode_response("no")) == "no"
+    assert len(encode_response("é" * 2000)) < 2000
 
 
 def test_urgent_messages_pass_between_the_chunks_of_a_large_append() -> None:

@@ -9,10 +9,10 @@ from pathlib import Path
 import trio
 
 from tests.node.node_cluster import PATIENCE, SECRET, Cluster, Running, cluster
-from wolfscale.app.proxies.descriptor_passing import Handover
+from wolfscale.app.proxies.descriptor_passing import DescriptorPassing
 from wolfscale.app.proxies.peer_sessions import serve_passed_on
 from wolfscale.node import Credentials, Dialer, Node
-from wolfscale.node.peers.acceptor import Reception, StreamHandler
+from wolfscale.node.peers.acceptor import Acceptor, StreamHandler
 
 KIND = "confirmed-session"
 
@@ -35,7 +35,7 @@ async def asked(running: Running, kind: str) -> bytes:
 
 
 @asynccontextmanager
-async def passing_on(nodes: Cluster) -> AsyncIterator[tuple[Running, Handover]]:
+async def passing_on(nodes: Cluster) -> AsyncIterator[tuple[Running, DescriptorPassing]]:
     """A node that has workers."""
 
     def prepare(node: Node) -> None:
@@ -44,33 +44,39 @@ async def passing_on(nodes: Cluster) -> AsyncIterator[tuple[Running, Handover]]:
         node.handle_stream("clone", saying(b"node"))
 
     one = await nodes.start("node-1", bootstrap=True, prepare=prepare)
-    handover = Handover(one.node)
+    descriptor_passing = DescriptorPassing(one.node)
     try:
         with trio.fail_after(PATIENCE):
-            yield one, handover
+            yield one, descriptor_passing
     finally:
-        handover.close()
+        descriptor_passing.close()
 
 
 @asynccontextmanager
-async def worker(handover: Handover) -> AsyncIterator[None]:
-    reception = Reception(Credentials.from_secret(SECRET, "a worker"))
-    reception.handle(KIND, saying(b"worker"))
+async def worker(descriptor_passing: DescriptorPassing) -> AsyncIterator[None]:
+    acceptor = Acceptor(Credentials.from_secret(SECRET, "a worker"))
+    acceptor.handle(KIND, saying(b"worker"))
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(serve_passed_on, socket.socket(fileno=os.dup(handover.descriptor)), reception)
+        nursery.start_soon(
+            serve_passed_on, socket.socket(fileno=os.dup(descriptor_passing.descriptor)), acceptor
+        )
         yield
         nursery.cancel_scope.cancel()
 
 
 async def test_worker_gets_sessions_and_nothing_else(tmp_path: Path) -> None:
-    async with cluster(tmp_path) as nodes, passing_on(nodes) as (one, handover), worker(handover):
+    async with (
+        cluster(tmp_path) as nodes,
+        passing_on(nodes) as (one, descriptor_passing),
+        worker(descriptor_passing),
+    ):
         assert await asked(one, KIND) == b"worker header"
         for kind in ("session", "clone"):
             assert await asked(one, kind) == b"node header"
 
 
 async def test_session_waits_for_a_worker_that_is_being_started(tmp_path: Path) -> None:
-    async with cluster(tmp_path) as nodes, passing_on(nodes) as (one, handover):
+    async with cluster(tmp_path) as nodes, passing_on(nodes) as (one, descriptor_passing):
         answers = []
 
         async def ask() -> None:
@@ -78,21 +84,21 @@ async def test_session_waits_for_a_worker_that_is_being_started(tmp_path: Path) 
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(ask)
-            await trio.to_thread.run_sync(_wait_for_descriptor, handover)
-            async with worker(handover):
+            await trio.to_thread.run_sync(_wait_for_descriptor, descriptor_passing)
+            async with worker(descriptor_passing):
                 while not answers:
                     await trio.sleep(0.005)
         assert answers == [b"worker header"]
 
 
-def _wait_for_descriptor(handover: Handover) -> None:
-    with socket.socket(fileno=os.dup(handover.descriptor)) as receiver:
+def _wait_for_descriptor(descriptor_passing: DescriptorPassing) -> None:
+    with socket.socket(fileno=os.dup(descriptor_passing.descriptor)) as receiver:
         assert receiver.recv(1, socket.MSG_PEEK)
 
 
 async def test_node_serves_sessions_itself_when_too_many_wait_for_workers(tmp_path: Path) -> None:
     async with cluster(tmp_path) as nodes, passing_on(nodes) as (one, _):
-        passed_on = one.node.reception.pass_on
+        passed_on = one.node.acceptor.pass_on
         assert passed_on is not None
         with socket.socket() as other:
             while passed_on(other):
@@ -101,24 +107,24 @@ async def test_node_serves_sessions_itself_when_too_many_wait_for_workers(tmp_pa
 
 
 async def test_node_serves_a_session_itself_whose_workers_stop_while_it_connects(tmp_path, monkeypatch):
-    async with cluster(tmp_path) as nodes, passing_on(nodes) as (one, handover):
-        reception = one.node.reception
-        is_session = reception._is_session
+    async with cluster(tmp_path) as nodes, passing_on(nodes) as (one, descriptor_passing):
+        acceptor = one.node.acceptor
+        is_session = acceptor._is_session
 
         async def stopping_meanwhile(*arguments):
-            handover.close()
+            descriptor_passing.close()
             return await is_session(*arguments)
 
-        monkeypatch.setattr(reception, "_is_session", stopping_meanwhile)
+        monkeypatch.setattr(acceptor, "_is_session", stopping_meanwhile)
         assert await asked(one, KIND) == b"node header"
 
 
 async def test_status_counts_streams_of_workers(tmp_path: Path) -> None:
-    async with cluster(tmp_path) as nodes, passing_on(nodes) as (one, handover):
-        before = one.node.status().reception.open_streams
-        handover.note(0, 2)
-        handover.note(1, 1)
-        assert one.node.status().reception.open_streams == before + 3
-        handover.note(0, 0)
-        handover.note(1, 0)
-        assert one.node.status().reception.open_streams == before
+    async with cluster(tmp_path) as nodes, passing_on(nodes) as (one, descriptor_passing):
+        before = one.node.status().acceptor.open_streams
+        descriptor_passing.note(0, 2)
+        descriptor_passing.note(1, 1)
+        assert one.node.status().acceptor.open_streams == before + 3
+        descriptor_passing.note(0, 0)
+        descriptor_passing.note(1, 0)
+        assert one.node.status().acceptor.open_streams == before

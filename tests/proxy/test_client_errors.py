@@ -10,7 +10,7 @@ import pytest
 from wolfscale import proxy
 from wolfscale.cli.errors_page import OTHERS, PROXY
 from wolfscale.mysql.error_numbers import Errno
-from wolfscale.proxy.errors import AnswerLost, CutInTwo, DivergingProgram, OutcomeUnknown, ProxyError
+from wolfscale.proxy.errors import CutInTwo, DivergingProgram, OutcomeUnknown, ProxyError, ResponseLost
 
 USUALLY_CLASS_08 = {
     1040,
@@ -96,7 +96,7 @@ def test_state_is_of_a_class_that_connector_j_knows(raised: list[Raised]) -> Non
 
 @pytest.mark.parametrize(
     "error",
-    [OutcomeUnknown(""), AnswerLost(), CutInTwo(), DivergingProgram("")],
+    [OutcomeUnknown(""), ResponseLost(), CutInTwo(), DivergingProgram("")],
     ids=lambda error: type(error).__name__,
 )
 def test_error_of_a_statement_that_may_have_committed_invites_no_retry(error: ProxyError) -> None:

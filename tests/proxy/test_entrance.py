@@ -12,7 +12,7 @@ from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy import entrance
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.entrance import accept_clients
-from wolfscale.proxy.relay.relay import Engine
+from wolfscale.proxy.relay.relay import Relay
 
 
 class Full(socket.socket):
@@ -36,7 +36,7 @@ async def test_client_waits_for_open_files_and_the_way_out_is_logged_once(
     listening = Full()
     listening.bind(("127.0.0.1", 0))
     listening.listen()
-    engine = Engine(Views(View()))
+    engine = Relay(Views(View()))
     came = trio.Event()
 
     def welcome(stream: NonblockingStream) -> None:

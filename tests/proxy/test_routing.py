@@ -5,7 +5,7 @@ import pytest
 
 from tests.support.proxy.fast_path_session import PLAIN_READ, PLAIN_WRITE
 from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.routing import Target, Wait, route
 from wolfscale.proxy.rules.statement import Kind, Statement
@@ -19,7 +19,7 @@ def routed(statement=PLAIN_READ, *, level=Level.NODE, wrote=0, facts=None, max_l
     consistency = SessionConsistency(level)
     consistency.on_written(wrote)
     views = Views(msgspec.structs.replace(FOLLOWER, **view))
-    return route(statement, facts or RoutingFacts(), consistency, views, Bounds(max_lag=max_lag))
+    return route(statement, facts or RoutingFacts(), consistency, views, SessionLimits(max_lag=max_lag))
 
 
 @pytest.mark.parametrize(

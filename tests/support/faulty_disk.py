@@ -17,7 +17,7 @@ SECTOR_BYTES = 512
 
 
 class PowerCut(Exception):
-    """The operation was not carried out, and none will be: take `FaultyDisk.after_power_cut`."""
+    """The operation was not executed, and none will be: take `FaultyDisk.after_power_cut`."""
 
 
 @dataclass(slots=True, eq=False)

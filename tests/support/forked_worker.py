@@ -19,7 +19,7 @@ from wolfscale.app.proxies import worker, workers
 from wolfscale.replication.mariadb.children import Child, spawn
 
 PR_SET_PDEATHSIG = 1
-_MOST_DESCRIPTORS = 16
+_MAX_DESCRIPTORS = 16
 
 
 class _Process:
@@ -71,7 +71,7 @@ def _become_worker(node: socket.socket) -> NoReturn:
     try:
         ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
         with node:
-            told, received, _, _ = socket.recv_fds(node, 1024, _MOST_DESCRIPTORS)
+            told, received, _, _ = socket.recv_fds(node, 1024, _MAX_DESCRIPTORS)
         if told:
             _renumber(received, json.loads(told))
             sys.stdin = os.fdopen(0)

@@ -42,7 +42,7 @@ OPTIONS = ServerOptions(
         "--aria-pagecache-buffer-size=8M",
     ),
 )
-PATIENCE_SECONDS = 60
+TIMEOUT_SECONDS = 60
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -283,7 +283,7 @@ class Primary:
             captured = self.capture.captured
             return captured is not None and captured.sequence >= written.sequence
 
-        with trio.fail_after(PATIENCE_SECONDS):
+        with trio.fail_after(TIMEOUT_SECONDS):
             await self.capture.changes.wait_until(has_it)
 
 
@@ -299,7 +299,7 @@ async def run_until_killed(client: Connection, statement: str) -> None:
 
 async def until_true(condition: Callable[[], Awaitable[bool]]) -> None:
     """Poll a question to the server; fails after a minute."""
-    with trio.fail_after(PATIENCE_SECONDS):
+    with trio.fail_after(TIMEOUT_SECONDS):
         while not await condition():
             await trio.sleep(0.005)
 

@@ -6,13 +6,13 @@ from time import monotonic
 
 from wolfscale.api.health import MAX_LAG_SECONDS, RecentPast, why_no_writes_through
 from wolfscale.api.models import NodeStatus
-from wolfscale.net.timers import sleep_a_beat
+from wolfscale.net.timers import sleep_aligned
 
 GRACE_SECONDS = 5.0
-"""A failover or a switch-over takes less."""
+"""A failover or a switchover takes less."""
 CAUGHT_UP_SECONDS = MAX_LAG_SECONDS / 2
 """A replica that lagged too far serves fresh reads again from this lag on."""
-LOOK_SECONDS = 1.0
+POLL_SECONDS = 1.0
 
 
 class HealthWatch:
@@ -45,7 +45,7 @@ class HealthWatch:
     async def run(self, status: Callable[[], NodeStatus]) -> None:
         """Look regularly until cancelled, so that an answer does not depend on how often somebody asks."""
         while True:
-            await sleep_a_beat(LOOK_SECONDS)
+            await sleep_aligned(POLL_SECONDS)
             # A process that may open no more files has no status for the moment.
             with suppress(OSError):
                 self.look(status())

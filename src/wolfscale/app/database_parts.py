@@ -62,7 +62,7 @@ def build_database_parts(
 
     async def after_not_plain(gtid: Gtid, index: int) -> None:
         await lifecycle.feed_barriers.after_not_plain(gtid, index)
-        lifecycle.tell_peers()  # the leader goes by it, see `DefinitionPace`
+        lifecycle.notify_peers()  # the leader goes by it, see `DdlThrottle`
 
     feed = Feed(
         node.log,

@@ -21,7 +21,7 @@ from wolfscale.app.http.api_account import api_account, keep_account
 from wolfscale.app.http.gateway import Gateway
 from wolfscale.app.http.status import NodeStatusSource
 from wolfscale.app.node.announcement import Announcement
-from wolfscale.app.node.bootstrap import check_not_founded_before, keep_note
+from wolfscale.app.node.bootstrap import check_not_bootstrapped_before, keep_note
 from wolfscale.app.node.cluster import NodeCluster
 from wolfscale.app.node.database import allow_connections
 from wolfscale.app.node.database_access import keep_database_access
@@ -37,17 +37,17 @@ from wolfscale.app.observation.metrics.registry import build_registry
 from wolfscale.app.observation.recorder import Recorder
 from wolfscale.app.peer_streams import PeerStreams
 from wolfscale.app.proxies.account_lookup import AccountLookup
-from wolfscale.app.proxies.descriptor_passing import Handover
+from wolfscale.app.proxies.descriptor_passing import DescriptorPassing
 from wolfscale.app.proxies.global_settings import GlobalSettingCalls
 from wolfscale.app.proxies.intent_calls import IntentCalls
-from wolfscale.app.proxies.node_queries import NodeQuestions
+from wolfscale.app.proxies.node_queries import NodeQueries
 from wolfscale.app.proxies.peer_sessions import PeerSessions
 from wolfscale.app.proxies.session_calls import SessionCalls
 from wolfscale.app.proxies.views import ViewPublisher
 from wolfscale.app.proxies.workers import Workers, bind_clients
 from wolfscale.config import Config, parse_address
 from wolfscale.errors import WolfScaleError
-from wolfscale.net.timers import sleep_a_beat
+from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.node import Node
 from wolfscale.node.options import NodeOptions
 from wolfscale.node.storage.raft_storage import RaftStorage
@@ -87,7 +87,7 @@ def run(config: Config, *, bootstrap: bool, note: Path) -> int:
 
 async def _run(config: Config, bootstrap: bool, note: Path) -> int:
     if bootstrap:
-        check_not_founded_before(note, config.data_dir)
+        check_not_bootstrapped_before(note, config.data_dir)
     lock_data_directory(config.data_dir)
     allow_connections(config)
     secret = cluster_secret(config, bootstrap=bootstrap)
@@ -205,9 +205,9 @@ class _Member:
                     settings=GlobalSettingCalls(node, parts.lifecycle),
                     sessions=SessionCalls(node, parts.lifecycle),
                     ids=self._ids,
-                    questions=NodeQuestions(self._status.status, self._gateway.confirmed_sequence),
+                    questions=NodeQueries(self._status.status, self._gateway.confirmed_sequence),
                     log=node.log,
-                    handover=Handover(node),
+                    descriptor_passing=DescriptorPassing(node),
                 )
                 node.handle_stream("watch", self._workers.watch)
             streams = PeerStreams(node, parts.database, parts.lifecycle)
@@ -345,7 +345,7 @@ class _Member:
     async def _announce_witness(self) -> None:
         while True:
             self._node.publish(encode_notice(self._notice()))
-            await sleep_a_beat(PUBLISH_SECONDS)
+            await sleep_aligned(PUBLISH_SECONDS)
 
     async def _run_lifecycle(self, lifecycle: Lifecycle, scope: trio.CancelScope, ended: trio.Event) -> None:
         try:

@@ -10,13 +10,13 @@ VERSION: Final = 1
 """Raised when an older WolfScale could not read the file any more; new fields alone need no other one."""
 FIRST_WORD: Final = b"wolfscale-backup "
 """Begins the first line, which ends with the version: anybody can see what the file is."""
-LONGEST_FIRST_LINE: Final = 32
+MAX_FIRST_LINE: Final = 32
 
 PART: Final = struct.Struct(">BII")
 """Before each part: its kind, its length, its CRC-32."""
 PIECE_BYTES: Final = 1 << 20
 """How much of the archive is compressed at once."""
-LONGEST_PART: Final = 2 * PIECE_BYTES
+MAX_PART: Final = 2 * PIECE_BYTES
 DIGEST_BYTES: Final = 32
 
 

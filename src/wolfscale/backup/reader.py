@@ -12,8 +12,8 @@ from wolfscale.backup.errors import BackupUnreadable
 from wolfscale.backup.format import (
     DIGEST_BYTES,
     FIRST_WORD,
-    LONGEST_FIRST_LINE,
-    LONGEST_PART,
+    MAX_FIRST_LINE,
+    MAX_PART,
     PART,
     PIECE_BYTES,
     VERSION,
@@ -101,7 +101,7 @@ class BackupReader:
                 self._name, "is no backup that `wolfscale backup` made: it begins with something else"
             )
         self._count(word)
-        line = self._file.readline(LONGEST_FIRST_LINE)
+        line = self._file.readline(MAX_FIRST_LINE)
         self._count(line)
         if not line.endswith(b"\n"):
             raise self._cut()
@@ -117,7 +117,7 @@ class BackupReader:
 
     def _read_part(self) -> tuple[Kind, bytes]:
         number, length, checksum = PART.unpack(self._read(PART.size))
-        if number not in set(Kind) or length > LONGEST_PART:
+        if number not in set(Kind) or length > MAX_PART:
             raise self._damaged()
         body = self._read(length)
         if zlib.crc32(body) != checksum:

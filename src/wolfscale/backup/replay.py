@@ -224,7 +224,7 @@ async def replay(found: Replay, server: ManagedServer, data: Path) -> None:
         data: the data.
 
     Raises:
-        ArchiveUnusable: the server does not start, or a transaction could not be carried out.
+        ArchiveUnusable: the server does not start, or a transaction could not be executed.
         BinlogError: the archive is damaged.
         DataDirectoryUnusable, ServerUnsupported: MariaDB's programs fail, or are missing.
         OSError: the archive cannot be read.
@@ -347,5 +347,5 @@ async def _follow(
         [applied] = parse_gtid_position((await connection.query("SELECT @@gtid_slave_pos")).value or "")
         if errno and not await pass_lost_rows(connection.query, threads, status):
             raise ArchiveUnusable(
-                f"the archive could be carried out up to {applied} only (error {errno}: {message})"
+                f"the archive could be executed up to {applied} only (error {errno}: {message})"
             )

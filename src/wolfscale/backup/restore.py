@@ -82,7 +82,7 @@ async def restore(
     Raises:
         RestoreRefused: the MariaDB here is older than the backup's, or the backup has what is not wanted.
         BackupUnreadable: the backup is damaged or cut.
-        ArchiveUnusable, BinlogError: the archive does not fit, is damaged, or could not be carried out.
+        ArchiveUnusable, BinlogError: the archive does not fit, is damaged, or could not be executed.
         CloneFailed, ServerUnsupported, DataDirectoryUnusable: a program of MariaDB failed, or is missing.
         OSError: the disk failed.
     """

@@ -24,7 +24,7 @@ ROLE_SECONDS = 5.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ServerAnswer:
+class ServerResponse:
     """What a node's server says of itself.
 
     Attributes:
@@ -60,7 +60,7 @@ class Taken:
     checksum: str
 
 
-async def ask(socket_path: str, account: Account) -> ServerAnswer:
+async def ask(socket_path: str, account: Account) -> ServerResponse:
     """Ask a node's server what it is.
 
     Raises:
@@ -69,7 +69,7 @@ async def ask(socket_path: str, account: Account) -> ServerAnswer:
     async with await open_connection(socket_path, account) as connection:
         [row] = (await connection.query("SELECT VERSION(), @@datadir, @@server_id")).rows
     version, directory, server_id = row
-    return ServerAnswer(
+    return ServerResponse(
         version=(version or "").partition(" ")[0].removesuffix("-log"),
         data_directory=Path(directory or ""),
         server_id=int(server_id or 0),
@@ -143,7 +143,7 @@ async def take(
     return Taken(gtid=gtid, data_bytes=writer.data_bytes, stored_bytes=writer.stored_bytes, checksum=checksum)
 
 
-async def _has_changed(server: RunningServer, before: ServerAnswer) -> bool:
+async def _has_changed(server: RunningServer, before: ServerResponse) -> bool:
     try:
         return (await ask(server.socket_path, server.account)).server_id != before.server_id
     except (ConnectionLost, ServerError):

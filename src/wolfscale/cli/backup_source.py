@@ -12,7 +12,7 @@ from wolfscale.api.errors import ApiError
 from wolfscale.api.health import cluster_summary, spare_voters
 from wolfscale.api.models import DatabaseState, NodeStatus
 from wolfscale.app.admin import admin_connection_info
-from wolfscale.backup.take import ServerAnswer, ask
+from wolfscale.backup.take import ServerResponse, ask
 from wolfscale.cli.endpoint import target
 from wolfscale.cli.exits import CommandError, Exit
 from wolfscale.config import Config, DatabaseMode
@@ -21,7 +21,7 @@ from wolfscale.replication.mariadb.children import data_owner
 from wolfscale.replication.mariadb.process import Account
 from wolfscale.replication.recovery.backup_programs import RunningServer
 
-_ANSWER_SECONDS = 10.0
+_RESPONSE_SECONDS = 10.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -92,9 +92,9 @@ def _access(settings: Config) -> tuple[str, Account]:
     return socket_path, Account(user=user, password=password)
 
 
-async def _answer(socket_path: str, account: Account) -> ServerAnswer | None:
+async def _answer(socket_path: str, account: Account) -> ServerResponse | None:
     """What the server says of itself; None when it is not there, or hangs."""
-    with trio.move_on_after(_ANSWER_SECONDS), suppress(ConnectionLost):
+    with trio.move_on_after(_RESPONSE_SECONDS), suppress(ConnectionLost):
         return await ask(socket_path, account)
     return None
 

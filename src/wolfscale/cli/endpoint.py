@@ -204,10 +204,10 @@ def ask_for_change(ask: Callable[[], Awaitable[_Answer]]) -> _Answer:
     except ClusterChangeFailed as error:
         raise CommandError(str(error), next_step="look with `wolfscale status`") from error
     except ApiError as error:
-        raise no_answer(error) from error
+        raise no_response(error) from error
 
 
-def no_answer(error: ApiError) -> CommandError:
+def no_response(error: ApiError) -> CommandError:
     """The end of a command that got no answer."""
     if isinstance(error, TokenRefusedError):
         return CommandError(str(error), exit_code=Exit.REFUSED, next_step=_TOKENS)

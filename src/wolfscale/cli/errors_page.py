@@ -74,7 +74,7 @@ PROXY: Final = (
     ),
     Row(
         NoLeader(0),
-        "no leader took writes for `write_wait_ms`, or it was not ready; nothing was carried out",
+        "no leader took writes for `write_wait_ms`, or it was not ready; nothing was executed",
         "try again. If it stays, check with `wolfscale status` whether a majority of the nodes is up",
     ),
     Row(
@@ -89,7 +89,7 @@ PROXY: Final = (
     ),
     Row(
         BackendUnavailable(""),
-        "no MariaDB answers the log-in within 10 s, or accounts cannot be read for 5 s. Log-ins also wait "
+        "no MariaDB answers the login within 10 s, or accounts cannot be read for 5 s. Logins also wait "
         "while a `CREATE USER` or `GRANT` waits for a majority",
         "try again. If it stays, see `wolfscale status`",
     ),
@@ -123,7 +123,7 @@ PROXY: Final = (
     ),
     Row(
         Errno.HANDSHAKE_ERROR,
-        "no log-in within 20 s, or the client asked for TLS and `[proxy] tls` is off",
+        "no login within 20 s, or the client asked for TLS and `[proxy] tls` is off",
         "check the network and `wolfscale status`; connect without TLS",
     ),
     Row(
@@ -235,7 +235,7 @@ OTHERS: Final = (
     Row(1049, "the database does not exist", "create it, on any node"),
     Row(
         1129,
-        "MariaDB has blocked the client's address after too many broken log-ins, such as a load balancer's "
+        "MariaDB has blocked the client's address after too many broken logins, such as a load balancer's "
         "checks",
         "`FLUSH HOSTS`; let the load balancer [ask `/health`](connecting.md#which-address)",
     ),
@@ -255,7 +255,7 @@ OTHERS: Final = (
     Row(2006, "from the driver: the connection was closed before the statement", "connect again"),
     Row(
         2013,
-        "from the driver: the connection was lost during the statement, which may have been carried out",
+        "from the driver: the connection was lost during the statement, which may have been executed",
         f"connect again, then as for {OutcomeUnknown('').errno}",
     ),
     Row(2026, "from the driver: TLS failed", "see [accounts.md](accounts.md#tls)"),

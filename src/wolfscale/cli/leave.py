@@ -5,7 +5,7 @@ import trio
 from wolfscale.api.client import fetch_status
 from wolfscale.api.errors import ApiError
 from wolfscale.cli.configuration import ConfigOption
-from wolfscale.cli.endpoint import AuthorityOption, EndpointOption, TokenFileOption, no_answer, target
+from wolfscale.cli.endpoint import AuthorityOption, EndpointOption, TokenFileOption, no_response, target
 from wolfscale.cli.remove import ask_removal, report
 
 
@@ -24,5 +24,5 @@ def command(
     try:
         id = trio.run(ask)
     except ApiError as error:
-        raise no_answer(error) from error
+        raise no_response(error) from error
     report(ask_removal(url, id, credentials))

@@ -10,7 +10,7 @@ from wolfscale.cli.configuration import ConfigOption
 from wolfscale.cli.endpoint import AuthorityOption, EndpointOption, TokenFileOption, ask_for_change, target
 
 TIMEOUT_SECONDS = 180.0
-"""Longer than a switch-over and two changes of the membership may take."""
+"""Longer than a switchover and two changes of the membership may take."""
 
 
 def command(

@@ -20,7 +20,7 @@ from wolfscale.cli.endpoint import (
     AuthorityOption,
     EndpointOption,
     TokenFileOption,
-    no_answer,
+    no_response,
     target,
 )
 from wolfscale.cli.exits import Exit, is_interrupt
@@ -67,7 +67,7 @@ def command(
             status = diagnosis.status
             wide_console().print(_shown(diagnosis))
     except ApiError as error:
-        raise no_answer(error) from error
+        raise no_response(error) from error
     raise typer.Exit(int(Exit.OK if health(status).healthy else Exit.FAILED))
 
 
@@ -136,7 +136,7 @@ async def _watch_json(endpoint: str, credentials: Access) -> None:
 
 def _unless_final(error: ApiError) -> str:
     """What to show while a node does not answer: it may come back, a token does not get better."""
-    ended = no_answer(error)
+    ended = no_response(error)
     if ended.exit_code is Exit.REFUSED:
         raise ended from error
     return str(error)

@@ -1,4 +1,4 @@
-"""MariaDB's client/server protocol: packets, log-in, commands, results, and an async client.
+"""MariaDB's client/server protocol: packets, login, commands, results, and an async client.
 
 Knows the bytes, from both ends, and nothing about clusters: who asks what of which server is decided
 elsewhere. Only `transport`, `server`, `client` and what builds on it do input and output (trio streams); the

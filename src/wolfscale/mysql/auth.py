@@ -71,7 +71,7 @@ def stored_hash(double_hash: bytes) -> str:
 
 
 def certificate_proof(password_hash: bytes, challenge: bytes, fingerprint: bytes) -> bytes:
-    """What a server says in the OK packet of a log-in, so that its client trusts the certificate.
+    """What a server says in the OK packet of a login, so that its client trusts the certificate.
 
     Clients since 11.4 verify a server's certificate by default. One that no authority of theirs has signed is
     taken if the server knows the account's password: it proves that with the certificate in the same hash, so

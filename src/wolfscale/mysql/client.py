@@ -157,7 +157,7 @@ class Connection:
             database: default schema.
             proxy_header: a PROXY protocol header to send before anything else.
             capabilities: what to ask for; what the server lacks is dropped.
-            stream: a connected stream; closed by this connection, also when the log-in fails.
+            stream: a connected stream; closed by this connection, also when the login fails.
 
         Raises:
             ConnectionLost: the server cannot be reached, or went away.
@@ -186,7 +186,7 @@ class Connection:
                     )
                 )
             )
-            await _finish_log_in(packets, sha1_password, user)
+            await _finish_login(packets, sha1_password, user)
         except BaseException:
             await packets.aclose_forcefully()
             raise
@@ -364,7 +364,7 @@ async def _open_stream(socket_path: str | None, host: str | None, port: int | No
     raise LocalProtocolError("connect needs a socket_path, a host or a stream")
 
 
-async def _finish_log_in(packets: PacketStream, sha1_password: bytes | None, user: str) -> None:
+async def _finish_login(packets: PacketStream, sha1_password: bytes | None, user: str) -> None:
     while True:
         payload = await packets.read()
         header = payload[0] if payload else -1
@@ -373,7 +373,7 @@ async def _finish_log_in(packets: PacketStream, sha1_password: bytes | None, use
         if header == ERROR_HEADER:
             raise parse_error(payload)
         if header != EOF_HEADER:
-            raise LocalProtocolError(f"the account {user!r} wants a log-in dialogue that is not supported")
+            raise LocalProtocolError(f"the account {user!r} wants a login dialogue that is not supported")
         switch = parse_auth_switch(payload)
         if switch.plugin != NATIVE_PASSWORD:
             raise LocalProtocolError(

@@ -20,7 +20,7 @@ BINARY_COLLATION = 63
 class Capability(IntEnum):
     """What client and server can do; a connection has those that both announce.
 
-    Bits, which make plain integers together: flags of `enum` would cost each log-in a hundred calls.
+    Bits, which make plain integers together: flags of `enum` would cost each login a hundred calls.
 
     Bits from 32 up are MariaDB's own, sent in bytes that MySQL keeps reserved, and only by a peer that
     leaves `MYSQL` (in MySQL: CLIENT_LONG_PASSWORD) unset.

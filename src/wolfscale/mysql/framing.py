@@ -60,7 +60,7 @@ class PacketReader:
     Attributes:
         sequence: the number of the last packet that was read.
         max_payload_bytes: a longer logical payload raises `RemoteProtocolError` (1153) as soon as its
-            headers say so; may be changed at any time, e.g. raised after log-in.
+            headers say so; may be changed at any time, e.g. raised after login.
     """
 
     __slots__ = ("_buffer", "_joined", "_start", "max_payload_bytes", "sequence")

@@ -1,4 +1,4 @@
-"""Log-in packets, both sides: greeting, client's response, TLS request, switch of plugin.
+"""Login packets, both sides: greeting, client's response, TLS request, switch of plugin.
 
 Layouts: MariaDB documentation, "Connecting"; sql/sql_acl.cc (send_server_handshake_packet,
 parse_client_handshake_packet). What a client sends is hostile until it is logged in: lengths are bounded by
@@ -99,7 +99,7 @@ def parse_greeting(payload: bytes) -> Greeting:
     if not capabilities & Capability.MYSQL:
         capabilities |= extended << 32
     if not capabilities & Capability.SECURE_CONNECTION:
-        raise RemoteProtocolError("the server knows only the log-in of MySQL 4.0")
+        raise RemoteProtocolError("the server knows only the login of MySQL 4.0")
     salt += buffer.take(SALT_BYTES - 8)
     buffer.take(1)
     plugin = NATIVE_PASSWORD
@@ -124,7 +124,7 @@ class HandshakeResponse(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         capabilities: what the client asks for, MariaDB's own included.
         max_packet_bytes: the longest packet that the client takes.
-        collation: id of its collation; one byte is sent, and MariaDB reads no more at a log-in.
+        collation: id of its collation; one byte is sent, and MariaDB reads no more at a login.
         user: account name.
         answer: the plugin's answer to the greeting's challenge; empty means no password.
         database: default schema, empty means none.

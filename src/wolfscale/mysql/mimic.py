@@ -81,5 +81,5 @@ def build_typed_result(
 
 
 def _capabilities(capabilities: int) -> Capabilities:
-    # Whoever lacks this bit is refused at log-in; without it EOF packets would have no status.
+    # Whoever lacks this bit is refused at login; without it EOF packets would have no status.
     return Capabilities(capabilities & 0xFFFFFFFF | Capability.PROTOCOL_41)

@@ -27,7 +27,7 @@ from wolfscale.mysql.results import (
     parse_result_end,
 )
 
-_LONGEST_EOF = 8
+_MAX_EOF = 8
 _VALUES_AT_ONCE = 2000
 _FULL_PACKET = 0xFFFFFF
 
@@ -160,7 +160,7 @@ async def _read_result(
         if header == ERROR_HEADER:
             return payload
         if header == EOF_HEADER and (
-            len(payload) < _FULL_PACKET if deprecates_eof else len(payload) <= _LONGEST_EOF
+            len(payload) < _FULL_PACKET if deprecates_eof else len(payload) <= _MAX_EOF
         ):
             return _result(columns, rows, parse_result_end(payload, capabilities))
         size += len(payload)

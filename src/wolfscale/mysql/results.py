@@ -128,7 +128,7 @@ def rewrite_ok(payload: bytes, received_with: int, sent_with: int) -> bytes:
 
 
 def parse_error(payload: bytes) -> ServerError:
-    """Read an ERR packet, with the SQLSTATE or, as before log-in, without it.
+    """Read an ERR packet, with the SQLSTATE or, as before login, without it.
 
     Raises:
         RemoteProtocolError: it is cut short, or no ERR packet.

@@ -1,4 +1,4 @@
-"""The server's side of a log-in, for those who answer clients themselves."""
+"""The server's side of a login, for those who answer clients themselves."""
 
 import ssl
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -19,7 +19,7 @@ from wolfscale.mysql.handshake import (
 from wolfscale.mysql.results import Ok, build_error, build_ok
 from wolfscale.mysql.transport import PacketStream
 
-LOG_IN_PAYLOAD_BYTES = 1 << 17
+LOGIN_PAYLOAD_BYTES = 1 << 17
 """The longest packet taken from a client that has not proved who it is: attributes and all."""
 
 SERVER_CAPABILITIES = int(
@@ -60,7 +60,7 @@ class LoggedIn:
     attributes: Mapping[bytes, bytes]
 
 
-async def accept_log_in(
+async def accept_login(
     packets: PacketStream,
     *,
     double_hashes: Callable[[bytes], Awaitable[Sequence[bytes]]],
@@ -90,7 +90,7 @@ async def accept_log_in(
     """
     if tls is not None:
         capabilities |= Capability.SSL
-    packets.max_payload_bytes = LOG_IN_PAYLOAD_BYTES
+    packets.max_payload_bytes = LOGIN_PAYLOAD_BYTES
     salt = new_salt()
     greeting = Greeting(
         server_version=server_version,

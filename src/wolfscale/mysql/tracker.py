@@ -23,7 +23,7 @@ from wolfscale.mysql.buffer import PacketBuffer
 from wolfscale.mysql.constants import MAX_PACKET_PAYLOAD, Capability, Command, Status
 from wolfscale.mysql.errors import LocalProtocolError, RemoteProtocolError
 from wolfscale.mysql.response_status import ResponseStatus
-from wolfscale.mysql.result_rows import LONGEST_HEAD_BYTES, ResultHead, read_eof, read_start, rows_end
+from wolfscale.mysql.result_rows import MAX_HEAD_BYTES, ResultHead, read_eof, read_start, rows_end
 from wolfscale.mysql.results import parse_error
 
 _DONE = 0
@@ -70,7 +70,7 @@ class ResponseTracker(ResponseStatus):
     Call `begin` with each command's first byte, then `feed` with what the server sends until `done`.
 
     Attributes:
-        awaiting_client: the server has asked for a file's contents or for a log-in answer, and it is the
+        awaiting_client: the server has asked for a file's contents or for a login answer, and it is the
             client's turn.
         asked_for_file: it has asked for a file's contents since the command began.
         done: whether the response is complete; true before the first command.
@@ -97,7 +97,7 @@ class ResponseTracker(ResponseStatus):
 
         Args:
             capabilities: those that hold between the server and whoever talks to it.
-            status: the status flags that the log-in's OK gave.
+            status: the status flags that the login's OK gave.
         """
         super().__init__(capabilities, status)
         self._deprecates_eof = bool(capabilities & Capability.DEPRECATE_EOF)
@@ -309,7 +309,7 @@ class ResponseTracker(ResponseStatus):
             pos = self._plain_head(data, pos, end)
             if self._state != _ROWS:
                 return pos
-            if head is not None and pos - start <= LONGEST_HEAD_BYTES:
+            if head is not None and pos - start <= MAX_HEAD_BYTES:
                 head.data, head.deprecates_eof = bytes(data[start:pos]), self._deprecates_eof
                 head.end = b""
                 head.columns, head.status, head.warnings = self.columns, self.status, self.warnings
@@ -378,7 +378,7 @@ class ResponseTracker(ResponseStatus):
                 self._state = _ROWS
         elif state == _PREPARE:
             self._on_prepared(bytes(data[body:after]))
-        elif first == 0x00:  # the end of a log-in
+        elif first == 0x00:  # the end of a login
             self._on_ok(data, body, after)
             self._state = _DONE
         else:

@@ -30,7 +30,7 @@ class Carrier(Protocol):
     def put(self, number: int, data: bytes | bytearray | memoryview) -> None:
         """Send a channel's bytes."""
 
-    def give_room(self, number: int, size: int) -> None:
+    def grant_window(self, number: int, size: int) -> None:
         """Say that so many of those that came have been taken."""
 
     def drop(self, number: int) -> None:
@@ -91,7 +91,7 @@ class Channel:
             data = data[:size]
         self._taken += len(data)
         if self._taken >= WINDOW_BYTES // 2:
-            self.carrier.give_room(self._number, self._taken)
+            self.carrier.grant_window(self._number, self._taken)
             self._taken = 0
         return data
 

@@ -13,7 +13,7 @@ import trio
 
 from wolfscale.net.streams import NonblockingStream
 
-LOOK_SECONDS = 2.0
+POLL_SECONDS = 2.0
 """Between two looks at a connection."""
 SILENT_MS = 10_000
 """Without any acknowledgement, after which the machine counts as lost."""

@@ -31,11 +31,11 @@ from wolfscale.net.channels import Channel
 from wolfscale.net.dead_peers import end_if_silent, is_idle
 from wolfscale.net.reactor import EventLoop
 from wolfscale.net.streams import NOT_NOW, RECORD_BYTES, RECORDS, NonblockingStream
-from wolfscale.net.timers import sleep_a_beat
+from wolfscale.net.timers import sleep_aligned
 
 log = logs.logger("wolfscale.node.shared_link")
 
-LOOK_SECONDS = 0.25
+POLL_SECONDS = 0.25
 """Between two looks whether the other machine is silent."""
 IDLE_MS = 400
 """After so long without a packet the other machine is sent something to acknowledge."""
@@ -129,10 +129,10 @@ class SharedLink:
 
         async def look() -> None:
             while True:
-                await sleep_a_beat(LOOK_SECONDS)
+                await sleep_aligned(POLL_SECONDS)
                 end_if_silent(self._stream, silent_ms)
                 if not (self._unsent or self._queued) and is_idle(self.plain_socket, IDLE_MS):
-                    self.give_room(0, 0)
+                    self.grant_window(0, 0)
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(look)
@@ -166,7 +166,7 @@ class SharedLink:
             self._unsent = memoryview(frame)[sent:]
         self.call_soon(self._send)
 
-    def give_room(self, number: int, size: int) -> None:
+    def grant_window(self, number: int, size: int) -> None:
         """Say that so many of those that came have been taken."""
         self.put(number, size.to_bytes(4), _ROOM)
 

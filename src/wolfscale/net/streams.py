@@ -39,7 +39,7 @@ RECORDS = 16
 class NonblockingStream(trio.abc.Stream):
     """A byte stream; one task may read while another writes.
 
-    An operation that can be carried out at once is no checkpoint, but for every sixteenth: a peer that is
+    An operation that can be executed at once is no checkpoint, but for every sixteenth: a peer that is
     always ready does not keep the other tasks waiting, and most exchanges cost no turn of trio's loop.
 
     Attributes:

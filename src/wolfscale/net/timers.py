@@ -8,7 +8,7 @@ import math
 import trio
 
 
-def next_beat(seconds: float) -> float:
+def next_aligned(seconds: float) -> float:
     """The multiple of so many seconds on trio's clock that is between half and one and a half of them away.
 
     Who asks again after a short look gets one that is just so many seconds later.
@@ -16,6 +16,6 @@ def next_beat(seconds: float) -> float:
     return math.ceil(trio.current_time() / seconds + 0.5) * seconds
 
 
-async def sleep_a_beat(seconds: float) -> None:
-    """Sleep until the `next_beat`."""
-    await trio.sleep_until(next_beat(seconds))
+async def sleep_aligned(seconds: float) -> None:
+    """Sleep until the `next_aligned`."""
+    await trio.sleep_until(next_aligned(seconds))

@@ -22,7 +22,7 @@ from wolfscale.node.options import (
     address_after_move,
     advertised_address,
 )
-from wolfscale.node.peers.acceptor import Reception, StreamAdmission, StreamHandler
+from wolfscale.node.peers.acceptor import Acceptor, StreamAdmission, StreamHandler
 from wolfscale.node.peers.dialer import Dialer
 from wolfscale.node.peers.leader_calls import READ_INDEX, AtTermEnd, LeaderCalls, ReadIndex
 from wolfscale.node.peers.links import Links
@@ -91,9 +91,9 @@ class Node:
         )
         self.log = CommittedLog(self._driver)
         """The replicated log, as the replication expects it."""
-        self.reception = Reception(dialer.credentials)
+        self.acceptor = Acceptor(dialer.credentials)
         """Serves what other nodes open."""
-        self._listener = Listener(self.reception, options.bind_address)
+        self._listener = Listener(self.acceptor, options.bind_address)
         self._rpc_server = RpcServer()
         self._rpc = RpcClient(dialer)
         self._leader_calls = LeaderCalls(
@@ -117,8 +117,8 @@ class Node:
             changes=self.role_changes,
             learn_address=self._links.learn_address,
         )
-        self.reception.handle("raft", self._links.serve, self._links.admit)
-        self.reception.handle("rpc", self._rpc_server.serve)
+        self.acceptor.handle("raft", self._links.serve, self._links.admit)
+        self.acceptor.handle("rpc", self._rpc_server.serve)
         for name, handler in self._admission.handlers().items():
             self._rpc_server.handle(name, handler)
         self._rpc_server.handle(READ_INDEX, self._on_read_index)
@@ -341,7 +341,7 @@ class Node:
 
     def handle_stream(self, kind: str, handler: StreamHandler, admit: StreamAdmission | None = None) -> None:
         """Take streams of a kind from other nodes: `session`, `clone`, `watch`, `binlog`."""
-        self.reception.handle(kind, handler, admit)
+        self.acceptor.handle(kind, handler, admit)
 
     def handle_rpc(self, name: str, handler: RpcHandler) -> None:
         """Answer calls of a name from other nodes, and from this one."""
@@ -414,7 +414,7 @@ class Node:
             driver=self._driver,
             keeper=self._keeper,
             links=self._links,
-            reception=self.reception,
+            acceptor=self.acceptor,
             notices=self._notices,
         )
 

@@ -7,7 +7,7 @@ import trio
 
 from wolfscale.node.driver import Driver
 from wolfscale.node.membership.keeper import MembershipKeeper
-from wolfscale.node.peers.acceptor import Reception, ReceptionStatus
+from wolfscale.node.peers.acceptor import Acceptor, AcceptorStatus
 from wolfscale.node.peers.links import Links, LinkStatus
 from wolfscale.raft.types import Index, Member, NodeId, Role, Suffrage, Term
 
@@ -92,7 +92,7 @@ class NodeStatus:
     disk_problem: str | None
     members: tuple[MemberStatus, ...]
     links: tuple[LinkStatus, ...]
-    reception: ReceptionStatus
+    acceptor: AcceptorStatus
 
 
 def build_status(
@@ -100,7 +100,7 @@ def build_status(
     driver: Driver,
     keeper: MembershipKeeper,
     links: Links,
-    reception: Reception,
+    acceptor: Acceptor,
     notices: Mapping[NodeId, Notice],
 ) -> NodeStatus:
     """A node's status from its parts."""
@@ -155,5 +155,5 @@ def build_status(
         disk_problem=driver.writer.problem,
         members=tuple(map(describe, raft.membership.members)),
         links=tuple(linked.values()),
-        reception=reception.status(),
+        acceptor=acceptor.status(),
     )

@@ -10,7 +10,7 @@ import trio
 
 from wolfscale import logs
 from wolfscale.net.streams import NonblockingStream
-from wolfscale.proxy.relay.relay import Engine
+from wolfscale.proxy.relay.relay import Relay
 
 log = logs.logger("wolfscale.proxy.entrance")
 
@@ -20,7 +20,7 @@ _NO_ROOM = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS})
 
 
 async def accept_clients(
-    sockets: Sequence[socket.socket], engine: Engine, welcome: Callable[[NonblockingStream], None]
+    sockets: Sequence[socket.socket], engine: Relay, welcome: Callable[[NonblockingStream], None]
 ) -> None:
     """Accept clients until cancelled; then close the sockets.
 

@@ -42,7 +42,7 @@ class ProxyError(WolfScaleError):
 
 
 class RefusedStatement(ProxyError):
-    """The statement would cut one server loose from the cluster, or cannot be carried out on all of it."""
+    """The statement would cut one server loose from the cluster, or cannot be executed on all of it."""
 
 
 class OutcomeUnknown(ProxyError):
@@ -58,14 +58,14 @@ class OutcomeUnknown(ProxyError):
         super().__init__(Errno.ERROR_DURING_COMMIT, "HY000", message)
 
 
-class AnswerLost(ProxyError):
+class ResponseLost(ProxyError):
     """The leader was lost after it had committed, and its answer is not known (1180, HY000)."""
 
     def __init__(self) -> None:
         super().__init__(
             Errno.ERROR_DURING_COMMIT,
             "HY000",
-            "The statement was carried out and committed, but its answer was lost with the cluster's leader: "
+            "The statement was executed and committed, but its answer was lost with the cluster's leader: "
             "do not run it again",
         )
 
@@ -82,7 +82,7 @@ class TransactionLost(ProxyError):
         )
 
 
-class EarlierAnswersLost(ProxyError):
+class DiagnosticsLost(ProxyError):
     """What an earlier statement has left, such as warnings, was lost with its server (1213, 40001)."""
 
     def __init__(self) -> None:
@@ -195,21 +195,21 @@ class PasswordExpired(ProxyError):
 
 
 class DivergingProgram(ProxyError):
-    """A stored program of the session has set what no session may, and was carried out (1227)."""
+    """A stored program of the session has set what no session may, and was executed (1227)."""
 
     def __init__(self, names: str) -> None:
         super().__init__(
             Errno.SPECIFIC_ACCESS_DENIED_ERROR,
             "42000",
             f"A stored program that this session ran has set {names}, which WolfScale allows for nobody, and "
-            "the session ends. The program was carried out, and what it changed may differ from server to "
+            "the session ends. The program was executed, and what it changed may differ from server to "
             'server: take the SET out of it, and see "Inside a stored program" in docs/refused.md',
             fatal=True,
         )
 
 
-class LogInNotRepeatable(ProxyError):
-    """The session's log-in was good for one connection, which is lost or is not the leader's (1927)."""
+class LoginNotRepeatable(ProxyError):
+    """The session's login was good for one connection, which is lost or is not the leader's (1927)."""
 
     def __init__(self) -> None:
         super().__init__(

@@ -16,36 +16,36 @@ from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerEr
 from wolfscale.mysql.results import build_error
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.net.streams import NonblockingStream
-from wolfscale.proxy.backend.pool import SpareConnections
+from wolfscale.proxy.backend.pool import ConnectionPool
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.entrance import accept_clients
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.execution.sequences import Sequences
 from wolfscale.proxy.login.admission import Admission
-from wolfscale.proxy.login.authentication import LogInRefused
+from wolfscale.proxy.login.authentication import LoginRefused
 from wolfscale.proxy.login.client_tls import ClientTls
-from wolfscale.proxy.login.login import LoggedIn, relay_log_in
+from wolfscale.proxy.login.login import LoggedIn, relay_login
 from wolfscale.proxy.login.recent_accounts import RecentAccounts
-from wolfscale.proxy.relay.relay import Engine
+from wolfscale.proxy.relay.relay import Relay
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.session.assembly import Worker
 from wolfscale.proxy.session.client import Client
 from wolfscale.proxy.session.held_connections import HeldConnections
 from wolfscale.proxy.session.idle import IdleSessions
 from wolfscale.proxy.session.ids import SessionIds, first_id
-from wolfscale.proxy.session.reaper import Cutting
+from wolfscale.proxy.session.reaper import Reaper
 from wolfscale.proxy.session.session import Session
 from wolfscale.proxy.statistics import Statistics
 
 log = logs.logger("wolfscale.proxy.listener")
 
 MAX_SESSIONS = 2000
-DRAIN_LOOK_SECONDS = 0.02
+DRAIN_POLL_SECONDS = 0.02
 """Between two looks at sessions that are to end."""
-MAX_LOG_INS = 256
+MAX_LOGINS = 256
 """Connections of one worker that are logging in at a time; more wait for their turn, up to the time-out."""
 
 
@@ -60,9 +60,9 @@ class Listener:
         self,
         backends: Backends,
         *,
-        bounds: Bounds | None = None,
+        limits: SessionLimits | None = None,
         max_sessions: int = MAX_SESSIONS,
-        max_log_ins: int = MAX_LOG_INS,
+        max_logins: int = MAX_LOGINS,
         server_connections: int = 0,
         reuse_connections: bool = True,
         tls: ClientTls | None = None,
@@ -73,9 +73,9 @@ class Listener:
 
         Args:
             backends: where the servers are.
-            bounds: how long sessions wait.
+            limits: how long sessions wait.
             max_sessions: clients that may be connected.
-            max_log_ins: of these, that may be logging in.
+            max_logins: of these, that may be logging in.
             server_connections: to MariaDB, which they may hold while idle; 0: any number.
             reuse_connections: a session may take over those of one that has ended.
             tls: what clients are offered; None: nothing.
@@ -87,19 +87,19 @@ class Listener:
         self._of_session = of_session or (lambda: contextlib.nullcontext(backends))
         self._tls = tls
         self._max_sessions = max_sessions
-        self._admission = Admission(max_sessions=max_sessions, max_log_ins=max_log_ins)
+        self._admission = Admission(max_sessions=max_sessions, max_logins=max_logins)
         self._server_connections = server_connections
         # A proxy without a node has no server beside it.
         self._reuse_connections = reuse_connections and of_session is None
         self._worker = Worker(
-            bounds=bounds or Bounds(),
+            limits=limits or SessionLimits(),
             statistics=self.statistics,
             acknowledged=acknowledged or Acknowledged(),
             classifier=Classifier(node_account=backends.views.current.node_account),
-            engine=Engine(backends.views),
+            relay=Relay(backends.views),
             idle_sessions=IdleSessions(),
             held_connections=HeldConnections(self._share_of_connections),
-            spare_connections=SpareConnections(),
+            pool=ConnectionPool(),
             sequences=Sequences(),
         )
         self._sessions: dict[int, Session] = {}
@@ -125,21 +125,21 @@ class Listener:
         worker = self._worker
         async with trio.open_nursery() as nursery:
             self._start = nursery.start_soon
-            nursery.start_soon(worker.engine.run)
+            nursery.start_soon(worker.relay.run)
             nursery.start_soon(worker.idle_sessions.run)
-            nursery.start_soon(worker.bounds.staleness.run, self._confirmed_sequence)
+            nursery.start_soon(worker.limits.staleness.run, self._confirmed_sequence)
             if self._reuse_connections:
-                nursery.start_soon(worker.spare_connections.run)
+                nursery.start_soon(worker.pool.run)
             if self._server_connections:
                 nursery.start_soon(worker.held_connections.run)
-            nursery.start_soon(Cutting(self._all_sessions, self._backends.views, worker.bounds).run)
+            nursery.start_soon(Reaper(self._all_sessions, self._backends.views, worker.limits).run)
             task_status.started()
             with self._accepting:
-                await accept_clients(sockets, worker.engine, self._welcome)
+                await accept_clients(sockets, worker.relay, self._welcome)
             while self.statistics.sessions:
                 for session in self._all_sessions():
                     session.leave()
-                await trio.sleep(DRAIN_LOOK_SECONDS)
+                await trio.sleep(DRAIN_POLL_SECONDS)
             nursery.cancel_scope.cancel()
 
     async def _confirmed_sequence(self) -> int:
@@ -169,7 +169,7 @@ class Listener:
                 return msgspec.to_builtins(await self._kill(call))
             case "sessions":
                 rows = [session.described() for session in self._all_sessions()]
-                return rows + self._worker.spare_connections.described()
+                return rows + self._worker.pool.described()
             case "uploads":
                 return sum(session.connections.passing_on for session in self._sessions.values())
         raise WolfScaleError(f"a proxy worker knows no request {name!r}: worker and node differ in version")
@@ -233,26 +233,26 @@ class Listener:
         statistics.sessions -= 1
         worker.acknowledged.count_clients(statistics.sessions)
         self._taken_ids.discard(client.id)
-        statistics.reused_connections = worker.spare_connections.taken
+        statistics.reused_connections = worker.pool.taken
         statistics.classified_from_cache = worker.classifier.hits
         statistics.classified_anew = worker.classifier.misses
 
     async def _log_in(self, client: Client, backends: Backends) -> LoggedIn | None:
         """Log a client in; None: it has been told why not."""
-        packets, seconds = client.packets, self._worker.bounds.log_in_seconds
+        packets, seconds = client.packets, self._worker.limits.login_seconds
         try:
             with trio.fail_after(seconds):
                 async with self._admission.turn(client.address):
-                    return await relay_log_in(
+                    return await relay_login(
                         packets,
                         backends,
                         client.proxy_header,
                         self._tls,
                         client.id,
                         recent_accounts=self._recent_accounts,
-                        spare_connections=self._worker.spare_connections,
+                        pool=self._worker.pool,
                     )
-        except LogInRefused:
+        except LoginRefused:
             pass
         except ProxyError as error:
             await _tell(packets, error.errno, error.sqlstate, str(error))
@@ -262,7 +262,7 @@ class Listener:
             await _tell(packets, error.errno, error.sqlstate, error.message)
         except trio.TooSlowError:
             message = (
-                f"No log-in within {seconds:g} s: the client was slow, too many others "
+                f"No login within {seconds:g} s: the client was slow, too many others "
                 "were logging in, or no MariaDB could be reached: is the cluster up? See `wolfscale status`"
             )
             await _tell(packets, Errno.HANDSHAKE_ERROR, "08S01", message)

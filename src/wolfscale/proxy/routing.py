@@ -9,7 +9,7 @@ from enum import Enum, auto
 import msgspec
 
 from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.state.facts import SERIALIZABLE, RoutingFacts, Snapshot
@@ -77,7 +77,11 @@ _NO_LEADER = "; no leader takes statements now, so it would wait"
 
 
 def route(
-    statement: Statement, facts: RoutingFacts, consistency: SessionConsistency, views: Views, bounds: Bounds
+    statement: Statement,
+    facts: RoutingFacts,
+    consistency: SessionConsistency,
+    views: Views,
+    limits: SessionLimits,
 ) -> Route:
     """Decide where a statement runs.
 
@@ -86,7 +90,7 @@ def route(
         facts: what its session has open.
         consistency: what the session's reads must see.
         views: who leads, and how far the local server is.
-        bounds: how far that server may lag.
+        limits: how far that server may lag.
     """
     view = views.current
     target, reason = _by_session(statement, facts)
@@ -102,9 +106,9 @@ def route(
     remark = "" if facts.local_transaction else _why_not_local(view)
     lags = False
     if not remark:
-        if bounds.staleness.is_exceeded(progress.applied_sequence):
+        if limits.staleness.is_exceeded(progress.applied_sequence):
             remark, lags = _TOO_OLD, True
-        elif not facts.local_transaction and bounds.exceeds_max_lag(progress):
+        elif not facts.local_transaction and limits.exceeds_max_lag(progress):
             remark, lags = _TOO_FAR, True
     if remark:
         wait = wait_for_leader(statement, facts, view) if view.is_leader and view.writable else Wait.REPLICA

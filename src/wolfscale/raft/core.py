@@ -103,7 +103,7 @@ class Raft:
         """So many ticks will send nothing unless there is an input: they may be given late, before that."""
         if self._leadership is not None:
             return self._leadership.quiet_ticks
-        return 0 if self._following.owes_answer else self._election.quiet_ticks
+        return 0 if self._following.owes_response else self._election.quiet_ticks
 
     def step(self, sender: NodeId, message: Message) -> None:
         """Take a message; what makes no sense is dropped and counted, never an error.

@@ -23,7 +23,7 @@ class Following:
         """Whether it was asked for again, and is owed."""
 
     @property
-    def owes_answer(self) -> bool:
+    def owes_response(self) -> bool:
         """Whether the next tick has something to send."""
         return self._repeated
 

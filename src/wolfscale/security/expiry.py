@@ -20,7 +20,7 @@ _DAY = 86400.0
 _WARN_SECONDS = 30 * _DAY
 _WARN_SHARE = 0.25
 """Programs that renew by themselves do it when a third of a certificate's time is left: no word before."""
-_LOOK_SECONDS = 3600.0
+_POLL_SECONDS = 3600.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -94,4 +94,4 @@ class ExpiryWatch:
         """Look now and then until cancelled."""
         while True:
             self.look()
-            await trio.sleep(_LOOK_SECONDS)
+            await trio.sleep(_POLL_SECONDS)

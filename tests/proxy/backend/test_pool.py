@@ -73,7 +73,7 @@ async def test_session_begins_anew_on_a_spare_connection(servers: Pair) -> None:
         assert proxy.listener.statistics.reused_connections == 2
 
 
-async def test_options_of_a_log_in_hold_on_a_spare_connection(servers: Pair) -> None:
+async def test_options_of_a_login_hold_on_a_spare_connection(servers: Pair) -> None:
     options = int(Capability.IGNORE_SPACE | Capability.INTERACTIVE)
 
     def client(proxy: Cluster) -> object:

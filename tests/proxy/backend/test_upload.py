@@ -18,7 +18,7 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.response import ClientGone
 from wolfscale.proxy.backend.upload import CommandTooLong, SeveralStatements, Upload
 from wolfscale.proxy.sql.lexer import LexerMode
-from wolfscale.proxy.sql.scanner import Condenser
+from wolfscale.proxy.sql.scanner import LongStatementScanner
 
 FULL = 100
 HEAD = 10
@@ -136,7 +136,7 @@ async def test_client_that_leaves_in_the_middle_closes_the_servers_connection(cu
 
 async def test_second_statement_closes_the_servers_connection() -> None:
     upload, client = await begun(b"INSERT 'abc;" * 30 + b"'; x", behind=b"next")
-    scan = Condenser(LexerMode())
+    scan = LongStatementScanner(LexerMode())
     scan.feed(upload.head.decode("latin-1"))
     connection, _ = server()
     with pytest.raises(SeveralStatements):

@@ -8,7 +8,7 @@ import trio
 
 from wolfscale.proxy.cluster.standing_marks import (
     FEW_STATEMENTS,
-    LONGEST_SECONDS,
+    MAX_SECONDS,
     STANDING_SECONDS,
     StandingMarks,
 )
@@ -72,7 +72,7 @@ async def test_burst_has_one_mark_that_is_renewed_now_and_then() -> None:
 
 async def test_mark_of_a_long_statement_ends_with_it() -> None:
     async with running() as (node, marks):
-        await _statement(node, marks, 7, LONGEST_SECONDS)
+        await _statement(node, marks, 7, MAX_SECONDS)
         assert node.open == {(1, 7): 0}
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import pymysql
 import pytest
 
-from tests.support.proxy.pair import BOUNDS, PASSWORD, Cluster, Pair, cluster, rows
+from tests.support.proxy.pair import LIMITS, PASSWORD, Cluster, Pair, cluster, rows
 from wolfscale.proxy.cluster.consistency import Level
 
 pytestmark = pytest.mark.mariadb
@@ -96,7 +96,7 @@ async def test_hint_holds_for_its_own_query_only(servers: Pair) -> None:
 
 
 async def test_read_waits_for_what_another_session_was_told(servers: Pair) -> None:
-    async with cluster(servers, bounds=dataclasses.replace(BOUNDS, replica_seconds=60)) as proxy:
+    async with cluster(servers, limits=dataclasses.replace(LIMITS, replica_seconds=60)) as proxy:
         servers.catch_up()
 
         def client() -> None:
@@ -123,7 +123,7 @@ async def test_read_waits_for_what_another_session_was_told(servers: Pair) -> No
 
 
 async def test_leader_reads_for_a_replica_that_has_not_what_another_session_was_told(servers: Pair) -> None:
-    async with cluster(servers, bounds=dataclasses.replace(BOUNDS, replica_seconds=0.1)) as proxy:
+    async with cluster(servers, limits=dataclasses.replace(LIMITS, replica_seconds=0.1)) as proxy:
 
         def client() -> None:
             with proxy.connect() as writer, proxy.connect() as reader:
@@ -183,7 +183,7 @@ async def test_read_after_what_a_pool_sends_asks_the_leader_nothing(servers: Pai
 
 
 async def test_replica_too_far_behind_serves_no_reads(servers: Pair) -> None:
-    async with cluster(servers, bounds=dataclasses.replace(BOUNDS, max_lag=5)) as proxy:
+    async with cluster(servers, limits=dataclasses.replace(LIMITS, max_lag=5)) as proxy:
 
         def client() -> None:
             with proxy.connect() as connection, proxy.connect() as other:
@@ -205,7 +205,7 @@ async def test_replica_too_far_behind_serves_no_reads(servers: Pair) -> None:
 
 
 async def test_configured_level_is_where_sessions_begin(servers: Pair) -> None:
-    async with cluster(servers, bounds=dataclasses.replace(BOUNDS, consistency=Level.LEADER)) as proxy:
+    async with cluster(servers, limits=dataclasses.replace(LIMITS, consistency=Level.LEADER)) as proxy:
 
         def client() -> None:
             with proxy.connect() as connection:

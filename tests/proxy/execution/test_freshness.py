@@ -11,7 +11,7 @@ import trio
 from tests.support.proxy.fast_path_session import PLAIN_READ
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.consistency import SessionConsistency
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.execution.executor import ReadAwaitingLeader, ReplicaAvailable
 from wolfscale.proxy.execution.freshness import Freshness
@@ -38,7 +38,7 @@ def freshness(views: Views, written: int) -> Freshness:
 def freshness_of(views: Views, consistency: SessionConsistency) -> Freshness:
     connections: Any = SimpleNamespace(waits=Waits(), writer=None)
     backends: Any = SimpleNamespace(views=views)
-    return Freshness(connections, backends, consistency, Bounds(replica_seconds=SECONDS))
+    return Freshness(connections, backends, consistency, SessionLimits(replica_seconds=SECONDS))
 
 
 async def may_read(reads: Freshness) -> bool:
@@ -125,7 +125,7 @@ async def test_read_that_loses_the_leader_goes_back_to_a_server_that_lacks_anoth
         reselect_reader=reselect_reader,
     )
     consistency = beside_a_writer(13)
-    routed = partial(route, PLAIN_READ, RoutingFacts(), consistency, views, Bounds())
-    read = ReadAwaitingLeader(connections, consistency, routed, Bounds().leader_seconds, 0)
+    routed = partial(route, PLAIN_READ, RoutingFacts(), consistency, views, SessionLimits())
+    read = ReadAwaitingLeader(connections, consistency, routed, SessionLimits().leader_seconds, 0)
     with trio.fail_at(read.until), pytest.raises(ReplicaAvailable):
         await read.until_writable()

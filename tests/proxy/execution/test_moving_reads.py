@@ -9,9 +9,9 @@ import pymysql
 import pytest
 import trio
 
-from tests.support.proxy.pair import BOUNDS, Cluster, Pair, cluster, rows
+from tests.support.proxy.pair import LIMITS, Cluster, Pair, cluster, rows
 from wolfscale.net.streams import NonblockingStream
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.cluster.limits import SessionLimits
 
 pytestmark = pytest.mark.mariadb
 
@@ -62,10 +62,10 @@ class Servers:
 
 @asynccontextmanager
 async def reading_elsewhere(
-    pair: Pair, bounds: Bounds = BOUNDS
+    pair: Pair, limits: SessionLimits = LIMITS
 ) -> AsyncIterator[tuple[Cluster, Servers, Any]]:
     """A proxy that reads at one of several servers, and a client that has read there."""
-    async with cluster(pair, bounds=bounds) as proxy:
+    async with cluster(pair, limits=limits) as proxy:
         several = Servers(proxy)
         proxy.reselect_reader = several.reselect_reader  # type: ignore[method-assign]
         proxy.reject_reader = several.reject_reader  # type: ignore[method-assign]
@@ -94,7 +94,7 @@ async def test_session_that_moves_must_find_what_a_majority_has_committed(server
 
 
 async def test_session_that_moves_to_a_server_without_that_reads_on_the_leader(servers: Pair) -> None:
-    async with reading_elsewhere(servers, Bounds(replica_seconds=0.2)) as (proxy, several, client):
+    async with reading_elsewhere(servers, SessionLimits(replica_seconds=0.2)) as (proxy, several, client):
         proxy.confirmed = 1 << 40
         several.serves = False
         await proxy.run(rows, client, "WOLFSCALE EXPLAIN SELECT 1")
@@ -192,7 +192,7 @@ async def test_read_is_tried_again_at_the_only_server_while_nobody_leads(servers
 
 
 async def test_read_that_servers_do_not_survive_is_the_leaders_in_the_end(servers: Pair) -> None:
-    async with reading_elsewhere(servers, Bounds(leader_seconds=8)) as (proxy, several, client):
+    async with reading_elsewhere(servers, SessionLimits(leader_seconds=8)) as (proxy, several, client):
         several.others = 0
         proxy.change(writable=False)
         async with trio.open_nursery() as nursery:
@@ -257,7 +257,7 @@ async def test_server_that_cannot_be_reached_is_passed_over(servers: Pair) -> No
         assert proxy.listener.statistics.leader_statements == 0
 
 
-async def test_log_in_passes_over_servers_that_are_gone(servers: Pair) -> None:
+async def test_login_passes_over_servers_that_are_gone(servers: Pair) -> None:
     async with reading_elsewhere(servers) as (proxy, several, _):
         several.failures, several.others = ["closed", "refused"], 2
         with await proxy.run(proxy.connect) as connection:
@@ -265,7 +265,7 @@ async def test_log_in_passes_over_servers_that_are_gone(servers: Pair) -> None:
         assert proxy.listener.statistics.leader_statements == 0
 
 
-async def test_log_in_at_the_last_server_that_closes_is_the_leaders_affair(servers: Pair) -> None:
+async def test_login_at_the_last_server_that_closes_is_the_leaders_affair(servers: Pair) -> None:
     async with reading_elsewhere(servers) as (proxy, several, _):
         several.failures, several.others = ["refused"], 0
         with await proxy.run(proxy.connect) as connection:

@@ -8,11 +8,11 @@ import pymysql
 import pytest
 import trio
 
-from tests.support.proxy.pair import BOUNDS, Pair, cluster, rows
+from tests.support.proxy.pair import LIMITS, Pair, cluster, rows
 
 pytestmark = pytest.mark.mariadb
 
-SOON = dataclasses.replace(BOUNDS, replica_seconds=0.2)
+SOON = dataclasses.replace(LIMITS, replica_seconds=0.2)
 
 
 @pytest.fixture
@@ -33,7 +33,7 @@ def local_only(connection: Any) -> None:
 
 
 async def test_schema_that_another_session_of_the_node_has_made_can_be_used(behind: Pair) -> None:
-    async with cluster(behind, bounds=SOON) as proxy:
+    async with cluster(behind, limits=SOON) as proxy:
 
         def client() -> None:
             with proxy.connect() as maker, proxy.connect() as user:
@@ -47,7 +47,7 @@ async def test_schema_that_another_session_of_the_node_has_made_can_be_used(behi
 
 @pytest.mark.parametrize("by_command", [False, True], ids=["text", "command"])
 async def test_schema_that_came_by_another_node_can_be_used(behind: Pair, by_command: bool) -> None:
-    async with cluster(behind, bounds=SOON) as proxy:
+    async with cluster(behind, limits=SOON) as proxy:
 
         def client() -> None:
             with proxy.connect() as user:
@@ -79,7 +79,7 @@ async def test_schema_that_is_nowhere_is_unknown_without_a_leader_too(servers: P
 
 
 async def test_role_that_another_session_of_the_node_has_made_can_be_set(behind: Pair) -> None:
-    async with cluster(behind, bounds=SOON) as proxy:
+    async with cluster(behind, limits=SOON) as proxy:
 
         def client() -> None:
             with proxy.connect() as maker, proxy.connect() as user:

@@ -48,7 +48,7 @@ STATE = "SELECT {} LIMIT 1".format(
 
 @pytest.fixture(autouse=True)
 def _programs(servers: Pair, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    monkeypatch.setattr(held_connections, "LEAST_IDLE_SECONDS", 0.0)
+    monkeypatch.setattr(held_connections, "MIN_IDLE_SECONDS", 0.0)
     servers.change(
         "CREATE OR REPLACE PROCEDURE demo.counts() SET @counted = 7",
         "CREATE OR REPLACE FUNCTION demo.writes() RETURNS INT "

@@ -7,7 +7,7 @@ import pymysql
 import pytest
 import trio
 
-from tests.support.proxy.pair import BOUNDS, Cluster, Pair, cluster, rows
+from tests.support.proxy.pair import LIMITS, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import MODERN_CLIENT, raw_client
 from wolfscale.mysql.constants import Status
 
@@ -246,8 +246,8 @@ async def test_it_sees_what_others_were_told_before_its_snapshot(servers: Pair, 
 
 
 async def test_it_is_the_leaders_where_the_replica_stops_before_its_snapshot(servers: Pair) -> None:
-    bounds = BOUNDS.__class__(leader_seconds=20, replica_seconds=0.2, fence_seconds=0.2)
-    async with cluster(servers, bounds=bounds) as proxy:
+    limits = LIMITS.__class__(leader_seconds=20, replica_seconds=0.2, fence_seconds=0.2)
+    async with cluster(servers, limits=limits) as proxy:
 
         def use() -> None:
             with proxy.connect() as connection, proxy.connect() as other:
@@ -309,8 +309,8 @@ async def test_loss_of_the_local_server_is_an_error_that_is_tried_again(servers:
 
 
 async def test_transaction_in_the_way_of_a_new_definition_is_rolled_back(servers: Pair) -> None:
-    bounds = BOUNDS.__class__(leader_seconds=20, replica_seconds=20, fence_seconds=0.2, apply_seconds=0.2)
-    async with cluster(servers, bounds=bounds) as proxy:
+    limits = LIMITS.__class__(leader_seconds=20, replica_seconds=20, fence_seconds=0.2, apply_seconds=0.2)
+    async with cluster(servers, limits=limits) as proxy:
 
         def use() -> None:
             with proxy.connect() as connection, proxy.connect() as bystander:

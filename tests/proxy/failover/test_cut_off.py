@@ -8,18 +8,18 @@ import trio
 from tests.support.proxy.pair import Pair, cluster
 from tests.support.proxy.raw_client import raw_client
 from wolfscale.mysql.results import parse_error, parse_ok
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.cluster.limits import SessionLimits
 
 pytestmark = pytest.mark.mariadb
 
 PATIENCE = 60.0
-ENDLESS = Bounds(leader_seconds=100 * PATIENCE, outcome_seconds=100 * PATIENCE)
+ENDLESS = SessionLimits(leader_seconds=100 * PATIENCE, outcome_seconds=100 * PATIENCE)
 
 
 async def test_ok_that_waits_for_its_commit_becomes_an_unknown_outcome_and_the_next_write_is_refused(
     servers: Pair,
 ) -> None:
-    async with cluster(servers, bounds=ENDLESS) as proxy, raw_client(proxy) as client:
+    async with cluster(servers, limits=ENDLESS) as proxy, raw_client(proxy) as client:
         await client.query("UPDATE t SET v = 'one' WHERE id = 1")
         proxy.hold_commits = True
         before = servers.primary.execute("SELECT @@gtid_binlog_pos")
@@ -42,7 +42,7 @@ async def test_ok_that_waits_for_its_commit_becomes_an_unknown_outcome_and_the_n
 async def test_write_that_waited_for_the_leader_is_not_sent_on_a_connection_that_broke_meanwhile(
     servers: Pair,
 ) -> None:
-    async with cluster(servers, bounds=ENDLESS) as proxy, raw_client(proxy) as client:
+    async with cluster(servers, limits=ENDLESS) as proxy, raw_client(proxy) as client:
         await client.query("UPDATE t SET v = 'one' WHERE id = 1")
         proxy.change(writable=False)
         await client.send(b"\x03UPDATE t SET v = 'two' WHERE id = 1")

@@ -19,9 +19,9 @@ from wolfscale.mysql.results import parse_error, parse_ok
 from wolfscale.net import dead_peers
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.connection import BackendConnection
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.execution.connections import Connections
-from wolfscale.proxy.execution.responses import Answers
+from wolfscale.proxy.execution.responses import Responses
 
 pytestmark = pytest.mark.mariadb
 
@@ -271,7 +271,7 @@ async def test_first_write_of_a_transaction_that_a_demoted_leader_refuses_runs_o
     servers: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A proxy that has not heard of the end yet sends it to a leader that is read-only already."""
-    decline = Answers._decline
+    decline = Responses._decline
     declined = 0
 
     def count(*arguments: Any) -> Any:
@@ -280,7 +280,7 @@ async def test_first_write_of_a_transaction_that_a_demoted_leader_refuses_runs_o
         declined += reason is not None
         return reason
 
-    monkeypatch.setattr(Answers, "_decline", count)
+    monkeypatch.setattr(Responses, "_decline", count)
     servers.primary.execute(
         f"CREATE OR REPLACE USER plain@'%' IDENTIFIED BY '{PASSWORD}'", "GRANT ALL ON demo.* TO plain@'%'"
     )
@@ -763,8 +763,8 @@ async def test_old_leader_that_does_not_answer_is_cut_off(servers: Pair) -> None
 async def test_nobody_waits_for_an_old_leader_to_let_him_in(
     servers: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    bounds = Bounds(leader_seconds=3600, open_seconds=3600)
-    async with cluster(servers, bounds=bounds) as proxy, raw_client(proxy) as client:
+    limits = SessionLimits(leader_seconds=3600, open_seconds=3600)
+    async with cluster(servers, limits=limits) as proxy, raw_client(proxy) as client:
         frozen, request = trio.Event(), proxy.request_login
 
         async def request_login(*arguments: Any, **options: Any) -> trio.abc.Stream | None:
@@ -785,8 +785,8 @@ async def test_nobody_waits_for_an_old_leader_to_let_him_in(
 async def test_session_whose_turn_to_connect_comes_late_is_served(
     servers: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    bounds = Bounds(open_seconds=1, leader_seconds=1)
-    async with cluster(servers, bounds=bounds) as proxy, raw_client(proxy) as client:
+    limits = SessionLimits(open_seconds=1, leader_seconds=1)
+    async with cluster(servers, limits=limits) as proxy, raw_client(proxy) as client:
         request = proxy.request_login
 
         async def request_login(*arguments: Any, **options: Any) -> trio.abc.Stream | None:
@@ -803,7 +803,10 @@ async def test_leader_that_this_node_alone_does_not_reach_is_not_called_missing(
     async def request_login(_request: bytes, **_options: Any) -> trio.abc.Stream:
         raise OSError("no answer within 5 s")
 
-    async with cluster(servers, bounds=Bounds(leader_seconds=0.1)) as proxy, raw_client(proxy) as client:
+    async with (
+        cluster(servers, limits=SessionLimits(leader_seconds=0.1)) as proxy,
+        raw_client(proxy) as client,
+    ):
         monkeypatch.setattr(proxy, "request_login", request_login)
         error = parse_error((await client.query("UPDATE t SET v = 'one' WHERE id = 1"))[0])
         assert error.errno == Errno.OPTION_PREVENTS_STATEMENT
@@ -868,8 +871,8 @@ async def test_ok_whose_term_ends_uncommitted_becomes_an_unknown_outcome(servers
 
 
 async def test_stale_replica_lets_the_leader_answer(servers: Pair) -> None:
-    bounds = Bounds(replica_seconds=0.05)
-    async with cluster(servers, bounds=bounds) as proxy, raw_client(proxy) as client:
+    limits = SessionLimits(replica_seconds=0.05)
+    async with cluster(servers, limits=limits) as proxy, raw_client(proxy) as client:
         proxy.hold_applied = True
         await client.query("UPDATE t SET v = 'new' WHERE id = 1")
         packets = await client.query("SELECT v FROM t WHERE id = 1")

@@ -1,7 +1,7 @@
 """Hostile and honest clients at once: nobody's packets stop the proxy, leave anything, or reach another.
 
 Each hostile session is a valid conversation whose bytes are changed, cut, repeated or lost on the way, from
-the log-in on. The same seed gives the same conversations; what the scheduler makes of them is chance.
+the login on. The same seed gives the same conversations; what the scheduler makes of them is chance.
 """
 
 import contextlib
@@ -27,11 +27,11 @@ pytestmark = pytest.mark.mariadb
 SECONDS = float(os.environ.get("WOLFSCALE_CLIENT_FUZZ_SECONDS", "10"))
 SEED = int(os.environ.get("WOLFSCALE_CLIENT_FUZZ_SEED", "1"))
 HOSTILE, HONEST = 16, 4
-LEAST_CONVERSATIONS = 50
-ANSWER_SECONDS = 3.0
+MIN_CONVERSATIONS = 50
+RESPONSE_SECONDS = 3.0
 """A server that waits for what was cut off is left then."""
 MARKER = re.compile(rb"mark[0-9a-f]{16}")
-LONGEST_MARKER = 20
+MAX_MARKER = 20
 
 
 class Markers:
@@ -102,7 +102,7 @@ class Tampering(trio.abc.Stream):
         data = await self._stream.receive_some(max_bytes)
         seen = self._tail + data
         self._markers.check(self._own, seen)
-        self._tail = seen[-LONGEST_MARKER + 1 :]
+        self._tail = seen[-MAX_MARKER + 1 :]
         return data
 
     async def wait_send_all_might_not_block(self) -> None:
@@ -176,7 +176,7 @@ async def _hostile(proxy: Cluster, chance: random.Random, markers: Markers) -> N
             if chance.random() < 0.1:
                 await stream.send_all(chance.randbytes(chance.randrange(1, 400)))
             with (
-                trio.move_on_after(ANSWER_SECONDS),
+                trio.move_on_after(RESPONSE_SECONDS),
                 contextlib.suppress(ConnectionLost, ServerError, ProtocolError),
             ):
                 connection = await Connection.connect(
@@ -289,5 +289,5 @@ async def test_hostile_conversations_harm_nobody(servers: Pair, caplog: pytest.L
                 await trio.sleep(0.01)
         assert markers.leaks == []
         assert [record.getMessage() for record in caplog.records if record.levelname == "ERROR"] == []
-        assert conversations >= LEAST_CONVERSATIONS
+        assert conversations >= MIN_CONVERSATIONS
         assert answered > 0

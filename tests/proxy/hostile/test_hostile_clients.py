@@ -18,7 +18,7 @@ from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError
 from wolfscale.mysql.results import parse_error
 from wolfscale.proxy.backend import upload
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.cluster.limits import SessionLimits
 
 pytestmark = pytest.mark.mariadb
 
@@ -70,7 +70,7 @@ def examples(strategy: st.SearchStrategy[bytes]) -> list[bytes]:
     return found
 
 
-async def test_garbage_instead_of_a_log_in_is_survived(servers: Pair) -> None:
+async def test_garbage_instead_of_a_login_is_survived(servers: Pair) -> None:
     packet = st.builds(
         lambda body, sequence, wrong: struct.pack("<I", len(body) + wrong | sequence << 24) + body,
         st.binary(max_size=200),
@@ -117,15 +117,15 @@ async def test_garbage_commands_are_survived(servers: Pair, capabilities: int) -
         await _still_serves(proxy)
 
 
-async def test_half_open_log_ins_are_bounded_in_time(servers: Pair) -> None:
-    async with cluster(servers, bounds=Bounds(log_in_seconds=0.1)) as proxy:
+async def test_half_open_logins_are_bounded_in_time(servers: Pair) -> None:
+    async with cluster(servers, limits=SessionLimits(login_seconds=0.1)) as proxy:
         stream = await trio.open_tcp_stream(*proxy.address)
         async with stream:
             answer = b""
             with trio.fail_after(60):
                 while data := await stream.receive_some():
                     answer += data
-        assert b"No log-in within 0.1 s" in answer
+        assert b"No login within 0.1 s" in answer
         assert proxy.listener.statistics.log_ins_failed == 1
 
 
@@ -157,7 +157,7 @@ async def test_silent_client_is_asked_for_signs_of_life_as_mariadb_does(servers:
 
 
 async def test_command_without_an_end_is_refused(servers: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(upload, "LONGEST_COMMAND_BYTES", 3 << 24)
+    monkeypatch.setattr(upload, "MAX_UPLOAD_BYTES", 3 << 24)
     async with cluster(servers) as proxy:
         for first in (b"\x00", b"\x03SELECT '", b"\x17\1\0\0\0", b"\x18\1\0\0\0\0\0", b"\x18\2\0\0\0\0\0"):
             async with raw_client(proxy) as client:

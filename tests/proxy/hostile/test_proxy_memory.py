@@ -28,12 +28,12 @@ FILE_CLIENT = int(
 )
 SESSIONS = 1000
 AT_ONCE = 50
-MOST_BYTES_EACH = 60 * 1024
+MAX_BYTES_EACH = 60 * 1024
 MEBIBYTE = 1 << 20
 LARGE_MEBIBYTES = 2048 if os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos" else 128
 """A multiple of 64; many times more than what may be in memory."""
 COMMAND_MEBIBYTES = min(LARGE_MEBIBYTES, 512)
-MOST_GROWTH = 8 * MEBIBYTE
+MAX_GROWTH = 8 * MEBIBYTE
 ROWS = "SELECT REPEAT('x', 1048576) FROM seq_1_to_4096 LIMIT {}"
 """A result of so many mebibytes, made as it is sent."""
 SMALL = "SELECT {}"
@@ -111,7 +111,7 @@ async def test_idle_connections_cost_less_than_60_kib_each(server: ScratchMariaD
                     # They are alive all the same.
                     for client in clients[::100]:
                         assert (await client.query(SMALL.format(2)))[-2][1:] == b"2"
-            assert each < MOST_BYTES_EACH, f"{each / 1024:.1f} KiB each"
+            assert each < MAX_BYTES_EACH, f"{each / 1024:.1f} KiB each"
 
 
 async def test_large_result_goes_through_in_bounded_memory_beside_small_reads(server: ScratchMariaDB) -> None:
@@ -140,7 +140,7 @@ async def test_large_result_goes_through_in_bounded_memory_beside_small_reads(se
                         reads += 1
                         most = max(most, resident_bytes(process) - before)
             assert reads > 100
-            assert most < MOST_GROWTH, f"{most / MEBIBYTE:.1f} MiB more than before"
+            assert most < MAX_GROWTH, f"{most / MEBIBYTE:.1f} MiB more than before"
 
 
 class Uploader:
@@ -249,7 +249,7 @@ async def test_large_uploads_are_taken_in_bounded_memory(
             uploader = Uploader(client, lambda: resident_bytes(process) - before)
             with trio.fail_after(300):
                 await upload(uploader)
-            assert uploader.most < MOST_GROWTH, f"{uploader.most / MEBIBYTE:.1f} MiB more than before"
+            assert uploader.most < MAX_GROWTH, f"{uploader.most / MEBIBYTE:.1f} MiB more than before"
 
 
 def _peak_since(process: int) -> int:

@@ -33,7 +33,7 @@ mariadb = server
 pytestmark = pytest.mark.mariadb
 
 MEBIBYTES = 128
-MOST_GROWTH = 12 * MEBIBYTE
+MAX_GROWTH = 12 * MEBIBYTE
 """Of 2 GiB 8 were measured, under TLS."""
 
 
@@ -84,4 +84,4 @@ async def test_upload_is_taken_in_bounded_memory(
             before = resident_bytes(process)
             uploader = Uploader(client, lambda: resident_bytes(process) - before)
             await upload(uploader, MEBIBYTES)
-            assert uploader.most < MOST_GROWTH, f"{uploader.most / MEBIBYTE:.1f} MiB more than before"
+            assert uploader.most < MAX_GROWTH, f"{uploader.most / MEBIBYTE:.1f} MiB more than before"

@@ -99,7 +99,7 @@ async def test_ed25519_account_works_wholly_on_the_leader(
 
 
 class Signer:
-    """Answers for PyMySQL, which takes one switch of plugin in a log-in."""
+    """Answers for PyMySQL, which takes one switch of plugin in a login."""
 
     def __init__(self, connection: Any) -> None:
         self._connection = connection

@@ -12,13 +12,13 @@ import trio.testing
 from tests.support.proxy.pair import Pair, cluster, rows
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.listener import Listener
 from wolfscale.proxy.login.admission import Admission
 
 
 def test_address_with_too_many_half_open_connections_is_turned_away_and_others_are_not() -> None:
-    admission = Admission(max_sessions=8, max_log_ins=4)
+    admission = Admission(max_sessions=8, max_logins=4)
     assert [admission.arrive("a") for _ in range(7)] == [True] * 6 + [False]
     assert admission.arrive("b")
     admission.leave("a")
@@ -27,7 +27,7 @@ def test_address_with_too_many_half_open_connections_is_turned_away_and_others_a
 
 
 def test_address_is_forgotten_with_its_last_connection() -> None:
-    admission = Admission(max_sessions=100, max_log_ins=4)
+    admission = Admission(max_sessions=100, max_logins=4)
     for number in range(1000):
         assert admission.arrive(f"10.0.0.{number}")
         admission.leave(f"10.0.0.{number}")
@@ -36,12 +36,12 @@ def test_address_is_forgotten_with_its_last_connection() -> None:
 
 @pytest.mark.parametrize("most", [1, 2, 3])
 def test_few_sessions_in_all_are_not_made_fewer_by_the_bound_of_one_address(most: int) -> None:
-    admission = Admission(max_sessions=most, max_log_ins=1)
+    admission = Admission(max_sessions=most, max_logins=1)
     assert all(admission.arrive("a") for _ in range(most))
 
 
 async def test_one_address_never_has_all_turns() -> None:
-    admission = Admission(max_sessions=100, max_log_ins=4)
+    admission = Admission(max_sessions=100, max_logins=4)
     having: list[str] = []
 
     async def log_in(address: str, *, for_ever: bool) -> None:
@@ -70,7 +70,7 @@ async def test_one_address_never_has_all_turns() -> None:
 async def test_flood_of_silent_connections_from_one_address_keeps_nobody_else_out(servers: Pair) -> None:
     async with cluster(servers) as proxy:
         proxy.listener = listener = Listener(
-            proxy, bounds=Bounds(log_in_seconds=60), max_sessions=40, max_log_ins=8
+            proxy, limits=SessionLimits(login_seconds=60), max_sessions=40, max_logins=8
         )
         listening = socket.create_server(("127.0.0.1", 0), backlog=100)
         port = listening.getsockname()[1]
@@ -106,7 +106,7 @@ async def _from(address: str, port: int) -> trio.SocketStream:
 
 @pytest.mark.mariadb
 async def test_client_that_sends_a_byte_at_a_time_is_ended_at_the_limit(servers: Pair) -> None:
-    async with cluster(servers, bounds=Bounds(log_in_seconds=0.5)) as proxy:
+    async with cluster(servers, limits=SessionLimits(login_seconds=0.5)) as proxy:
         stream = await trio.open_tcp_stream(*proxy.address)
         answer = b""
 
@@ -124,7 +124,7 @@ async def test_client_that_sends_a_byte_at_a_time_is_ended_at_the_limit(servers:
                 while data := await stream.receive_some():
                     answer += data
             nursery.cancel_scope.cancel()
-        assert b"No log-in within 0.5 s" in answer
+        assert b"No login within 0.5 s" in answer
         assert proxy.listener.statistics.log_ins_failed == 1
 
 
@@ -135,9 +135,9 @@ async def test_first_write_waits_for_room_on_the_leader(servers: Pair) -> None:
     servers.catch_up()
     [(most,)] = servers.primary.execute("SELECT @@max_connections")
     write = "UPDATE t SET v = 'one' WHERE id = 1"
-    bounds = Bounds(leader_seconds=3, replica_seconds=20, fence_seconds=0.2, outcome_seconds=0.2)
+    limits = SessionLimits(leader_seconds=3, replica_seconds=20, fence_seconds=0.2, outcome_seconds=0.2)
     others: list[Connection] = []
-    async with cluster(servers, bounds=bounds) as proxy:
+    async with cluster(servers, limits=limits) as proxy:
         connection = await proxy.run(functools.partial(proxy.connect, user="crowd", password=""))
         await proxy.run(rows, connection, "SELECT 1")
         servers.primary.execute("SET GLOBAL max_connections = 10")

@@ -1,4 +1,4 @@
-"""What a log-in proves, and what of its dialogue passes: without a server, over memory streams."""
+"""What a login proves, and what of its dialogue passes: without a server, over memory streams."""
 
 import base64
 import json
@@ -21,15 +21,15 @@ from wolfscale.proxy.cluster.accounts import (
     CLIENT_ED25519,
     PARSEC,
     Account,
+    AuthResponse,
     Method,
-    Proof,
     is_signed,
     matched,
     parse_accounts,
     proven,
 )
 from wolfscale.proxy.errors import BackendUnavailable, ProxyError
-from wolfscale.proxy.login.authentication import SERVER_SECONDS, LeaderWanted, LogInRefused, authenticate
+from wolfscale.proxy.login.authentication import SERVER_SECONDS, LeaderWanted, LoginRefused, authenticate
 
 OK = build_ok(Ok(), 0x200)
 HASH = stored_hash(double_sha1(sha1_of_password("secret")))
@@ -105,22 +105,22 @@ def test_native_answer_proves_its_own_password_only(password: str, wrong: bytes)
     salt = new_salt()
     sha1 = sha1_of_password(password)
     accounts = [account(Method(NATIVE_PASSWORD, stored_hash(double_sha1(sha1))))]
-    found = proven(accounts, Proof(salt, scramble(sha1, salt)))
+    found = proven(accounts, AuthResponse(salt, scramble(sha1, salt)))
     assert found is not None
     assert found.sha1_password == sha1
     assert found.reopens
     if wrong != scramble(sha1, salt):
-        assert proven(accounts, Proof(salt, wrong)) is None
+        assert proven(accounts, AuthResponse(salt, wrong)) is None
 
 
 def test_no_answer_proves_an_account_without_a_password_only() -> None:
-    assert proven([account(Method(NATIVE_PASSWORD, HASH))], Proof(b"", b"")) is None
-    found = proven([account(Method(NATIVE_PASSWORD))], Proof(b"", b""))
+    assert proven([account(Method(NATIVE_PASSWORD, HASH))], AuthResponse(b"", b"")) is None
+    found = proven([account(Method(NATIVE_PASSWORD))], AuthResponse(b"", b""))
     assert found is not None
     assert found.sha1_password is None
     assert found.reopens
-    assert proven([account(Method("unix_socket"))], Proof(b"", b"")) is None
-    assert proven([account(Method("ed25519"))], Proof(b"", b"")) is None
+    assert proven([account(Method("unix_socket"))], AuthResponse(b"", b"")) is None
+    assert proven([account(Method("ed25519"))], AuthResponse(b"", b"")) is None
 
 
 @given(st.binary(min_size=32, max_size=32), st.binary(min_size=32, max_size=32), st.binary(max_size=70))
@@ -129,31 +129,31 @@ def test_signature_proves_its_key_and_challenge_only(seed: bytes, challenge: byt
     stored = base64.b64encode(private.public_key().public_bytes_raw()).decode().rstrip("=")
     signature = private.sign(challenge)
     accounts = [account(Method("ed25519", stored))]
-    found = proven(accounts, Proof(challenge, signature, CLIENT_ED25519))
+    found = proven(accounts, AuthResponse(challenge, signature, CLIENT_ED25519))
     assert found is not None
     assert not found.reopens
-    assert proven(accounts, Proof(challenge, signature)) is None
-    assert proven(accounts, Proof(challenge[:-1], signature, CLIENT_ED25519)) is None
+    assert proven(accounts, AuthResponse(challenge, signature)) is None
+    assert proven(accounts, AuthResponse(challenge[:-1], signature, CLIENT_ED25519)) is None
     if wrong != signature:
-        assert proven(accounts, Proof(challenge, wrong, CLIENT_ED25519)) is None
+        assert proven(accounts, AuthResponse(challenge, wrong, CLIENT_ED25519)) is None
     assert not is_signed(found.password_hash, challenge + b"x", signature)
 
 
 @given(st.text(), st.binary(max_size=40), st.binary(max_size=70))
 def test_any_stored_key_is_taken(stored: str, challenge: bytes, signature: bytes) -> None:
     for method, plugin in ((Method("ed25519", stored), CLIENT_ED25519), (Method(PARSEC, stored), PARSEC)):
-        assert proven([account(method)], Proof(challenge, signature, plugin)) is None
+        assert proven([account(method)], AuthResponse(challenge, signature, plugin)) is None
 
 
 async def dialogue(
     server_says: Sequence[bytes], client_says: Sequence[bytes], **options: Any
-) -> tuple[bytes | Exception, list[bytes], list[bytes], Proof]:
+) -> tuple[bytes | Exception, list[bytes], list[bytes], AuthResponse]:
     """Relay between scripted ends: the outcome, what the client and the server got, and the proof."""
     client_near, client_far = (PacketStream(item) for item in trio.testing.memory_stream_pair())
     server_near, server_far = (PacketStream(item) for item in trio.testing.memory_stream_pair())
     client_got: list[bytes] = []
     server_got: list[bytes] = []
-    proof = Proof(b"s" * 20, b"")
+    proof = AuthResponse(b"s" * 20, b"")
     outcome: list[bytes | Exception] = []
 
     async def client() -> None:
@@ -174,7 +174,7 @@ async def dialogue(
         settings = {"secure": False, "final": True} | options
         try:
             outcome.append(await authenticate(client_near, server_near, proof, **settings))
-        except (ProxyError, LogInRefused, LeaderWanted) as error:
+        except (ProxyError, LoginRefused, LeaderWanted) as error:
             outcome.append(error)
         await trio.testing.wait_all_tasks_blocked()
         nursery.cancel_scope.cancel()
@@ -240,7 +240,7 @@ async def test_dialogue_of_several_questions_is_relayed() -> None:
 async def test_refusal_reaches_the_client_as_it_is() -> None:
     refusal = build_error(1045, "28000", "Access denied for user 'u'@'h' (using password: YES)")
     outcome, client_got, _, _ = await dialogue([refusal], [])
-    assert isinstance(outcome, LogInRefused)
+    assert isinstance(outcome, LoginRefused)
     assert client_got == [refusal]
 
 
@@ -248,7 +248,7 @@ async def test_refusal_for_want_of_the_right_system_user_is_explained() -> None:
     outcome, client_got, _, _ = await dialogue(
         [build_error(1698, "28000", "Access denied for user 'u'@'h'")], []
     )
-    assert isinstance(outcome, LogInRefused)
+    assert isinstance(outcome, LoginRefused)
     error = parse_error(client_got[0])
     assert error.errno == 1698
     assert error.message.startswith("Access denied for user 'u'@'h' (accounts with unix_socket")
@@ -261,6 +261,6 @@ async def test_server_that_says_nothing_is_not_waited_for_for_ever() -> None:
     started = trio.current_time()
     with pytest.raises(BackendUnavailable, match="waits for a majority"):
         await authenticate(
-            PacketStream(near), PacketStream(server), Proof(b"", b""), secure=False, final=True
+            PacketStream(near), PacketStream(server), AuthResponse(b"", b""), secure=False, final=True
         )
     assert trio.current_time() - started == pytest.approx(SERVER_SECONDS)

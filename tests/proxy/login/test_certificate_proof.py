@@ -37,7 +37,7 @@ def test_certificate_proof_is_that_of_a_server_of_11_8() -> None:
 
 @pytest.mark.mariadb
 @pytest.mark.parametrize("leads", [False, True], ids=["follower", "leader"])
-async def test_log_in_under_tls_proves_the_certificate_that_the_client_sees(
+async def test_login_under_tls_proves_the_certificate_that_the_client_sees(
     servers: Pair, leads: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     packets: list[bytes] = []

@@ -163,7 +163,7 @@ async def test_client_is_told_that_it_does_not_compress(servers: Pair) -> None:
         assert b"\x03OFF" in b"".join(await client.query("SHOW STATUS LIKE 'Compression'"))
 
 
-async def test_refused_log_in_is_told_before_compression(servers: Pair) -> None:
+async def test_refused_login_is_told_before_compression(servers: Pair) -> None:
     async with cluster(servers) as proxy:
         command = ["mariadb", "--no-defaults", "--compress", "--skip-ssl", "-h127.0.0.1", "-uapp", "-pwrong"]
         command.append(f"-P{proxy.address[1]}")

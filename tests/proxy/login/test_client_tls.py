@@ -19,7 +19,7 @@ from wolfscale.mysql.constants import Capability
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.handshake import build_tls_request, is_tls_request
 from wolfscale.mysql.results import parse_error
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.login.client_tls import ClientTls
 from wolfscale.proxy.session.stream_status import asked_stream_status
 from wolfscale.security.certificates import ServerCertificate
@@ -170,7 +170,7 @@ async def _rest(stream: trio.SocketStream) -> bytes:
     return answer
 
 
-async def _failed_log_ins(proxy: Cluster, count: int) -> None:
+async def _failed_logins(proxy: Cluster, count: int) -> None:
     """Wait for the proxy to be done with clients that are gone."""
     with trio.fail_after(60):
         while proxy.listener.statistics.sessions:
@@ -189,7 +189,7 @@ async def test_greeting_offers_tls_only_where_there_is_some(servers: Pair) -> No
 
 @pytest.mark.mariadb
 async def test_packet_slipped_in_before_the_handshake_breaks_it(servers: Pair) -> None:
-    """What somebody on the way puts behind the request for TLS must not be read as the client's log-in."""
+    """What somebody on the way puts behind the request for TLS must not be read as the client's login."""
     async with cluster(servers, tls=offered()) as proxy:
         stream, _ = await _greeted(proxy)
         async with stream:
@@ -199,7 +199,7 @@ async def test_packet_slipped_in_before_the_handshake_breaks_it(servers: Pair) -
             answer = await _rest(stream)
         # At most a TLS alert: no packet of ours, no session.
         assert answer == b"" or answer[0] == 0x15
-        await _failed_log_ins(proxy, 1)
+        await _failed_logins(proxy, 1)
 
 
 @pytest.mark.mariadb
@@ -239,12 +239,12 @@ async def test_garbage_instead_of_the_handshake_ends_this_client_only(servers: P
 
 @pytest.mark.mariadb
 async def test_handshake_that_never_ends_is_bounded_in_time(servers: Pair) -> None:
-    async with cluster(servers, tls=offered(), bounds=Bounds(log_in_seconds=0.1)) as proxy:
+    async with cluster(servers, tls=offered(), limits=SessionLimits(login_seconds=0.1)) as proxy:
         stream, _ = await _greeted(proxy)
         async with stream:
             await stream.send_all(packet(build_tls_request(MODERN_CLIENT), 1) + b"\x16\x03\x01")
             await _rest(stream)
-        await _failed_log_ins(proxy, 1)
+        await _failed_logins(proxy, 1)
 
 
 @pytest.mark.mariadb
@@ -275,7 +275,7 @@ async def test_garbage_within_tls_is_survived(servers: Pair) -> None:
 
 @given(st.integers(0, 0xFFFFFFFF), st.integers(0, 0xFFFFFFFF), st.integers(0, 255))
 @settings(max_examples=200)
-def test_request_for_tls_is_told_from_a_log_in(capabilities: int, longest: int, collation: int) -> None:
+def test_request_for_tls_is_told_from_a_login(capabilities: int, longest: int, collation: int) -> None:
     request = build_tls_request(capabilities, longest, collation)
     assert is_tls_request(request)
     assert not is_tls_request(request + b"user\0\0")

@@ -1,4 +1,4 @@
-"""Log-ins while the MariaDB beside the node is behind: newer databases and accounts are there."""
+"""Logins while the MariaDB beside the node is behind: newer databases and accounts are there."""
 
 import threading
 from collections.abc import Sequence
@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.proxy.pair import BOUNDS, Pair, cluster, rows
+from tests.support.proxy.pair import LIMITS, Pair, cluster, rows
 from wolfscale.proxy.cluster.accounts import Account
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.login import authentication as dialogue
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.mariadb
 
 
 async def test_new_database_can_be_logged_in_to_at_once(servers: Pair) -> None:
-    async with cluster(servers, bounds=replace(BOUNDS, replica_seconds=0.5)) as proxy:
+    async with cluster(servers, limits=replace(LIMITS, replica_seconds=0.5)) as proxy:
 
         def client() -> None:
             with proxy.connect() as connection:
@@ -37,10 +37,10 @@ async def test_new_database_can_be_logged_in_to_at_once(servers: Pair) -> None:
         await proxy.run(client)
 
 
-async def test_server_that_was_waited_for_in_vain_delays_no_further_log_in(
+async def test_server_that_was_waited_for_in_vain_delays_no_further_login(
     servers: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async with cluster(servers, bounds=replace(BOUNDS, replica_seconds=0.5)) as proxy:
+    async with cluster(servers, limits=replace(LIMITS, replica_seconds=0.5)) as proxy:
 
         def client() -> None:
             with proxy.connect() as connection:

@@ -41,16 +41,16 @@ def _known_for_long(monkeypatch: pytest.MonkeyPatch, servers: Pair) -> Iterator[
 
 @pytest.fixture
 def taken_over(monkeypatch: pytest.MonkeyPatch) -> list[bool]:
-    """Of each log-in whether it was on another session's connection."""
+    """Of each login whether it was on another session's connection."""
     found: list[bool] = []
-    take_over = login._LogIn.take_over
+    take_over = login._Login.take_over
 
-    async def noted(self: login._LogIn) -> login.LoggedIn | None:
+    async def noted(self: login._Login) -> login.LoggedIn | None:
         logged_in = await take_over(self)
         found.append(logged_in is not None)
         return logged_in
 
-    monkeypatch.setattr(login._LogIn, "take_over", noted)
+    monkeypatch.setattr(login._Login, "take_over", noted)
     return found
 
 
@@ -67,7 +67,7 @@ def _ask(proxy: Cluster, *statements: str, **options: Any) -> list[tuple[Any, ..
 
 async def _until_left(proxy: Cluster) -> None:
     """The last session's connection is there for the next one."""
-    spares = proxy.listener._worker.spare_connections
+    spares = proxy.listener._worker.pool
     with trio.fail_after(60):
         while not any(spares._spare.values()):
             await trio.sleep(0.01)
@@ -91,10 +91,10 @@ async def test_next_session_finds_nothing_of_the_one_before(
 
 
 @pytest.mark.parametrize("capabilities", [OLD_CLIENT, MODERN_CLIENT], ids=["old", "modern"])
-async def test_log_in_ends_with_the_same_words(
+async def test_login_ends_with_the_same_words(
     servers: Pair, taken_over: list[bool], capabilities: int
 ) -> None:
-    """Since 11.4 the first log-in of a connection also tells variables, and proves MariaDB's certificate."""
+    """Since 11.4 the first login of a connection also tells variables, and proves MariaDB's certificate."""
 
     async def log_in() -> tuple[Ok, bytes | None, bytes]:
         stream = NonblockingStream(socket.create_connection(proxy.address))

@@ -5,7 +5,7 @@ import pytest
 from tests.support.proxy.pair import PASSWORD, Pair, cluster, rows
 from wolfscale.mysql.auth import double_sha1, new_salt, scramble, sha1_of_password, stored_hash
 from wolfscale.mysql.constants import NATIVE_PASSWORD
-from wolfscale.proxy.cluster.accounts import Account, Method, Proof
+from wolfscale.proxy.cluster.accounts import Account, AuthResponse, Method
 from wolfscale.proxy.login import recent_accounts
 from wolfscale.proxy.login.recent_accounts import RecentAccounts
 
@@ -13,8 +13,8 @@ SALT = new_salt()
 NATIVE = Method(NATIVE_PASSWORD, stored_hash(double_sha1(sha1_of_password(PASSWORD))))
 
 
-def _proof(password: str = PASSWORD) -> Proof:
-    return Proof(SALT, scramble(sha1_of_password(password), SALT))
+def _proof(password: str = PASSWORD) -> AuthResponse:
+    return AuthResponse(SALT, scramble(sha1_of_password(password), SALT))
 
 
 def _recent(*methods: Method) -> RecentAccounts:

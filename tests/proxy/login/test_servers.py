@@ -1,4 +1,4 @@
-"""Log-ins at servers that are set up in another way: with TLS, with names of hosts, with limits."""
+"""Logins at servers that are set up in another way: with TLS, with names of hosts, with limits."""
 
 from collections.abc import Iterator
 
@@ -124,7 +124,7 @@ async def test_limit_of_every_accounts_connections_is_the_servers(servers: Pair)
 
 
 async def test_address_that_is_blocked_for_its_errors_is_alone_with_that(servers: Pair) -> None:
-    """MariaDB counts a client's broken log-ins by the client's address, and never the proxy's own."""
+    """MariaDB counts a client's broken logins by the client's address, and never the proxy's own."""
     servers.replica.execute("SET GLOBAL max_connect_errors = 2", "FLUSH HOSTS")
     try:
         async with cluster(servers) as proxy:
@@ -133,11 +133,11 @@ async def test_address_that_is_blocked_for_its_errors_is_alone_with_that(servers
                 with proxy.connect(bind_address=address) as connection:
                     assert rows(connection, "SELECT v FROM t WHERE id = 2") == [("two",)]
 
-            def broken_log_ins() -> int:
+            def broken_logins() -> int:
                 return int(servers.replica.execute("SHOW GLOBAL STATUS LIKE 'Aborted_connects'")[0][1])
 
             await proxy.run(from_address, "127.0.0.2")
-            before = broken_log_ins()
+            before = broken_logins()
             for _ in range(5):
                 sock = trio.socket.socket()
                 await sock.bind(("127.0.0.2", 0))
@@ -145,7 +145,7 @@ async def test_address_that_is_blocked_for_its_errors_is_alone_with_that(servers
                 async with trio.SocketStream(sock) as stream:
                     assert await stream.receive_some()
             with trio.fail_after(60):
-                while broken_log_ins() < before + 5:
+                while broken_logins() < before + 5:
                     await trio.sleep(0.005)
             number, message = await refusal(proxy, bind_address="127.0.0.2")
             assert number == 1129

@@ -66,7 +66,7 @@ def test_recorded_response_comes_out_as_it_came_in(scenario: rs.Scenario, leader
                 session = following(capabilities, committed_sequence=1 << 40)
                 session.begin(session.writer if leader else session.reader, ANYTHING, command)
                 received, verdict = fed(session, response, cut)
-                if verdict in (Verdict.HAND_OVER, Verdict.REPLAY):
+                if verdict in (Verdict.FALL_BACK, Verdict.REPLAY):
                     # Handed over whole from there on, nothing lost: what was let through is its beginning.
                     assert response.startswith(received)
                 else:
@@ -114,14 +114,14 @@ def fed(session: Following, response: bytes, cuts: list[int]) -> tuple[bytes, Ve
         if verdict in (Verdict.SEND, Verdict.DONE):
             out += fast_path.data
             fast_path.sent = fast_path.sent or bool(fast_path.data)
-        elif verdict is Verdict.HAND_OVER:
+        elif verdict is Verdict.FALL_BACK:
             break
     return bytes(out), verdict
 
 
 def test_text_that_was_never_seen_is_left_to_the_task() -> None:
     session = following(TRACKING)
-    assert session.query(READ) is Verdict.HAND_OVER
+    assert session.query(READ) is Verdict.FALL_BACK
     session.know(READ)
     assert session.query(b"SELECT v FROM t WHERE id = 2") is Verdict.SEND
     assert session.fast_path.connection is session.reader
@@ -157,7 +157,7 @@ def test_plain_change_goes_to_the_leader() -> None:
 def test_statement_that_takes_more_is_left_to_the_task(text: bytes) -> None:
     session = following(TRACKING)
     session.know(text)
-    assert session.query(text) is Verdict.HAND_OVER
+    assert session.query(text) is Verdict.FALL_BACK
     assert session.fast_path.connection is None
 
 
@@ -178,12 +178,12 @@ def test_read_that_the_replica_is_not_fresh_enough_for_waits_in_the_task() -> No
     session = following(TRACKING, applied_sequence=4)
     session.know(READ)
     session.runner.consistency.required = 5
-    assert session.query(READ) is Verdict.HAND_OVER
+    assert session.query(READ) is Verdict.FALL_BACK
     session.change(applied_sequence=5)
     assert session.query(READ) is Verdict.SEND
     session.fast_path.response(result(TRACKING, b"x"))
     session.runner.consistency.leader_was_read = True
-    assert session.query(READ) is Verdict.HAND_OVER
+    assert session.query(READ) is Verdict.FALL_BACK
 
 
 def test_read_is_left_to_the_task_as_soon_as_the_replica_lags_too_far() -> None:
@@ -194,7 +194,7 @@ def test_read_is_left_to_the_task_as_soon_as_the_replica_lags_too_far() -> None:
     assert session.query(READ) is Verdict.SEND
     session.fast_path.response(result(TRACKING, b"x"))
     session.views.progress.note(term=1, committed=8, applied=5)
-    assert session.query(READ) is Verdict.HAND_OVER
+    assert session.query(READ) is Verdict.FALL_BACK
 
 
 @pytest.mark.parametrize(
@@ -210,7 +210,7 @@ def test_connection_that_must_be_seen_to_first_is_left_to_the_task(harm: object)
     session = following(TRACKING)
     session.know(READ)
     harm(session)  # type: ignore[operator]
-    assert session.query(READ) is Verdict.HAND_OVER
+    assert session.query(READ) is Verdict.FALL_BACK
 
 
 @pytest.mark.parametrize("view", [{"term": 2}, {"writable": False}, {"is_leader": True, "term": 2}], ids=str)
@@ -218,7 +218,7 @@ def test_leader_that_is_no_more_gets_nothing(view: dict[str, object]) -> None:
     session = following(TRACKING)
     session.know(WRITE)
     session.change(**view)
-    assert session.query(WRITE) is Verdict.HAND_OVER
+    assert session.query(WRITE) is Verdict.FALL_BACK
 
 
 def test_open_transaction_goes_on_while_the_leader_is_about_to_go() -> None:
@@ -249,7 +249,7 @@ def test_ok_whose_term_ends_uncommitted_is_left_to_the_task() -> None:
     assert session.fast_path.response(ok("0-1-7")) is Verdict.HOLD
     # The next term's numbers prove nothing about this term's group.
     session.change(term=2, committed_sequence=1 << 40)
-    assert session.fast_path.release() is Verdict.HAND_OVER
+    assert session.fast_path.release() is Verdict.FALL_BACK
     assert session.fast_path.connection is session.writer
 
 
@@ -260,7 +260,7 @@ def test_gtid_that_must_be_asked_for_is_left_to_the_task() -> None:
     capabilities = TRACKING & ~int(Capability.DEPRECATE_EOF)
     session.writer.tracker = ResponseTracker(capabilities)
     session.writer.tracker.begin(Command.QUERY)
-    assert session.fast_path.response(result(capabilities, b"1", status=changed)) is Verdict.HAND_OVER
+    assert session.fast_path.response(result(capabilities, b"1", status=changed)) is Verdict.FALL_BACK
 
 
 @pytest.mark.parametrize(
@@ -273,7 +273,7 @@ def test_change_of_the_session_is_left_to_the_task(changes: SessionChanges) -> N
     session.begin(session.writer, PLAIN_WRITE, Command.QUERY)
     status = 2 | int(Status.SESSION_STATE_CHANGED)
     answer = wire(build_ok(Ok(status=status, session_data=build_session_changes(changes)), TRACKING))
-    assert session.fast_path.response(answer) is Verdict.HAND_OVER
+    assert session.fast_path.response(answer) is Verdict.FALL_BACK
     assert session.fast_path.data == answer
 
 
@@ -313,8 +313,8 @@ def test_change_within_a_transaction_pins_it_and_may_have_shown_others_commits()
     [
         (Status.AUTOCOMMIT, Verdict.DONE, (False, True)),
         (Status.IN_TRANS, Verdict.DONE, (True, False)),
-        (3 | Status.NO_BACKSLASH_ESCAPES, Verdict.HAND_OVER, (True, True)),
-        (3 | Status.SESSION_STATE_CHANGED, Verdict.HAND_OVER, (True, True)),
+        (3 | Status.NO_BACKSLASH_ESCAPES, Verdict.FALL_BACK, (True, True)),
+        (3 | Status.SESSION_STATE_CHANGED, Verdict.FALL_BACK, (True, True)),
     ],
 )
 def test_other_status_within_a_transaction_is_seen(status, verdict, facts) -> None:
@@ -330,7 +330,7 @@ def test_other_status_within_a_transaction_is_seen(status, verdict, facts) -> No
     [
         (1062, "Duplicate entry", False, Verdict.DONE),
         (1062, "Duplicate entry", True, Verdict.DONE),
-        (1213, "Deadlock found", True, Verdict.HAND_OVER),  # the transaction may be gone: it must be asked
+        (1213, "Deadlock found", True, Verdict.FALL_BACK),  # the transaction may be gone: it must be asked
         (1213, "Deadlock found", False, Verdict.DONE),
         (1290, "running with the --read-only option", False, Verdict.REPLAY),
         (1290, "running with the --secure-file-priv option", False, Verdict.DONE),
@@ -348,7 +348,7 @@ def test_error_of_the_leader_ends_as_it_must(
 def test_text_of_several_statements_begins_again_elsewhere_only_if_none_was_carried_out() -> None:
     refused = build_error(1290, "HY000", "running with the --read-only option")
     done = build_ok(Ok(status=int(Status.MORE_RESULTS_EXISTS)), TRACKING)
-    for response, verdict in ((wire(refused), Verdict.REPLAY), (wire(done, refused), Verdict.HAND_OVER)):
+    for response, verdict in ((wire(refused), Verdict.REPLAY), (wire(done, refused), Verdict.FALL_BACK)):
         session = following(TRACKING)
         session.begin(session.writer, ANYTHING, Command.QUERY)
         assert session.fast_path.response(response) is verdict
@@ -421,13 +421,13 @@ def test_ping_of_a_session_that_has_something_on_the_leader_is_left_to_the_task(
     inside, locked = following(TRACKING), following(TRACKING)
     inside.runner.facts.in_transaction = True
     locked.runner.journal.effects = Effect.USER_LOCKS
-    assert inside.fast_path.request(ping) is locked.fast_path.request(ping) is Verdict.HAND_OVER
+    assert inside.fast_path.request(ping) is locked.fast_path.request(ping) is Verdict.FALL_BACK
 
 
 def test_command_with_another_number_than_0_is_left_to_the_task() -> None:
     session = following(TRACKING)
     session.know(READ)
-    assert session.fast_path.request(packet(b"\x03" + READ, 1)) is Verdict.HAND_OVER
+    assert session.fast_path.request(packet(b"\x03" + READ, 1)) is Verdict.FALL_BACK
 
 
 @pytest.mark.parametrize(
@@ -437,14 +437,14 @@ def test_command_with_another_number_than_0_is_left_to_the_task() -> None:
 def test_other_commands_are_left_to_the_task(command: int) -> None:
     session = following(TRACKING)
     for rest in (b"", b"\1\0\0\0", b"\1\0\0\0\0\1\0\0\0"):
-        assert session.fast_path.request(packet(bytes((command,)) + rest, 0)) is Verdict.HAND_OVER
+        assert session.fast_path.request(packet(bytes((command,)) + rest, 0)) is Verdict.FALL_BACK
 
 
 def test_text_in_a_character_set_that_needs_care_is_left_to_the_task() -> None:
     session = following(TRACKING)
     session.know(READ)
     session.runner.settings.character_set = "gbk"
-    assert session.query(READ) is Verdict.HAND_OVER
+    assert session.query(READ) is Verdict.FALL_BACK
 
 
 def test_other_account_of_the_node_forgets_what_was_known() -> None:
@@ -453,7 +453,7 @@ def test_other_account_of_the_node_forgets_what_was_known() -> None:
     assert session.query(READ) is Verdict.SEND
     session.fast_path.response(result(TRACKING, b"x"))
     session.classifier.node_account = "another"
-    assert session.query(READ) is Verdict.HAND_OVER
+    assert session.query(READ) is Verdict.FALL_BACK
 
 
 @pytest.mark.parametrize("kind", list(Kind))

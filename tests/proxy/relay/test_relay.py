@@ -410,7 +410,7 @@ async def test_proxy_that_is_stopped_closes_everything(servers: Pair) -> None:
 
 
 async def _logged_in(proxy: Cluster, sql: str | None) -> trio.SocketStream:
-    """A client's bare stream, its log-in done and a statement sent."""
+    """A client's bare stream, its login done and a statement sent."""
     connection = await Connection.connect(
         user="app", password="secret", host=proxy.address[0], port=proxy.address[1], database="demo"
     )

@@ -24,7 +24,7 @@ from wolfscale.mysql.transport import PacketStream
 from wolfscale.net.channels import Handler
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.relay.relay import Arrival
-from wolfscale.proxy.relay.relayed_session import Lane
+from wolfscale.proxy.relay.relayed_session import RelayedSession
 
 CAPABILITIES = int(DEFAULT_CAPABILITIES | Capability.SESSION_TRACK)
 EXAMPLES = 2000 if os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos" else 30
@@ -79,7 +79,7 @@ class ScriptedEngine:
 
     def __init__(self) -> None:
         self.watched: dict[int, tuple[int, Handler]] = {}
-        self.held: list[Lane] = []
+        self.held: list[RelayedSession] = []
 
     def watch(self, descriptor: int, mask: int, handler: Handler) -> None:
         self.watched[descriptor] = (mask, handler)
@@ -87,12 +87,12 @@ class ScriptedEngine:
     def forget(self, descriptor: int) -> None:
         self.watched.pop(descriptor, None)
 
-    def hold(self, lane: Lane) -> None:
-        self.held.append(lane)
+    def hold(self, relayed: RelayedSession) -> None:
+        self.held.append(relayed)
 
-    def let_go(self, lane: Lane) -> None:
-        if lane in self.held:
-            self.held.remove(lane)
+    def let_go(self, relayed: RelayedSession) -> None:
+        if relayed in self.held:
+            self.held.remove(relayed)
 
 
 @dataclasses.dataclass
@@ -100,17 +100,17 @@ class LaneRig:
     """A lane with a client and two servers, in the engine."""
 
     session: Following
-    engine: ScriptedEngine
+    relay: ScriptedEngine
     client: ScriptedSocket
     local: ScriptedSocket
     leader: ScriptedSocket
     packets: PacketStream
     arrivals: list[Arrival]
-    lane: Lane
+    relayed: RelayedSession
 
     def fire(self, sock: ScriptedSocket) -> None:
         """Its handler is called, if it is watched for what it has."""
-        mask, handler = self.engine.watched[sock.fileno()]
+        mask, handler = self.relay.watched[sock.fileno()]
         assert mask & EPOLLOUT or sock.incoming or sock.ended
         handler()
 
@@ -124,7 +124,7 @@ class LaneRig:
         self.fire(sock)
 
     def mask(self, sock: ScriptedSocket) -> int:
-        return self.engine.watched[sock.fileno()][0] if sock.fileno() in self.engine.watched else 0
+        return self.relay.watched[sock.fileno()][0] if sock.fileno() in self.relay.watched else 0
 
 
 @asynccontextmanager
@@ -135,12 +135,12 @@ async def lane_rig() -> AsyncIterator[LaneRig]:
     session.reader.packets.stream = NonblockingStream(local)
     session.writer.packets.stream = NonblockingStream(leader)
     packets = PacketStream(NonblockingStream(client))
-    engine = ScriptedEngine()
-    lane = Lane(engine, packets, session.fast_path)  # type: ignore[arg-type]
-    rig = LaneRig(session, engine, client, local, leader, packets, [], lane)
+    relay = ScriptedEngine()
+    relayed = RelayedSession(relay, packets, session.fast_path)  # type: ignore[arg-type]
+    rig = LaneRig(session, relay, client, local, leader, packets, [], relayed)
 
     async def task() -> None:
-        rig.arrivals.append(await lane.relay_until_needed())
+        rig.arrivals.append(await relayed.relay_until_needed())
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(task)
@@ -148,8 +148,8 @@ async def lane_rig() -> AsyncIterator[LaneRig]:
         yield rig
         await trio.testing.wait_all_tasks_blocked()
         nursery.cancel_scope.cancel()
-    assert engine.watched == {}, "a descriptor was left in the engine"
-    assert engine.held == []
+    assert relay.watched == {}, "a descriptor was left in the engine"
+    assert relay.held == []
     for connection in (session.reader, session.writer):
         assert isinstance(connection.packets.stream, NonblockingStream)
         assert connection.packets.stream.on_closing is None
@@ -208,7 +208,7 @@ async def test_connection_that_is_closed_while_the_client_has_no_room_for_the_en
         r.client.room = 3
         answer = packet(build_ok(Ok(), CAPABILITIES), 1)
         r.server_sends(r.leader, answer)
-        r.lane.on_closing(r.lane._ends[r.session.writer])
+        r.relayed.on_closing(r.relayed._ends[r.session.writer])
         r.client.room = 100
         r.fire(r.client)
         assert bytes(r.client.sent) == answer
@@ -324,15 +324,15 @@ async def test_held_answer_goes_with_the_view_and_a_server_that_dies_meanwhile_d
         answer = packet(build_ok(Ok(status=2 | 1 << 14, session_data=changes), CAPABILITIES), 1)
         r.client_sends(WRITE)
         r.server_sends(r.leader, answer)
-        assert r.engine.held == [r.lane]
+        assert r.relay.held == [r.relayed]
         r.leader.ended = True
         r.fire(r.leader)
-        r.lane.on_view()
+        r.relayed.on_view()
         assert not r.client.sent
         r.session.change(committed_sequence=7)
-        r.lane.on_view()
+        r.relayed.on_view()
         assert bytes(r.client.sent) == answer
-        assert r.engine.held == []
+        assert r.relay.held == []
     assert r.arrivals == []
 
 
@@ -340,12 +340,12 @@ async def test_bug_in_a_lane_ends_its_session_only() -> None:
     failures: list[Exception] = []
     session = following(CAPABILITIES)
     packets = PacketStream(NonblockingStream(client := ScriptedSocket(10)))
-    engine = ScriptedEngine()
-    lane = Lane(engine, packets, session.fast_path)  # type: ignore[arg-type]
+    relay = ScriptedEngine()
+    relayed = RelayedSession(relay, packets, session.fast_path)  # type: ignore[arg-type]
 
     async def task() -> None:
         try:
-            await lane.relay_until_needed()
+            await relayed.relay_until_needed()
         except KeyError as error:
             failures.append(error)
 
@@ -357,10 +357,10 @@ async def test_bug_in_a_lane_ends_its_session_only() -> None:
         def fail(_: bytes) -> None:
             raise KeyError("a bug")
 
-        lane._fast_path = type("Broken", (), {"request": staticmethod(fail)})()
-        engine.watched[10][1]()
+        relayed._fast_path = type("Broken", (), {"request": staticmethod(fail)})()
+        relay.watched[10][1]()
     assert len(failures) == 1
-    assert engine.watched == {}
+    assert relay.watched == {}
 
 
 @hypothesis.settings(max_examples=EXAMPLES)

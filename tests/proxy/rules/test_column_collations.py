@@ -22,7 +22,7 @@ from wolfscale.mysql.transport import PacketStream
 pytestmark = pytest.mark.mariadb
 
 SHA1 = sha1_of_password(PASSWORD)
-AT_LOG_IN = {
+AT_LOGIN = {
     "utf8mb4_general_ci": 45,
     "utf8mb4_unicode_ci": 224,
     "latin1_swedish_ci": 8,
@@ -46,14 +46,14 @@ COLUMNS = (
     "e ENUM('a','ß'), s SET('b','é'), d DATETIME(3), n DECIMAL(9,2), f DOUBLE, t TIME, j JSON, u UUID, "
     "a INET6, w BIT(9), g POINT"
 )
-LOOKS = (
+POLLS = (
     "SELECT * FROM c",
     "SELECT 'ä', CONCAT(i, v), @@character_set_results, @@collation_connection FROM c",
 )
 
 
 async def log_in(host: str, port: int, collation: int) -> tuple[RawClient, bytes]:
-    """A client that asks for a collation in its log-in, and the challenge that it has got."""
+    """A client that asks for a collation in its login, and the challenge that it has got."""
     packets = PacketStream(await trio.open_tcp_stream(host, port))
     greeting = parse_greeting(await packets.read())
     wanted = (OLD_CLIENT | Capability.CONNECT_WITH_DB) & (greeting.capabilities | Capability.MYSQL)
@@ -88,19 +88,19 @@ async def change_user(client: RawClient, salt: bytes, collation: int) -> None:
 
 async def session(host: str, port: int, name: str) -> dict[str, Any]:
     """All packets that tell of character sets, by what was done before them."""
-    client, salt = await log_in(host, port, AT_LOG_IN[name])
+    client, salt = await log_in(host, port, AT_LOGIN[name])
     seen = {}
 
     async def look(after: str) -> None:
-        for sql in LOOKS:
+        for sql in POLLS:
             seen[f"{after}: {sql}"] = await client.query(sql)
         # In a transaction it is the leader's server that answers.
         await client.query("BEGIN")
-        for sql in LOOKS:
+        for sql in POLLS:
             seen[f"{after}, in a transaction: {sql}"] = await client.query(sql)
         await client.query("COMMIT")
 
-    await look("log-in")
+    await look("login")
     for sql in BY_STATEMENT:
         await client.query(sql)
         await look(sql)
@@ -125,7 +125,7 @@ async def test_columns_have_the_collation_that_the_client_asked_for(servers: Pai
     servers.catch_up()
     assert servers.primary.port is not None
     async with cluster(servers, leads=leads) as proxy:
-        for name in AT_LOG_IN:
+        for name in AT_LOGIN:
             direct = await session("127.0.0.1", servers.primary.port, name)
             proxied = await session(*proxy.address, name)
             different = {

@@ -3,7 +3,7 @@
 import pytest
 
 from wolfscale.proxy.rules.classifier import Classifier
-from wolfscale.proxy.rules.long_statements import classify, condensed
+from wolfscale.proxy.rules.long_statements import classify, shortened
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.sql.lexer import LexerMode
 
@@ -13,7 +13,7 @@ LONG = b"x" * 100_000
 
 
 async def classified(sql: bytes, classifier: Classifier | None = None, character_set: str = "") -> Statement:
-    short = await condensed(sql, MODE, character_set)
+    short = await shortened(sql, MODE, character_set)
     return await classify(
         classifier or Classifier(), sql, short, MODE, adds_engine=True, character_set=character_set
     )

@@ -283,7 +283,7 @@ async def test_tracking_survives_a_client_that_sets_it(servers: Pair, tracked: s
 
 @pytest.mark.parametrize("capabilities", [OLD_CLIENT, MODERN_CLIENT], ids=["old", "modern"])
 @both_roles
-async def test_change_user_relays_the_log_in(servers: Pair, capabilities: int, leads: bool) -> None:
+async def test_change_user_relays_the_login(servers: Pair, capabilities: int, leads: bool) -> None:
     servers.primary.execute("GRANT ALL ON demo.* TO nopassword@'%'")
     servers.catch_up()
     async with cluster(servers, leads=leads) as proxy, raw_client(proxy, capabilities) as client:

@@ -12,7 +12,7 @@ from pymysql.constants import CLIENT
 
 from tests.support.proxy.pair import Cluster, Pair, cluster, rows
 from wolfscale.proxy.cluster.kill_calls import KillCall
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.session.ids import first_id
 
@@ -347,8 +347,8 @@ async def _kill_while_waiting(proxy: Cluster, victim: Any, sql: str, kill: str) 
 async def test_statement_that_waits_for_a_leader_is_killed_at_once(
     servers: Pair, kill: str, errno: int
 ) -> None:
-    bounds = Bounds(leader_seconds=600)
-    async with cluster(servers, bounds=bounds) as proxy, _clients(proxy, "app", "app") as (victim, other):
+    limits = SessionLimits(leader_seconds=600)
+    async with cluster(servers, limits=limits) as proxy, _clients(proxy, "app", "app") as (victim, other):
         await proxy.run(rows, victim, "SET @kept = 1 + 1")
         proxy.change(writable=False, leader=None)
         assert await _kill_while_waiting(proxy, victim, "UPDATE t SET v = 'lost' WHERE id = 1", kill) == errno
@@ -365,8 +365,8 @@ async def test_statement_that_waits_for_a_leader_is_killed_at_once(
 async def test_read_that_waits_for_its_node_to_catch_up_is_killed_at_once(
     servers: Pair, kill: str, errno: int
 ) -> None:
-    bounds = Bounds(replica_seconds=600)
-    async with cluster(servers, bounds=bounds) as proxy, _clients(proxy, "app") as (victim,):
+    limits = SessionLimits(replica_seconds=600)
+    async with cluster(servers, limits=limits) as proxy, _clients(proxy, "app") as (victim,):
         proxy.hold_applied = True
         await proxy.run(rows, victim, "INSERT INTO t (v) VALUES ('killed')")
         read = "SELECT COUNT(*) FROM t WHERE v = 'killed'"
@@ -379,8 +379,8 @@ async def test_read_that_waits_for_its_node_to_catch_up_is_killed_at_once(
 
 async def test_kill_statement_of_another_session_reaches_one_that_waits(servers: Pair) -> None:
     """The killer needs a leader only for what it may not do to its own sessions."""
-    bounds = Bounds(leader_seconds=600)
-    async with cluster(servers, bounds=bounds) as proxy, _clients(proxy, "app", "app") as (victim, killer):
+    limits = SessionLimits(leader_seconds=600)
+    async with cluster(servers, limits=limits) as proxy, _clients(proxy, "app", "app") as (victim, killer):
         proxy.change(writable=False, leader=None)
         waits = proxy.listener._sessions[victim.thread_id()].connections.waits
         outcome = await _run_until(

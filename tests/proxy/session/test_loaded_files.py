@@ -75,7 +75,7 @@ async def test_file_whose_loading_a_leaving_leader_interrupts_can_be_sent_again(
         for _ in range(2):
             error = await _load_behind_a_lock(servers, proxy, connection, file, interrupt)
             assert error.args[0] == 1213, error
-            assert "not carried out" in error.args[1]
+            assert "not executed" in error.args[1]
             assert await proxy.run(rows, connection, "SELECT * FROM `lines` FOR UPDATE") == [(1,)]
         connection.close()
 

@@ -9,14 +9,14 @@ import pytest
 import trio
 
 from tests.support.proxy.compressed_client import compressed_client
-from tests.support.proxy.pair import BOUNDS, Cluster, Pair, cluster
+from tests.support.proxy.pair import LIMITS, Cluster, Pair, cluster
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, RawClient, execution, raw_client
 from wolfscale.mysql.constants import MAX_PACKET_PAYLOAD, Capability, Command
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.mysql.framing import pieces
 from wolfscale.mysql.results import parse_error
 from wolfscale.proxy.backend.upload import MAX_COMMAND_BYTES
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.execution.user_variable_reads import UserVariableReads
 from wolfscale.proxy.execution.waits import RECEIVING
 
@@ -55,11 +55,11 @@ def allowing(servers: Pair) -> Pair:
 
 @asynccontextmanager
 async def client_of(
-    pair: Pair, *, leads: bool = False, capabilities: int = FILE_CLIENT, bounds: Bounds = BOUNDS
+    pair: Pair, *, leads: bool = False, capabilities: int = FILE_CLIENT, limits: SessionLimits = LIMITS
 ) -> AsyncIterator[tuple[Cluster, RawClient]]:
     with trio.fail_after(300):
         async with (
-            cluster(pair, leads=leads, bounds=bounds) as proxy,
+            cluster(pair, leads=leads, limits=limits) as proxy,
             raw_client(proxy, capabilities) as client,
         ):
             yield proxy, client
@@ -317,7 +317,7 @@ async def test_leader_lost_in_the_middle_has_not_carried_it_out(allowing: Pair, 
         [packet] = await client.answer(Command.QUERY)
         error = parse_error(packet)
         assert (error.errno, error.sqlstate) == (1213, "40001")
-        assert "was not carried out" in error.message
+        assert "was not executed" in error.message
         assert ("transaction is rolled back" in error.message) is inside
         assert await stored(client) == [told(b"before")]
         await client.command(payload)
@@ -355,8 +355,8 @@ async def test_execution_whose_long_data_went_with_the_leader_fails(allowing: Pa
 
 
 async def test_without_a_leader_the_answer_comes_behind_the_command(allowing: Pair) -> None:
-    bounds = Bounds(leader_seconds=0.1, replica_seconds=20)
-    async with client_of(allowing, bounds=bounds) as (proxy, client):
+    limits = SessionLimits(leader_seconds=0.1, replica_seconds=20)
+    async with client_of(allowing, limits=limits) as (proxy, client):
         proxy.change(writable=False)
         payload, value = insert(20 * MEBIBYTE)
         assert (await error_of(client, payload))[0] == 1290

@@ -27,14 +27,14 @@ def _names(servers: Pair) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("charset", ["latin1", "cp850", "utf8mb4"])
-@pytest.mark.parametrize("at_log_in", [True, False], ids=["at log-in", "by USE"])
-async def test_schema_is_the_default_on_both_servers(servers: Pair, charset: str, at_log_in: bool) -> None:
+@pytest.mark.parametrize("at_log_in", [True, False], ids=["at login", "by USE"])
+async def test_schema_is_the_default_on_both_servers(servers: Pair, charset: str, at_login: bool) -> None:
     async with cluster(servers) as proxy:
 
         def client() -> None:
-            named = {"database": SCHEMA} if at_log_in else {}
+            named = {"database": SCHEMA} if at_login else {}
             with proxy.connect(charset=charset, **named) as user:
-                if not at_log_in:
+                if not at_login:
                     rows(user, f"USE {SCHEMA}")
                 assert rows(user, "SELECT DATABASE(), @@character_set_client") == [(SCHEMA, charset)]
                 rows(user, "INSERT INTO t VALUES (1)")

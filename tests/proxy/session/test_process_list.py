@@ -14,7 +14,7 @@ import trio
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import raw_client
 from wolfscale.mysql.constants import Command
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.session.admin.process_list import INFO_CHARACTERS, command_name, node_name, shown_text
 
 
@@ -107,7 +107,7 @@ async def test_running_statement_is_shown_with_its_text_and_its_node(servers: Pa
 
 @pytest.mark.mariadb
 async def test_waiting_and_idle_sessions_are_shown(servers: Pair) -> None:
-    async with cluster(servers, bounds=Bounds(leader_seconds=600)) as proxy:
+    async with cluster(servers, limits=SessionLimits(leader_seconds=600)) as proxy:
         victim = await proxy.run(proxy.connect)
         # What a watcher may see is asked of the leader, before there is none.
         proxy.change(writable=False, leader=None)

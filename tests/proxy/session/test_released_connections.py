@@ -16,7 +16,7 @@ from wolfscale.mysql.errors import ServerError
 from wolfscale.proxy.cluster.processes import SPARE
 from wolfscale.proxy.execution.release import ConnectionRelease
 from wolfscale.proxy.session import held_connections
-from wolfscale.proxy.session.held_connections import LEAST_IDLE_SECONDS, HeldConnections
+from wolfscale.proxy.session.held_connections import MIN_IDLE_SECONDS, HeldConnections
 
 CHAOS = os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos"
 SESSIONS = 2000 if CHAOS else 60
@@ -69,7 +69,7 @@ async def _answer(connection: Connection, sql: str) -> object:
 async def test_sessions_with_any_state_get_a_plain_servers_answers(
     servers: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(held_connections, "LEAST_IDLE_SECONDS", 0.0)
+    monkeypatch.setattr(held_connections, "MIN_IDLE_SECONDS", 0.0)
     monkeypatch.setattr(held_connections, "STEP_SECONDS", 0.01)
     seed = random.SystemRandom().randrange(1 << 32) if CHAOS else 7
     print(f"seed {seed}")
@@ -156,7 +156,7 @@ async def test_state_that_a_stored_program_has_left_is_restored_or_keeps_the_con
     servers: Pair, monkeypatch: pytest.MonkeyPatch, what: str, way: str
 ) -> None:
     statement, question, is_released = HIDDEN[what]
-    monkeypatch.setattr(held_connections, "LEAST_IDLE_SECONDS", 0.0)
+    monkeypatch.setattr(held_connections, "MIN_IDLE_SECONDS", 0.0)
     monkeypatch.setattr(held_connections, "STEP_SECONDS", 0.01)
     decided = _note_decisions(monkeypatch)
     servers.change(
@@ -212,7 +212,7 @@ async def test_sequence_that_is_newer_than_the_list_keeps_its_lastval(
     servers: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A column's default uses it, among many, and the question for it leaves no metadata lock."""
-    monkeypatch.setattr(held_connections, "LEAST_IDLE_SECONDS", 0.0)
+    monkeypatch.setattr(held_connections, "MIN_IDLE_SECONDS", 0.0)
     decided = _note_decisions(monkeypatch)
 
     async def insert_and_idle(connection: Any, table: str) -> None:
@@ -260,12 +260,12 @@ def test_session_that_keeps_its_connections_is_asked_again_after_its_next_comman
     held.check(NOW + 1)
     assert len(session.asked) == 1
     session.idle_since = NOW + 2
-    held.check(NOW + 2 + LEAST_IDLE_SECONDS)
+    held.check(NOW + 2 + MIN_IDLE_SECONDS)
     assert len(session.asked) == 2
 
 
 def test_nobody_is_asked_within_the_bound_or_right_after_a_command() -> None:
-    sessions = _Session(NOW - 30), _Session(NOW - LEAST_IDLE_SECONDS / 2)
+    sessions = _Session(NOW - 30), _Session(NOW - MIN_IDLE_SECONDS / 2)
     roomy, tight = HeldConnections(lambda: 4), HeldConnections(lambda: 1)
     for session in sessions:
         roomy.watch(session)

@@ -81,7 +81,7 @@ OBSERVATIONS = (
     "'session_track_system_variables') ORDER BY 1",
     "ROLLBACK",
 )
-MOST_VARIABLES = 400
+MAX_VARIABLES = 400
 
 
 class Step(NamedTuple):
@@ -94,7 +94,7 @@ class Step(NamedTuple):
 STEPS = st.one_of(
     st.builds(Step, st.sampled_from(BY_CLIENTS), st.just("client")),
     st.builds(Step, st.sampled_from(ANYWHERE), st.sampled_from(WAYS)),
-    st.builds(Step, st.integers(0, MOST_VARIABLES), st.sampled_from(WAYS)),
+    st.builds(Step, st.integers(0, MAX_VARIABLES), st.sampled_from(WAYS)),
 )
 
 
@@ -142,7 +142,7 @@ def _assignments(servers: Pair) -> list[str]:
         else:
             value = least if float(now) != float(least) else f"{least} + {block or 1}"
         assignments.append(f"SET SESSION {name} = {value}")
-    assert 100 < len(assignments) <= MOST_VARIABLES
+    assert 100 < len(assignments) <= MAX_VARIABLES
     return assignments
 
 

@@ -13,7 +13,7 @@ from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.sql import scanner as module
 from wolfscale.proxy.sql.lexer import LexerMode, Tokens, tokenize
 from wolfscale.proxy.sql.runs import meaningless, past_values
-from wolfscale.proxy.sql.scanner import Condenser
+from wolfscale.proxy.sql.scanner import LongStatementScanner
 
 MODES = [
     LexerMode(backslash_escapes=backslash, ansi_quotes=ansi)
@@ -64,14 +64,14 @@ def short_texts() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(module, "KEPT_CHARACTERS", 20)
         patch.setattr(module, "_FAR_CHARACTERS", 12)
-        patch.setattr(module, "_LOOK_CHARACTERS", 16)
-        patch.setattr(module, "LONGEST_QUERY_TOKENS", 12)
-        patch.setattr(queries, "LONGEST_QUERY_TOKENS", 12)
+        patch.setattr(module, "_POLL_CHARACTERS", 16)
+        patch.setattr(module, "MAX_QUERY_TOKENS", 12)
+        patch.setattr(queries, "MAX_QUERY_TOKENS", 12)
         yield
 
 
-def condensed(text: str, mode: LexerMode = MODES[0], step: int | None = None) -> str:
-    condenser = Condenser(mode)
+def shortened(text: str, mode: LexerMode = MODES[0], step: int | None = None) -> str:
+    condenser = LongStatementScanner(mode)
     for start in range(0, len(text), step or max(len(text), 1)):
         condenser.feed(text[start : start + (step or len(text))])
     return condenser.finish()
@@ -99,21 +99,21 @@ def judged(tokens: Tokens, mode: LexerMode) -> Statement:
 @example("INSERT INTO t (row_count) VALUES (1), (FOUND_ROWS/**/()), (row_count())", MODES[0], 50)
 @settings(deadline=None, max_examples=2000)
 def test_condensed_text_is_judged_like_the_whole(text: str, mode: LexerMode, step: int) -> None:
-    short = condensed(text, mode, step)
+    short = shortened(text, mode, step)
     assert judged(tokenize(short, mode), mode) == judged(tokenize(text, mode), mode), short
 
 
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("inside", ["x" * 1000, "''" * 500, "x;" * 500, "/* -- # " * 100])
 def test_long_literals_and_comments_become_short(mode: LexerMode, inside: str) -> None:
-    assert len(condensed(f"SET @a = '{inside}', @b = 5", mode, 64)) < 50
-    assert len(condensed(f"SET @a = x'{inside}'; SET @b = '{inside}'", mode, 64)) < 60
+    assert len(shortened(f"SET @a = '{inside}', @b = 5", mode, 64)) < 50
+    assert len(shortened(f"SET @a = x'{inside}'; SET @b = '{inside}'", mode, 64)) < 60
     comment = inside.replace("/*", "")
-    assert len(condensed(f"SET /*{comment}*/ @a = 1 # {comment}\n, @b = 5 -- {comment}", mode, 64)) < 50
+    assert len(shortened(f"SET /*{comment}*/ @a = 1 # {comment}\n, @b = 5 -- {comment}", mode, 64)) < 50
 
 
 def test_rows_behind_a_column_that_is_named_like_a_function_are_left_out():
-    assert len(condensed("INSERT INTO t (row_count, found_rows) VALUES " + "(1, 2), " * 500)) < 50
+    assert len(shortened("INSERT INTO t (row_count, found_rows) VALUES " + "(1, 2), " * 500)) < 50
 
 
 @pytest.mark.parametrize("nesting", [1, 2, 3])
@@ -121,7 +121,7 @@ def test_statement_in_a_literal_becomes_short_and_keeps_what_it_does(nesting: in
     text = "SELECT '" + "x" * 1000 + "'; SET sql_log_bin = 0"
     for _ in range(nesting):
         text = "EXECUTE IMMEDIATE '" + text.replace("'", "''") + "'"
-    short = condensed(text, step=64)
+    short = shortened(text, step=64)
     assert len(short) < 200
     refusal = classify_tokens(tokenize(short, MODES[0]), MODES[0], "").refusal
     assert refusal is not None
@@ -142,21 +142,21 @@ ROW = """(1, -1.5, NULL, NOW(), _binary 'it\\'s; # -- /*', "a", 0xAB, 'mysql' /*
     ids=["rows", "cases", "statements"],
 )
 def test_data_of_row_changes_is_left_out(text: str, step: int) -> None:
-    assert len(condensed(text, step=step)) < max(50, len(text) // 10)
+    assert len(shortened(text, step=step)) < max(50, len(text) // 10)
 
 
 def test_what_matters_in_a_row_change_is_kept_and_what_follows_is_too() -> None:
     text = f"SET @a = 5; INSERT INTO t VALUES {ROW * 2000} (GET_LOCK('a', 1)); SET sql_log_bin = 0"
-    short = condensed(text)
+    short = shortened(text)
     assert short == "SET @a = 5;INSERT _ GET_LOCK;SET sql_log_bin = 0"
     assert classify_tokens(tokenize(short, MODES[0]), MODES[0], "").effects & Effect.USER_LOCKS
     # Its end is not known where an executable comment may be open.
-    assert len(condensed(f"/*! INSERT INTO t VALUES {ROW * 2000} (1) */; SET @a = 1")) > 2000 * len(ROW)
+    assert len(shortened(f"/*! INSERT INTO t VALUES {ROW * 2000} (1) */; SET @a = 1")) > 2000 * len(ROW)
 
 
 def test_rest_of_a_query_of_many_tokens_is_left_out() -> None:
     values = ", ".join(map(str, range(50_000)))
-    short = condensed(f"SELECT a FROM t WHERE b IN ({values}) AND c = @d", step=1000)
+    short = shortened(f"SELECT a FROM t WHERE b IN ({values}) AND c = @d", step=1000)
     assert len(short) < 200
     assert short.endswith("_ @d")
     assert classify_tokens(tokenize(short, MODES[0]), MODES[0], "").kind is Kind.OTHER
@@ -172,7 +172,7 @@ def test_rest_of_a_query_of_many_tokens_is_left_out() -> None:
 def test_text_of_one_sign_is_read_once(before: str, sign: str) -> None:
     # Whoever reads it again and again does not end.
     text = before + sign * 500_000
-    condensed(text, step=1 << 16)
+    shortened(text, step=1 << 16)
 
 
 @given(

@@ -5,7 +5,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from wolfscale.proxy.sql.lexer import LexerMode, tokenize
-from wolfscale.proxy.sql.scanner import Condenser
+from wolfscale.proxy.sql.scanner import LongStatementScanner
 from wolfscale.proxy.sql.splitting import split_statements
 
 MODES = [
@@ -16,7 +16,7 @@ MODES = [
 
 
 def several(text: bytes, mode: LexerMode = MODES[0], step: int | None = None) -> bool:
-    condenser = Condenser(mode)
+    condenser = LongStatementScanner(mode)
     condenser.forget()
     for start in range(0, len(text), step or max(len(text), 1)):
         condenser.feed(text[start : start + (step or len(text))].decode("latin-1"))

@@ -458,15 +458,15 @@ async def test_named_lock_of_a_procedure_is_not_lost_without_a_word(servers: Pai
         "CREATE OR REPLACE PROCEDURE demo.gives() DO RELEASE_LOCK('job')",
     )
     async with cluster(servers) as proxy:
-        keeping, giving = await proxy.run(proxy.connect), await proxy.run(proxy.connect)
+        keepalive, giving = await proxy.run(proxy.connect), await proxy.run(proxy.connect)
         for sql in ("CALL takes()", "CALL gives()", "CALL does_nothing()"):
             await proxy.run(rows, giving, sql)
-        await proxy.run(rows, keeping, "CALL takes()")
-        await proxy.next_term(keeping, giving)
+        await proxy.run(rows, keepalive, "CALL takes()")
+        await proxy.next_term(keepalive, giving)
         assert await proxy.run(rows, giving, "SELECT 1 FOR UPDATE") == [(1,)]
-        await proxy.run(_expect, keeping, "SELECT 1 FOR UPDATE", 1927)
+        await proxy.run(_expect, keepalive, "SELECT 1 FOR UPDATE", 1927)
         giving.close()
-        keeping._force_close()
+        keepalive._force_close()
 
 
 async def test_server_without_the_list_loses_only_sessions_with_variables(

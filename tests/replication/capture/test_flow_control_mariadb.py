@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from tests.support.single_server import fresh_node, until_true
-from wolfscale.replication.capture.flow_control import LOOK_SECONDS, FlowControl
+from wolfscale.replication.capture.flow_control import POLL_SECONDS, FlowControl
 from wolfscale.replication.mariadb.held_up import HeldUp
 from wolfscale.replication.mariadb.watchdog import Progress
 
@@ -21,7 +21,7 @@ class Switched(FlowControl):
     holds = False
 
     def wait_seconds(self, now: float) -> float:
-        return LOOK_SECONDS if self.holds else super().wait_seconds(now)
+        return POLL_SECONDS if self.holds else super().wait_seconds(now)
 
 
 async def test_held_commits_stay_out_of_the_log_and_survive_the_watchdog_and_a_reconnect() -> None:

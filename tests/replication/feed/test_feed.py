@@ -153,7 +153,7 @@ async def test_reader_that_wants_no_checksums_is_refused() -> None:
 
 
 @pytest.mark.parametrize(("user", "password"), [("feeder", "wrong"), ("feeder", ""), ("root", "s3cret")])
-async def test_log_in_without_the_account_is_refused(user: str, password: str) -> None:
+async def test_login_without_the_account_is_refused(user: str, password: str) -> None:
     async with feeding(log_of(1)) as feed:
         with pytest.raises(ServerError) as raised:
             async with feed_client(feed, user=user, password=password):

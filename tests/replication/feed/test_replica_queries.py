@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 from wolfscale.mysql.constants import Capability
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.results import parse_text_row
-from wolfscale.replication.feed.session import ReplicaQuestions
+from wolfscale.replication.feed.session import ReplicaQueries
 
 CAPABILITIES = int(Capability.MYSQL | Capability.PROTOCOL_41)
 ASKED = [
@@ -24,8 +24,8 @@ ASKED = [
 ]
 
 
-def questions() -> ReplicaQuestions:
-    return ReplicaQuestions(server_id=99, version="10.6.0-MariaDB")
+def questions() -> ReplicaQueries:
+    return ReplicaQueries(server_id=99, version="10.6.0-MariaDB")
 
 
 def rows(statement: str) -> list[tuple[bytes | None, ...]]:

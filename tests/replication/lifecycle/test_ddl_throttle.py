@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from wolfscale.replication.lifecycle.ddl_throttle import LONGEST_SECONDS, MOST_WAITING, DefinitionPace
+from wolfscale.replication.lifecycle.ddl_throttle import MAX_SECONDS, MAX_WAITING, DdlThrottle
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import MemberNotice
 from wolfscale.replication.members.steps import DatabaseState
@@ -15,7 +15,7 @@ class Followers:
     def __init__(self) -> None:
         self.commit_index = 100
         self.settled = {"slow": 100, "fast": 100}
-        self.pace = DefinitionPace(self.peers)
+        self.pace = DdlThrottle(self.peers)
 
     def peers(self) -> list[Peer]:
         indexes = {**self.settled, "learner": 1_000_000}
@@ -43,7 +43,7 @@ class Followers:
 @pytest.mark.autojump
 async def test_definitions_wait_for_the_fastest_voter() -> None:
     followers = Followers()
-    assert await followers.define(MOST_WAITING) == 0
+    assert await followers.define(MAX_WAITING) == 0
     async with trio.open_nursery() as nursery:
 
         async def apply() -> None:
@@ -51,18 +51,18 @@ async def test_definitions_wait_for_the_fastest_voter() -> None:
             followers.settled["fast"] += 10
 
         nursery.start_soon(apply)
-        assert 1 <= await followers.define(9) < LONGEST_SECONDS
+        assert 1 <= await followers.define(9) < MAX_SECONDS
 
 
 @pytest.mark.autojump
 async def test_no_definition_waits_for_ever() -> None:
     followers = Followers()
-    await followers.define(MOST_WAITING)
-    assert LONGEST_SECONDS <= await followers.define(1) < LONGEST_SECONDS + 1
+    await followers.define(MAX_WAITING)
+    assert MAX_SECONDS <= await followers.define(1) < MAX_SECONDS + 1
 
 
 @pytest.mark.autojump
 async def test_definitions_of_a_lone_server_do_not_wait() -> None:
     followers = Followers()
     followers.settled.clear()
-    assert await followers.define(10 * MOST_WAITING) == 0
+    assert await followers.define(10 * MAX_WAITING) == 0

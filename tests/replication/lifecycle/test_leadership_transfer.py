@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from wolfscale.changes import Changes
-from wolfscale.replication.lifecycle.leadership_transfer import HandOver
+from wolfscale.replication.lifecycle.leadership_transfer import LeadershipTransfer
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import MemberNotice
 from wolfscale.replication.members.steps import DatabaseState
@@ -45,7 +45,7 @@ async def test_hand_over_without_a_server_goes_to_whoever_can_lead(
     states: tuple[DatabaseState, ...], wanted: str | None, heir: str | None
 ) -> None:
     cluster = LedCluster(*states)
-    hand_over = HandOver(cluster, Changes())  # type: ignore[arg-type]
+    hand_over = LeadershipTransfer(cluster, Changes())  # type: ignore[arg-type]
     hand_over.plan(wanted)
     await hand_over.run_without_server()
     assert not hand_over.planned
@@ -60,7 +60,7 @@ async def test_only_a_named_successor_that_lags_is_waited_for(wanted, applied, w
     cluster = LedCluster(DatabaseState.REPLICA)
     [peer] = cluster.peers()
     cluster.peers()[0] = replace(peer, notice=MemberNotice(state=peer.notice.state, applied_sequence=applied))
-    hand_over = HandOver(cluster, Changes())  # type: ignore[arg-type]
+    hand_over = LeadershipTransfer(cluster, Changes())  # type: ignore[arg-type]
     hand_over.plan(wanted)
     await hand_over.wait_caught_up(7)
     assert (trio.current_time() > 0) is waits

@@ -5,7 +5,7 @@ from contextlib import AsyncExitStack
 import pytest
 import trio
 
-from tests.support.single_server import PATIENCE_SECONDS, Node, fresh_node, until_true
+from tests.support.single_server import TIMEOUT_SECONDS, Node, fresh_node, until_true
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
@@ -92,7 +92,7 @@ async def test_server_full_of_clients_becomes_primary() -> None:
             return capture
 
         nursery.start_soon(fill)
-        with trio.fail_after(PATIENCE_SECONDS):
+        with trio.fail_after(TIMEOUT_SECONDS):
             await full.wait()
             capture = await become_primary(
                 node.database, node.store, node.log, term=TERM, node="node-1", start_capture=start_capture
@@ -125,7 +125,7 @@ async def test_backup_of_a_replica_does_not_keep_it_from_becoming_primary() -> N
                 nursery.start_soon(capture.run)
                 return capture
 
-            with trio.fail_after(PATIENCE_SECONDS):
+            with trio.fail_after(TIMEOUT_SECONDS):
                 async with ending_obstacles(node.database):
                     capture = await become_primary(
                         node.database,

@@ -7,7 +7,7 @@ import trio.testing
 from tests.support.replication.logged_groups import append_group, events
 from tests.support.replication.memory_log import MemoryLog
 from wolfscale.mysql.binlog.rows import WrittenGroup
-from wolfscale.replication.log.written_groups import LONGEST_EVENTS, groups_written
+from wolfscale.replication.log.written_groups import MAX_EVENTS, groups_written
 
 NOOP = 0
 
@@ -75,7 +75,7 @@ async def test_nothing_is_said_before_the_term_is_over() -> None:
     assert answers == [[1, 2]]
 
 
-@pytest.mark.parametrize("size", [LONGEST_EVENTS + 1, 5 << 20])
+@pytest.mark.parametrize("size", [MAX_EVENTS + 1, 5 << 20])
 async def test_long_group_is_found_without_its_events(size: int) -> None:
     log = MemoryLog()
     append_group(log, 1, size, thread=30)

@@ -9,7 +9,7 @@ import trio
 
 from tests.support.external_service import Service, external_service
 from tests.support.mariadb import free_port
-from tests.support.single_server import ACCOUNT, PATIENCE_SECONDS, Node
+from tests.support.single_server import ACCOUNT, TIMEOUT_SECONDS, Node
 from wolfscale.cli.questions import found_server
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost
@@ -33,7 +33,7 @@ async def running_service(*lines: str) -> AsyncIterator[tuple[Service, Connectio
         service.configure(*lines)
         await trio.run_process(service.server.commands.start)
 
-        with trio.fail_after(PATIENCE_SECONDS):
+        with trio.fail_after(TIMEOUT_SECONDS):
             session = None
             while session is None:
                 with suppress(ConnectionLost):

@@ -5,7 +5,7 @@ import trio
 
 from wolfscale.replication.mariadb.demand import (
     DEMAND_SECONDS,
-    LONGEST_TURN_SECONDS,
+    MAX_TURN_SECONDS,
     TURN_ENTRIES,
     TURN_SECONDS,
     Demand,
@@ -47,7 +47,7 @@ async def test_who_waits_gets_a_turn_at_once_and_the_next_ones_too() -> None:
 @pytest.mark.autojump
 @pytest.mark.parametrize(
     ("commits_per_second", "seconds"),
-    [(20, TURN_SECONDS), (500, LONGEST_TURN_SECONDS), (5 * TURN_ENTRIES, 0.2), (50_000, TURN_SECONDS)],
+    [(20, TURN_SECONDS), (500, MAX_TURN_SECONDS), (5 * TURN_ENTRIES, 0.2), (50_000, TURN_SECONDS)],
 )
 async def test_turns_are_longer_while_commits_keep_coming_and_not_too_many_gather(
     commits_per_second, seconds

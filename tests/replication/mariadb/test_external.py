@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from tests.support.external_service import external_service
-from tests.support.single_server import ACCOUNT, PATIENCE_SECONDS, MemoryLog
+from tests.support.single_server import ACCOUNT, TIMEOUT_SECONDS, MemoryLog
 from wolfscale.replication.mariadb import external as external_module
 from wolfscale.replication.mariadb.children import servers_on
 from wolfscale.replication.mariadb.external import BOOT_FILE, ExternalServer
@@ -97,7 +97,7 @@ async def test_external_server_is_stopped_in_order_and_its_end_is_noticed() -> N
         async with trio.open_nursery() as nursery:
             nursery.start_soon(server.wait_exit)
             os.kill(server.process_id, signal.SIGKILL)
-            with trio.fail_after(PATIENCE_SECONDS):
+            with trio.fail_after(TIMEOUT_SECONDS):
                 await server.wait_exit()
 
 

@@ -16,7 +16,7 @@ import trio
 from tests.support.single_server import (
     ACCOUNT,
     OPTIONS,
-    PATIENCE_SECONDS,
+    TIMEOUT_SECONDS,
     fresh_node,
     scratch,
     until_true,
@@ -27,7 +27,7 @@ from wolfscale.replication.mariadb.children import servers_on
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.managed import ManagedServer, find_program
 from wolfscale.replication.mariadb.process import (
-    LONGEST_SOCKET_PATH,
+    MAX_SOCKET_PATH,
     Account,
     LogTail,
     excerpt,
@@ -53,7 +53,7 @@ def test_program_that_is_missing_is_refused_with_its_package(
 def test_socket_path_that_is_too_long_moves_to_a_short_directory(tmp_path: Path) -> None:
     directory = tmp_path / ("x" * 120)
     server = ManagedServer(directory, account=ACCOUNT, program=Path("/bin/true"))
-    assert len(os.fsencode(server.socket_path)) <= LONGEST_SOCKET_PATH
+    assert len(os.fsencode(server.socket_path)) <= MAX_SOCKET_PATH
     other = ManagedServer(tmp_path / ("y" * 120), account=ACCOUNT, program=Path("/bin/true"))
     assert server.socket_path != other.socket_path
 
@@ -151,7 +151,7 @@ async def test_option_that_would_let_servers_differ_has_no_effect() -> None:
 
 
 @pytest.mark.mariadb
-async def test_started_server_takes_the_log_ins_that_every_node_must_take() -> None:
+async def test_started_server_takes_the_logins_that_every_node_must_take() -> None:
     certificate = ServerCertificate.from_secret(b"a secret of sixteen", "n", ("localhost",))
     async with fresh_node() as node:
         server = ManagedServer(
@@ -216,7 +216,7 @@ async def test_exit_of_the_server_is_noticed() -> None:
     async with fresh_node() as node:
         await node.server.start(Boot())
         os.kill(node.server.process_id, signal.SIGKILL)
-        with trio.fail_after(PATIENCE_SECONDS):
+        with trio.fail_after(TIMEOUT_SECONDS):
             await node.server.wait_exit()
         assert node.server.process_id == 0
         assert not await node.server.stop()
@@ -260,7 +260,7 @@ async def test_killed_node_leaves_no_server_behind() -> None:
             assert servers_on(node.server.data_directory) == [pid]
             descriptor = os.pidfd_open(pid)
             process.kill()
-            with trio.fail_after(PATIENCE_SECONDS):
+            with trio.fail_after(TIMEOUT_SECONDS):
                 await trio.lowlevel.wait_readable(descriptor)
             os.close(descriptor)
         finally:
@@ -284,7 +284,7 @@ async def test_server_of_an_earlier_run_is_killed_before_the_next_one_starts() -
         leftover = server.process_id
         later = ManagedServer(node.directory, account=ACCOUNT, options=OPTIONS)
         await later.kill()
-        with trio.fail_after(PATIENCE_SECONDS):
+        with trio.fail_after(TIMEOUT_SECONDS):
             await server.wait_exit()
         await later.start(Boot())
         assert servers_on(server.data_directory) == [later.process_id] != [leftover]
@@ -297,7 +297,7 @@ async def test_stopped_process_is_killed_too() -> None:
     async with fresh_node() as node:
         await node.server.start(Boot())
         os.kill(node.server.process_id, signal.SIGSTOP)
-        with trio.fail_after(PATIENCE_SECONDS):
+        with trio.fail_after(TIMEOUT_SECONDS):
             await node.database.kill()
         assert servers_on(node.server.data_directory) == []
 

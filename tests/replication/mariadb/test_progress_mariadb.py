@@ -13,7 +13,7 @@ import trio
 
 from tests.support.loop_disk import LoopDisk, why_unavailable
 from tests.support.single_server import (
-    PATIENCE_SECONDS,
+    TIMEOUT_SECONDS,
     Node,
     Primary,
     fresh_node,
@@ -114,7 +114,7 @@ async def test_primary_that_does_not_answer_makes_no_progress_whatever_locks_the
 
 
 async def test_silent_primary_is_spared_marker_rows_only_while_no_session_runs_anything(monkeypatch) -> None:
-    monkeypatch.setattr(watchdog, "LOOKS_PER_MARKER", 2)
+    monkeypatch.setattr(watchdog, "POLLS_PER_MARKER", 2)
     async with watched_primary() as (node, primary, _, nursery), await _stranger(node, primary) as client:
         sessions, answers = node.database.sessions, []
         are_idle = sessions.are_idle
@@ -167,7 +167,7 @@ async def _freeze_under_backup(disk: LoopDisk) -> None:
         await _held_up_by(held_up)
         _fsfreeze("--freeze", disk)
         try:
-            await trio.sleep(PATIENCE_SECONDS)
+            await trio.sleep(TIMEOUT_SECONDS)
         finally:
             _fsfreeze("--unfreeze", disk)
 
@@ -182,7 +182,7 @@ async def _stop_watched_primary(*, locked: bool) -> None:
             await client.query("FLUSH TABLES WITH READ LOCK")
             await _held_up_by(held_up)
         os.kill(node.database.process_id, signal.SIGSTOP)
-        await trio.sleep(PATIENCE_SECONDS)
+        await trio.sleep(TIMEOUT_SECONDS)
 
 
 async def _held_up_by(held_up: HeldUp, other_than: Connection | None = None) -> int:

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from tests.support.single_server import PATIENCE_SECONDS
+from tests.support.single_server import TIMEOUT_SECONDS
 from wolfscale import logs
 from wolfscale.logs import LoggedEvent
 from wolfscale.replication.mariadb.waits import SHOWN_AFTER_SECONDS, Waits
@@ -54,7 +54,7 @@ async def test_long_wait_is_logged_once_with_what_was_looked_at(clock: Clock) ->
         clock.now += 30
         async with trio.open_nursery() as nursery:
             nursery.start_soon(waits.watch)
-            with trio.fail_after(PATIENCE_SECONDS):
+            with trio.fail_after(TIMEOUT_SECONDS):
                 while not events:
                     await trio.sleep(0.01)
             nursery.cancel_scope.cancel()

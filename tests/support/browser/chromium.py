@@ -22,7 +22,7 @@ import trio
 
 from tests.support.browser.devtools import ChromiumError, Json, PageLeft, Wire, WireState, open_wire
 
-PATIENCE_SECONDS = 60.0
+TIMEOUT_SECONDS = 60.0
 """For whatever a page is waited for; a machine that stalls is no failure."""
 
 _NAMES = ("chromium", "chromium-browser", "google-chrome")
@@ -113,7 +113,7 @@ class Chromium:
             touch: whether it is a phone.
         """
         async with self._connected() as wire:
-            with trio.fail_after(PATIENCE_SECONDS):
+            with trio.fail_after(TIMEOUT_SECONDS):
                 context = (await wire.ask("Target.createBrowserContext", {}))["browserContextId"]
                 target = await wire.ask(
                     "Target.createTarget", {"url": "about:blank", "browserContextId": context}
@@ -126,7 +126,7 @@ class Chromium:
             try:
                 yield page
             finally:
-                with trio.CancelScope(shield=True), trio.move_on_after(PATIENCE_SECONDS):
+                with trio.CancelScope(shield=True), trio.move_on_after(TIMEOUT_SECONDS):
                     await wire.ask("Target.disposeBrowserContext", {"browserContextId": context})
 
     @asynccontextmanager
@@ -220,7 +220,7 @@ class Page:
         Raises:
             ChromiumError: nobody answers there.
         """
-        with trio.fail_after(PATIENCE_SECONDS):
+        with trio.fail_after(TIMEOUT_SECONDS):
             while True:
                 self._loaded, self._network_changed = trio.Event(), False
                 answer = await self.command("Page.navigate", url=url)
@@ -251,7 +251,7 @@ class Page:
         Raises:
             AssertionError: it never was; says what the page shows instead.
         """
-        with trio.move_on_after(PATIENCE_SECONDS):
+        with trio.move_on_after(TIMEOUT_SECONDS):
             while True:
                 with suppress(PageLeft):
                     if value := await self.evaluate(expression):

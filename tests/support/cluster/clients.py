@@ -36,7 +36,7 @@ class Clients:
         """A client of a node's proxy, autocommit on; blocks.
 
         Raises:
-            pymysql.err.MySQLError: it cannot be reached, or refuses the log-in.
+            pymysql.err.MySQLError: it cannot be reached, or refuses the login.
         """
         return pymysql.connect(
             host=LOOPBACK,

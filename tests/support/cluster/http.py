@@ -12,7 +12,7 @@ from wolfscale.demo.plan import LOOPBACK
 if TYPE_CHECKING:
     from wolfscale.demo.cluster import DemoCluster
 
-ANSWER_SECONDS = 60.0
+RESPONSE_SECONDS = 60.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,7 +75,7 @@ class Http:
 
     @staticmethod
     def _post(port: int, path: str, data: bytes, headers: dict[str, str]) -> Reply:
-        connection = http.client.HTTPConnection(LOOPBACK, port, timeout=ANSWER_SECONDS)
+        connection = http.client.HTTPConnection(LOOPBACK, port, timeout=RESPONSE_SECONDS)
         try:
             connection.request("POST", path, data, headers)
             answer = connection.getresponse()

@@ -13,9 +13,9 @@ from wolfscale.mysql.transport import PacketStream
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
-from wolfscale.proxy.backend.pool import SpareConnections
+from wolfscale.proxy.backend.pool import ConnectionPool
 from wolfscale.proxy.cluster.consistency import SessionConsistency
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.executor import Executor
@@ -83,7 +83,7 @@ def following(
     views = Views()
     views.update(msgspec.structs.replace(View(term=1, writable=True, database_ready=True), **view))
     statistics, classifier = Statistics(), Classifier()
-    journal, facts, bounds = SettingsJournal(), RoutingFacts(), Bounds(max_lag=max_lag)
+    journal, facts, limits = SettingsJournal(), RoutingFacts(), SessionLimits(max_lag=max_lag)
     reader, writer = _connection(capabilities, leader=False), _connection(capabilities, leader=True)
     backends = _Backends(views)
     credentials = Credentials(
@@ -98,9 +98,9 @@ def following(
         credentials=credentials,
         journal=journal,
         facts=facts,
-        bounds=bounds,
+        limits=limits,
         statistics=statistics,
-        spare_connections=SpareConnections(),
+        pool=ConnectionPool(),
     )
     connections.writer = writer
     runner = Runner(
@@ -110,7 +110,7 @@ def following(
         backends=backends,  # type: ignore[arg-type]
         journal=journal,
         facts=facts,
-        bounds=bounds,
+        limits=limits,
         statistics=statistics,
     )
     fast_path = FastPath(
@@ -162,7 +162,7 @@ class _Nothing(trio.abc.Stream):
 def route_on_follower(statement: Statement, facts: RoutingFacts) -> Route:
     """Route a statement on a follower that is up to date."""
     views = Views(View(term=1, writable=True, database_ready=True))
-    return route(statement, facts, SessionConsistency(), views, Bounds())
+    return route(statement, facts, SessionConsistency(), views, SessionLimits())
 
 
 PLAIN_READ = Statement(kind=Kind.READ, reason="")

@@ -33,7 +33,7 @@ from wolfscale.net.streams import NonblockingStream, open_unix_stream
 from wolfscale.proxy.cluster.accounts import Account, parse_accounts
 from wolfscale.proxy.cluster.confirmed_socket import ConfirmedChannel
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.processes import NodeProcesses, Processes, merged
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
@@ -161,7 +161,7 @@ def servers() -> Pair:
     return pair
 
 
-BOUNDS = Bounds(leader_seconds=20, replica_seconds=20, fence_seconds=0.2, outcome_seconds=0.2)
+LIMITS = SessionLimits(leader_seconds=20, replica_seconds=20, fence_seconds=0.2, outcome_seconds=0.2)
 
 
 class Cluster:
@@ -172,7 +172,7 @@ class Cluster:
         pair: Pair,
         *,
         leads: bool,
-        bounds: Bounds | None = None,
+        limits: SessionLimits | None = None,
         tls: ClientTls | None = None,
         server_connections: int = 0,
         reuse_connections: bool = True,
@@ -194,7 +194,7 @@ class Cluster:
         )
         self.listener = Listener(
             self,
-            bounds=bounds or BOUNDS,
+            limits=limits or LIMITS,
             tls=tls,
             server_connections=server_connections,
             reuse_connections=reuse_connections,
@@ -487,7 +487,7 @@ async def cluster(
     pair: Pair,
     *,
     leads: bool = False,
-    bounds: Bounds | None = None,
+    limits: SessionLimits | None = None,
     tls: ClientTls | None = None,
     server_connections: int = 0,
     reuse_connections: bool = True,
@@ -496,7 +496,7 @@ async def cluster(
     stand_in = Cluster(
         pair,
         leads=leads,
-        bounds=bounds,
+        limits=limits,
         tls=tls,
         server_connections=server_connections,
         reuse_connections=reuse_connections,

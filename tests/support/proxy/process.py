@@ -16,7 +16,7 @@ from wolfscale.mysql.constants import NATIVE_PASSWORD
 from wolfscale.net.streams import open_unix_stream
 from wolfscale.proxy.cluster.accounts import Account, Method
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.processes import Processes
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.listener import Listener
@@ -108,7 +108,7 @@ class OneServer:
 
 async def main(path: str, tls: ClientTls | None = None) -> None:
     listening = socket.create_server(("127.0.0.1", 0), backlog=1000)
-    listener = Listener(OneServer(path), bounds=Bounds(log_in_seconds=60), tls=tls)
+    listener = Listener(OneServer(path), limits=SessionLimits(login_seconds=60), tls=tls)
     async with trio.open_nursery() as nursery:
         await nursery.start(listener.serve, [listening])
         print(listening.getsockname()[1], flush=True)

@@ -15,7 +15,7 @@ from wolfscale.raft import NodeId, Raft, Suffrage
 
 MAX_MEMBERS = 6
 
-LOOKS = 3
+POLLS = 3
 """How often, each tick, the messages and the disks are looked at: a round trip may take less than a tick."""
 
 
@@ -143,7 +143,7 @@ class Schedule:
         for chance, event in self._events:
             if self._happens(chance):
                 event()
-        for _ in range(LOOKS):
+        for _ in range(POLLS):
             self._deliver()
             for id in self.cluster.running:
                 if self._happens(self.weather.sync):

@@ -82,7 +82,7 @@ async def define(gateway: SqlGateway, request: DdlRequest, key: RetryKey | None)
     seen = check_definition(gateway, request)
 
     async def attempt(session: LeaderSession) -> Written:
-        await _check_order(session, seen.order_questions)
+        await _check_order(session, seen.order_queries)
         return await _attempt(session, request.ddl, key)
 
     database = request.database or gateway.default_database

@@ -103,7 +103,7 @@ class StatementSummary(Protocol):
         ...
 
     @property
-    def order_questions(self) -> Sequence[str]:
+    def order_queries(self) -> Sequence[str]:
         """Queries; one that has a row says that each server would number or choose rows in its own order."""
         ...
 

@@ -1,4 +1,4 @@
-"""`Idempotency-Key`: a request that is sent again is carried out once, on whichever node and leader.
+"""`Idempotency-Key`: a request that is sent again is executed once, on whichever node and leader.
 
 The key's row is written in the transaction of the write itself, so it is there exactly if the write is: a
 retry finds it, also after a failover, and answers what was answered; or it does not, and the write is done

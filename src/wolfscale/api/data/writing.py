@@ -1,7 +1,7 @@
 """Carries out `/write/*` on the leader: one transaction a request, and nothing answered that may be lost.
 
 Until COMMIT is sent, whatever breaks has left nothing, so it is done again on the next leader. A COMMIT whose
-answer does not come may have been carried out: with an Idempotency-Key it is done again all the same, which
+answer does not come may have been executed: with an Idempotency-Key it is done again all the same, which
 finds the key if it was; without one the client is told that the outcome is unknown.
 """
 
@@ -51,7 +51,7 @@ _Result = TypeVar("_Result")
 
 
 class OutcomeUnknown(ApiError):
-    """Whether a commit was carried out is not known; the cause says why."""
+    """Whether a commit was executed is not known; the cause says why."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -302,7 +302,7 @@ async def roll_back(connection: Connection) -> None:
 def unknown_problem(error: OutcomeUnknown, *, retry_is_safe: bool) -> Problem:
     """What the client is told when it cannot be told whether its write is kept."""
     advice = (
-        f"send it again with the same {idempotency.HEADER}: it is carried out once"
+        f"send it again with the same {idempotency.HEADER}: it is executed once"
         if retry_is_safe
         else f"look before you send it again, and send an {idempotency.HEADER} to make that safe"
     )

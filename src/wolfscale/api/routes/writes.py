@@ -33,7 +33,7 @@ IdempotencyKey = Annotated[
         min_length=1,
         max_length=255,
         pattern=r"^[\x21-\x7e]+$",
-        description="Makes the request safe to send again: it is carried out once. Kept for 24 hours, the "
+        description="Makes the request safe to send again: it is executed once. Kept for 24 hours, the "
         "same for all clients; a random UUID is right.",
     ),
 ]

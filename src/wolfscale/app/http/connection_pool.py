@@ -49,7 +49,7 @@ class Pool:
         """A connection as good as new, in which a statement has been run.
 
         Raises:
-            ServerError: the server refused the log-in, the statement or the database.
+            ServerError: the server refused the login, the statement or the database.
             ConnectionLost, RemoteProtocolError, OSError: there is no server.
         """
         user, password = self._account.user, self._account.password

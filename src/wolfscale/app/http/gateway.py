@@ -54,7 +54,7 @@ _CUT_OFF = "this node is cut off: it has reached no leader for [proxy] write_wai
 _NOT_READY = frozenset(
     {Errno.ACCESS_DENIED_ERROR, Errno.SERVER_SHUTDOWN, Errno.QUERY_INTERRUPTED, Errno.CONNECTION_KILLED}
 )
-"""What a server answers to a log-in that is being stopped, or lacks the account that its cluster's first
+"""What a server answers to a login that is being stopped, or lacks the account that its cluster's first
 primary makes right after it has become one."""
 
 

@@ -15,7 +15,7 @@ from wolfscale.node.storage.raft_storage import WAL_NAME
 from wolfscale.replication.members.notice import HostNotice, MemberNotice, Pace
 from wolfscale.security.expiry import ExpiryWatch
 
-LOOK_SECONDS = 10.0
+POLL_SECONDS = 10.0
 """How old the figures about disk and certificates may be."""
 
 
@@ -53,7 +53,7 @@ class Announcement:
     def complete(self, notice: MemberNotice) -> MemberNotice:
         """The notice with what the database does not know."""
         now = time.monotonic()
-        if now - self._looked_at > LOOK_SECONDS:
+        if now - self._looked_at > POLL_SECONDS:
             self._looked_at = now
             self._host = self._look()
         if (address := self._address()) != self._told_address:

@@ -28,7 +28,7 @@ it would make a second cluster. Remove this file to begin anew on purpose.
 """
 
 
-class FoundedBefore(WolfScaleError):
+class BootstrappedBefore(WolfScaleError):
     """`--bootstrap` with an empty data directory, on a machine whose node was in a cluster already."""
 
     def __init__(self, note: Path, data_dir: Path) -> None:
@@ -52,14 +52,14 @@ def begins_empty(data_dir: Path) -> bool:
     return not (data_dir / IDENTITY_FILE).exists() and not (data_dir / RECORD_FILE).exists()
 
 
-def check_not_founded_before(note: Path, data_dir: Path) -> None:
+def check_not_bootstrapped_before(note: Path, data_dir: Path) -> None:
     """Call before a node with `--bootstrap` starts.
 
     Raises:
-        FoundedBefore: it would found a second cluster.
+        BootstrappedBefore: it would found a second cluster.
     """
     if note.exists() and begins_empty(data_dir):
-        raise FoundedBefore(note, data_dir)
+        raise BootstrappedBefore(note, data_dir)
 
 
 def _write(note: Path, name: str) -> None:

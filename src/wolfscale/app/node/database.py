@@ -29,7 +29,7 @@ EXTERNAL_DATA = Path("/var/lib/mysql")
 _FEWEST_NODES = 3
 _OWN_CONNECTIONS = 100
 """For the node itself, its HTTP side, and whoever comes by the socket."""
-_MOST_CONNECTIONS = 100_000
+_MAX_CONNECTIONS = 100_000
 """MariaDB's own limit."""
 _FILES_OF_A_CLIENT = 4
 """The client's connection, its two to servers, and one while it logs in."""
@@ -149,7 +149,7 @@ def _server_connections(config: Config) -> int:
     Those of the server's own node may have a second one, for their reads.
     """
     nodes = max(_FEWEST_NODES, len(config.cluster.peers) + 1)
-    return min((nodes + 1) * config.proxy.max_connections + _OWN_CONNECTIONS, _MOST_CONNECTIONS)
+    return min((nodes + 1) * config.proxy.max_connections + _OWN_CONNECTIONS, _MAX_CONNECTIONS)
 
 
 def _certificate(config: Config, secret: bytes) -> bytes:

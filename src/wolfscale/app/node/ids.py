@@ -34,7 +34,7 @@ from wolfscale.node.node import Node
 log = logs.logger("wolfscale.app.ids")
 
 MARK_FILE = "ids.json"
-PATIENCE_SECONDS = 5.0
+TIMEOUT_SECONDS = 5.0
 """How long whoever asks for ids waits for the clock, the cluster or the disk before it is told why."""
 
 RENEW_SECONDS = LEASE_MS / 1000 / 6
@@ -166,7 +166,7 @@ class NodeIds:
             raise IdError(f"{count} ids cannot be had at once: ask for 1 to {MAX_COUNT}, several times")
         async with self._taking:
             missing: Obstacle | None = None
-            with trio.move_on_after(PATIENCE_SECONDS):
+            with trio.move_on_after(TIMEOUT_SECONDS):
                 while True:
                     generator = self._member_generator()
                     if generator is not None:

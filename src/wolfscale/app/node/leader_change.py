@@ -55,7 +55,7 @@ async def ask_leader(
         call: its arguments.
         timeout: longer than the change may take.
         failure: what is raised when there is no answer.
-        uncertain: what to say and to do when nobody knows whether it was carried out.
+        uncertain: what to say and to do when nobody knows whether it was executed.
     """
     await _wait_leader(node, failure)
     try:

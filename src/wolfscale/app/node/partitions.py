@@ -13,8 +13,8 @@ from wolfscale.app.node.cluster import FRESH_SECONDS
 from wolfscale.node.node import Node
 from wolfscale.replication.members.notice import decode_notice
 
-LOOK_SECONDS = 1.0
-LASTING_LOOKS = 6
+POLL_SECONDS = 1.0
+LASTING_POLLS = 6
 """A pair counts when this many looks in a row find it. The members notice a stop or a start up to 4 s apart:
 a dial may take 2 s to fail, the next follows within 1 s, and so does the notice."""
 
@@ -54,14 +54,14 @@ class Partitions:
 
     def unreached_by(self, member: str) -> tuple[str, ...]:
         """Return the ids of the members that are up and that a member has not reached for some seconds."""
-        lasting = (pair for pair, looks in self._looks.items() if looks >= LASTING_LOOKS)
+        lasting = (pair for pair, looks in self._looks.items() if looks >= LASTING_POLLS)
         return tuple(sorted(target for source, target in lasting if source == member))
 
     async def run(self) -> None:
         """Look each second, until cancelled."""
         while True:
             self._looks = {pair: self._looks.get(pair, 0) + 1 for pair in self._look()}
-            await trio.sleep(LOOK_SECONDS)
+            await trio.sleep(POLL_SECONDS)
 
     def _look(self) -> set[Pair]:
         status, notices = self._node.status(), self._node.notices

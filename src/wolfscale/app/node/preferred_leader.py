@@ -5,7 +5,7 @@ import trio
 from wolfscale import logs
 from wolfscale.app.node.cluster import NodeCluster
 from wolfscale.app.node.switch_over import SwitchOvers
-from wolfscale.net.timers import sleep_a_beat
+from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.node import Node
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.members.notice import MemberNotice
@@ -13,7 +13,7 @@ from wolfscale.replication.members.ranking import CURRENT_SECONDS, seconds_to_wr
 
 log = logs.logger("wolfscale.app.preferred_leader")
 
-LOOK_SECONDS = 1.0
+POLL_SECONDS = 1.0
 SETTLED_SECONDS = 10.0
 """A member that comes and goes shall not take the leadership with it each time."""
 
@@ -21,7 +21,7 @@ SETTLED_SECONDS = 10.0
 async def keep_preferred_leader(
     node: Node, lifecycle: Lifecycle, switch_overs: SwitchOvers, *, priority: int
 ) -> None:
-    """While this member leads and one of higher priority can: hand over to it as a planned switch-over does.
+    """While this member leads and one of higher priority can: hand over to it as a planned switchover does.
 
     Args:
         node: knows the others.
@@ -32,7 +32,7 @@ async def keep_preferred_leader(
     cluster = NodeCluster(node)
     waiting, since = "", 0.0
     while True:
-        await sleep_a_beat(LOOK_SECONDS)
+        await sleep_aligned(POLL_SECONDS)
         best = successor(cluster.peers()) if lifecycle.writable else None
         better = best if best is not None and _should_lead(best.notice, priority) else None
         found = better.id if better is not None else ""

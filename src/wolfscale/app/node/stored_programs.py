@@ -21,9 +21,9 @@ from wolfscale.replication.mariadb.database import Database
 
 log = logs.logger("wolfscale.app.programs")
 
-LOOK_SECONDS = 60.0
+POLL_SECONDS = 60.0
 PROGRAMS_A_QUERY = 100
-MOST_BYTES = 1 << 18
+MAX_BYTES = 1 << 18
 """Of a longer body only the beginning is looked at."""
 
 # MariaDB's own: some of `sys` set sql_log_bin, and write nothing but temporary tables and their settings.
@@ -54,7 +54,7 @@ async def watch_programs(database: Database, lifecycle: Lifecycle, node_account:
                 known, seen = found, newest
         except (WolfScaleError, OSError) as error:
             log.debug("the stored programs cannot be looked at now", reason=str(error))
-        with trio.move_on_after(LOOK_SECONDS):
+        with trio.move_on_after(POLL_SECONDS):
             await lifecycle.changes.wait_until(lambda: not lifecycle.writable)
 
 
@@ -94,7 +94,7 @@ async def forbidden_programs(database: Database, node_account: str) -> dict[str,
 async def _bodies(database: Database, source: str, offset: int) -> list[tuple[str | None, ...]]:
     return (
         await database.query(
-            f"SELECT CONCAT(db, '.', name), sql_mode, HEX(LEFT(body, {MOST_BYTES})) FROM {source} "
+            f"SELECT CONCAT(db, '.', name), sql_mode, HEX(LEFT(body, {MAX_BYTES})) FROM {source} "
             f"ORDER BY db, name LIMIT {PROGRAMS_A_QUERY} OFFSET {offset}"
         )
     ).rows

@@ -116,7 +116,7 @@ class SwitchOvers:
         """Give up the leadership that this node has; None: to whoever is best placed."""
         if self._under_way:
             return Outcome(
-                word="under_way", status=409, message="another switch-over is under way, wait for its end"
+                word="under_way", status=409, message="another switchover is under way, wait for its end"
             )
         self._under_way = True
         try:

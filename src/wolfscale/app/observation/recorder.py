@@ -14,7 +14,7 @@ from wolfscale.api.models import ProxyStatus
 from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.observation.events import EventLog
 from wolfscale.histogram import counts_between, quantile
-from wolfscale.net.timers import next_beat
+from wolfscale.net.timers import next_aligned
 from wolfscale.node.node import Node
 from wolfscale.node.storage.raft_storage import RaftStorage
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
@@ -207,7 +207,7 @@ async def take_regularly(take: Callable[[], None], miss: Callable[[int], None]) 
     Those are told of before the next call: the process was stopped or starved, or the clock jumped.
     """
     take()
-    due = next_beat(INTERVAL_SECONDS)
+    due = next_aligned(INTERVAL_SECONDS)
     while True:
         await trio.sleep_until(due)
         missed = int((trio.current_time() - due) // INTERVAL_SECONDS)

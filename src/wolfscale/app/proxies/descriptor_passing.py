@@ -5,7 +5,7 @@ import socket
 from wolfscale.node.node import Node
 
 
-class Handover:
+class DescriptorPassing:
     """The node's end: whichever worker is free first takes a connection.
 
     Args:
@@ -17,7 +17,7 @@ class Handover:
         self._sender, self._receiver = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self._sender.setblocking(False)
         self._sessions: dict[int, int] = {}
-        node.reception.pass_on = self._pass_on
+        node.acceptor.pass_on = self._pass_on
 
     @property
     def descriptor(self) -> int:
@@ -27,11 +27,11 @@ class Handover:
     def note(self, worker: int, sessions: int) -> None:
         """A worker serves so many sessions of other nodes now."""
         self._sessions[worker] = sessions
-        self._node.reception.passed_on = sum(self._sessions.values())
+        self._node.acceptor.passed_on = sum(self._sessions.values())
 
     def close(self) -> None:
         """Pass none on any more."""
-        self._node.reception.pass_on = None
+        self._node.acceptor.pass_on = None
         self._sender.close()
         self._receiver.close()
 

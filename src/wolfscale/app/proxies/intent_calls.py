@@ -63,7 +63,7 @@ class IntentCalls:
         call = msgspec.msgpack.decode(payload, type=IntentCall)
         lifecycle = await self._primary_of(call)
         await lifecycle.definitions.turn()
-        # That may take seconds, and a switch-over less.
+        # That may take seconds, and a switchover less.
         await self._primary_of(call)
         await lifecycle.open_intents.begin(call.connection_id)
         return b""

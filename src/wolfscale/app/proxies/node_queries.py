@@ -6,7 +6,7 @@ from wolfscale.api.health import cluster_summary
 from wolfscale.api.models import NodeStatus
 
 
-class NodeQuestions:
+class NodeQueries:
     """Answers from the node's own parts.
 
     Args:

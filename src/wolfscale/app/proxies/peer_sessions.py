@@ -17,7 +17,7 @@ from wolfscale.changes import Changes
 from wolfscale.net.reactor import EventLoop
 from wolfscale.net.shared_link import SharedLink
 from wolfscale.net.streams import NonblockingStream
-from wolfscale.node.peers.acceptor import Reception, StreamHandler
+from wolfscale.node.peers.acceptor import Acceptor, StreamHandler
 from wolfscale.proxy.cluster.node_backends import open_local_socket
 from wolfscale.proxy.cluster.view import View, Views
 
@@ -119,12 +119,12 @@ class PeerSessions:
         self.changes.notify()
 
 
-async def serve_passed_on(receiver: socket.socket, reception: Reception) -> None:
-    """Serve what the node's `Handover` passes on, until cancelled or the node is gone."""
+async def serve_passed_on(receiver: socket.socket, acceptor: Acceptor) -> None:
+    """Serve what the node's `DescriptorPassing` passes on, until cancelled or the node is gone."""
     receiver.setblocking(False)
     with receiver:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(reception.end_silent)
+            nursery.start_soon(acceptor.end_silent)
             while True:
                 await trio.lowlevel.wait_readable(receiver)
                 try:
@@ -134,4 +134,4 @@ async def serve_passed_on(receiver: socket.socket, reception: Reception) -> None
                 if not data:
                     break
                 for descriptor in descriptors:
-                    nursery.start_soon(reception.serve, socket.socket(fileno=descriptor))
+                    nursery.start_soon(acceptor.serve, socket.socket(fileno=descriptor))

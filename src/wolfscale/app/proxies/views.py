@@ -14,7 +14,7 @@ from wolfscale.app.node.leader_change import missing_for_majority
 from wolfscale.app.proxies.local_reads import LocalReads
 from wolfscale.changes import Changes
 from wolfscale.config import Config
-from wolfscale.net.timers import sleep_a_beat
+from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.isolation import Contact, Isolation
 from wolfscale.proxy.cluster.progress import Progress
@@ -26,7 +26,7 @@ from wolfscale.replication.log.positions import CommittedSequence
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.members.notice import decode_notice
 
-LOOK_SECONDS = 0.5
+POLL_SECONDS = 0.5
 """Between two looks whether the node is cut off."""
 
 
@@ -82,7 +82,7 @@ class ViewPublisher:
                 for changes in sources:
                     nursery.start_soon(self._follow, changes)
                 while True:
-                    await sleep_a_beat(LOOK_SECONDS)
+                    await sleep_aligned(POLL_SECONDS)
                     if self._is_cut_off() != self.views.current.cut_off:
                         self._isolation_changes.notify()
 

@@ -18,14 +18,14 @@ from wolfscale.app.proxies.peer_sessions import PeerSessions, serve_passed_on
 from wolfscale.app.proxies.priority import raise_priority
 from wolfscale.app.proxies.worker_options import WorkerOptions, decoded
 from wolfscale.net.reactor import EventLoop
-from wolfscale.net.timers import sleep_a_beat
-from wolfscale.node.peers.acceptor import Reception
+from wolfscale.net.timers import sleep_aligned
+from wolfscale.node.peers.acceptor import Acceptor
 from wolfscale.node.peers.dialer import Dialer
 from wolfscale.node.peers.tls import CertificateFiles, Credentials
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.control_stream import ControlClient
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.node_backends import ControlledBackends, open_local_socket
 from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
@@ -89,7 +89,7 @@ async def _run(options: WorkerOptions) -> None:
             nursery.start_soon(leader_links.run)
             listener = Listener(
                 ControlledBackends(control, open_leader, open_own_log, leader_links.request_login),
-                bounds=Bounds(
+                limits=SessionLimits(
                     replica_seconds=options.read_wait,
                     leader_seconds=options.write_wait,
                     consistency=Level(options.consistency),
@@ -140,19 +140,19 @@ async def _report(control: ControlClient, statistics: Statistics) -> None:
                 now = copy.copy(statistics)
                 await control.request("report", counters=now.as_dict())
                 told = now
-        await sleep_a_beat(REPORT_SECONDS)
+        await sleep_aligned(REPORT_SECONDS)
 
 
 async def _serve_peers(peers: socket.socket, credentials: Credentials, control: ControlClient) -> None:
     """Serve the sessions that other nodes' proxies have on this node's MariaDB."""
     loop = EventLoop()
     sessions = PeerSessions(loop, control.views)
-    reception = Reception(credentials)
-    sessions.register(reception.handle)
+    acceptor = Acceptor(credentials)
+    sessions.register(acceptor.handle)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(loop.run)
         nursery.start_soon(_report_peers, control, sessions)
-        await serve_passed_on(peers, reception)
+        await serve_passed_on(peers, acceptor)
 
 
 async def _report_peers(control: ControlClient, sessions: PeerSessions) -> None:

@@ -21,10 +21,10 @@ from wolfscale.api.models import ProxyStatus
 from wolfscale.app.node.ids import NodeIds
 from wolfscale.app.proxies.account_lookup import AccountLookup
 from wolfscale.app.proxies.client_tls import prepare
-from wolfscale.app.proxies.descriptor_passing import Handover
+from wolfscale.app.proxies.descriptor_passing import DescriptorPassing
 from wolfscale.app.proxies.global_settings import GlobalSettingCalls
 from wolfscale.app.proxies.intent_calls import IntentCalls
-from wolfscale.app.proxies.node_queries import NodeQuestions
+from wolfscale.app.proxies.node_queries import NodeQueries
 from wolfscale.app.proxies.session_calls import SessionCalls
 from wolfscale.app.proxies.tls_settings import tls_options
 from wolfscale.app.proxies.views import ViewPublisher
@@ -91,7 +91,7 @@ class Workers:
         ids: asked for ids.
         questions: asked for what is committed, and for the members.
         log: asked for what a former leader has committed.
-        handover: passes other nodes' sessions on to the workers; `run` closes it.
+        descriptor_passing: passes other nodes' sessions on to the workers; `run` closes it.
 
     Raises:
         CertificateUnusable: the operator's certificate for clients cannot be used.
@@ -110,9 +110,9 @@ class Workers:
         settings: GlobalSettingCalls,
         sessions: SessionCalls,
         ids: NodeIds,
-        questions: NodeQuestions,
+        questions: NodeQueries,
         log: ReplicatedLog,
-        handover: Handover,
+        descriptor_passing: DescriptorPassing,
     ) -> None:
         self._config = config
         self._secret = secret
@@ -127,7 +127,7 @@ class Workers:
         self._ids = ids
         self._questions = questions
         self._log = log
-        self._handover = handover
+        self._descriptor_passing = descriptor_passing
         self._reports: dict[int, dict[str, int]] = {}
         self._past: Counter[str] = Counter()
         self._children: dict[int, Child] = {}
@@ -147,7 +147,7 @@ class Workers:
                     nursery.start_soon(self._keep_running, number)
         finally:
             os.close(self._numbers_descriptor)
-            self._handover.close()
+            self._descriptor_passing.close()
 
     async def drain(self) -> None:
         """Take no more clients, and let what they have under way end, within a bound.
@@ -197,7 +197,7 @@ class Workers:
             return code
         finally:
             del self._children[number]
-            self._handover.note(number, 0)
+            self._descriptor_passing.note(number, 0)
             self._ends.notify()
             await child.end()
 
@@ -205,7 +205,7 @@ class Workers:
         descriptors = (
             self._listener.fileno(),
             control.fileno(),
-            self._handover.descriptor,
+            self._descriptor_passing.descriptor,
             self._numbers_descriptor,
         )
         child = spawn(
@@ -344,7 +344,7 @@ class Workers:
                 self._reports[number] = {str(key): int(value) for key, value in arguments["counters"].items()}
                 self._publisher.local_reads.note(self.status().counters)
             case "peer_sessions" if number != REMOTE:
-                self._handover.note(number, int(arguments["open"]))
+                self._descriptor_passing.note(number, int(arguments["open"]))
             case "drained" if number != REMOTE:
                 self._drained.add(number)
                 self._ends.notify()

@@ -44,13 +44,13 @@ from wolfscale.proxy.errors import ControlLost
 log = logs.logger("wolfscale.app.followed_cluster")
 
 RETRY_SECONDS = 0.2
-LONGEST_RETRY_SECONDS = 2.0
+MAX_RETRY_SECONDS = 2.0
 """A node that comes back is noticed that late at most."""
-LOOK_SECONDS = 0.5
+POLL_SECONDS = 0.5
 """How often it is looked whether a node has fallen behind while nothing was told, and whether sessions are
 spread unevenly."""
-QUESTION_SECONDS = 2.0
-ANSWER_SECONDS = 5.0
+QUERY_SECONDS = 2.0
+RESPONSE_SECONDS = 5.0
 """A node that does not answer for so long is stuck: it is followed no more until it does."""
 _REPEATED = frozenset(
     {"accounts", "groups_written", "groups_written_by_unknown", "ids", "is_written", "read_position"}
@@ -200,8 +200,8 @@ class FollowedCluster:
                     reason = _reason(group)
                     if (times := failures.times(reason)) and not self._quiet:
                         log.warning("cannot follow a node", through=address, reason=reason, times=times)
-                lasted = trio.current_time() - began > LONGEST_RETRY_SECONDS
-                seconds = RETRY_SECONDS if lasted else min(2 * seconds, LONGEST_RETRY_SECONDS)
+                lasted = trio.current_time() - began > MAX_RETRY_SECONDS
+                seconds = RETRY_SECONDS if lasted else min(2 * seconds, MAX_RETRY_SECONDS)
                 await trio.sleep(seconds)
 
     async def _follow(self, address: str) -> None:
@@ -214,10 +214,10 @@ class FollowedCluster:
         node = FollowedNode(address, control)
         control.handler = functools.partial(self._answer, node)
         async with stream, trio.open_nursery() as nursery:
-            with trio.move_on_after(ANSWER_SECONDS) as scope:
+            with trio.move_on_after(RESPONSE_SECONDS) as scope:
                 await nursery.start(control.run)
             if scope.cancelled_caught:
-                raise ControlLost(f"the node told nothing for {ANSWER_SECONDS:g} s")
+                raise ControlLost(f"the node told nothing for {RESPONSE_SECONDS:g} s")
             other = self._nodes.get(node.id)
             if other is None:
                 await self._keep(node)
@@ -247,15 +247,15 @@ class FollowedCluster:
     async def _question(self, control: ControlClient) -> None:
         """A process that is stopped, or a machine that hangs, keeps its connections and says nothing."""
         while True:
-            await trio.sleep(QUESTION_SECONDS)
-            with trio.move_on_after(ANSWER_SECONDS) as scope:
+            await trio.sleep(QUERY_SECONDS)
+            with trio.move_on_after(RESPONSE_SECONDS) as scope:
                 await control.members()
             if scope.cancelled_caught:
-                raise ControlLost(f"the node did not answer for {ANSWER_SECONDS:g} s")
+                raise ControlLost(f"the node did not answer for {RESPONSE_SECONDS:g} s")
 
     async def _look_regularly(self) -> None:
         while True:
-            await trio.sleep(LOOK_SECONDS)
+            await trio.sleep(POLL_SECONDS)
             self._count()
             self._look()
 

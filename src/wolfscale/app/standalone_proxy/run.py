@@ -19,7 +19,7 @@ from wolfscale.app.standalone_proxy.followed_cluster import FollowedCluster
 from wolfscale.app.standalone_proxy.session_backends import SessionBackends, session_backends
 from wolfscale.config import Config, find_secret
 from wolfscale.proxy.cluster.consistency import Level
-from wolfscale.proxy.cluster.limits import DRAIN_SECONDS, Bounds
+from wolfscale.proxy.cluster.limits import DRAIN_SECONDS, SessionLimits
 from wolfscale.proxy.cluster.reader_choice import DELAY_SECONDS, Limits
 from wolfscale.proxy.cluster.staleness import Staleness
 from wolfscale.proxy.listener import Listener
@@ -47,7 +47,7 @@ async def _run(config: Config, listen: str, peers: tuple[str, ...]) -> int:
     dialer = peer_dialer(config, secret, NAME)
     allow_connections(config)
     clients = bind_clients(listen)
-    bounds = Bounds(
+    limits = SessionLimits(
         replica_seconds=config.proxy.read_wait_ms / 1000,
         leader_seconds=config.proxy.write_wait_ms / 1000,
         consistency=Level(config.proxy.consistency),
@@ -55,19 +55,19 @@ async def _run(config: Config, listen: str, peers: tuple[str, ...]) -> int:
         staleness=Staleness(config.proxy.max_staleness_seconds),
     )
     # A read waits so long before the leader answers it: after that another follower is the better one.
-    seconds = max(DELAY_SECONDS, bounds.replica_seconds)
+    seconds = max(DELAY_SECONDS, limits.replica_seconds)
     cluster = FollowedCluster(
         dialer,
         peers,
-        Limits(transactions=bounds.max_lag, seconds=seconds),
-        write_wait_seconds=bounds.leader_seconds,
+        Limits(transactions=limits.max_lag, seconds=seconds),
+        write_wait_seconds=limits.leader_seconds,
     )
     tls = tls_options(config, node=NAME, listen=listen)
     if tls is not None:
         prepare(tls, secret, None)
     proxy = Listener(
         SessionBackends(cluster),
-        bounds=bounds,
+        limits=limits,
         max_sessions=config.proxy.max_connections,
         server_connections=config.proxy.server_connections,
         reuse_connections=config.proxy.reuse_connections,

@@ -27,7 +27,7 @@ _EOF = 0xFE
 _ERROR = 0xFF
 _PREFIX_BYTES = 1
 _SEMI_SYNC_PREFIX_BYTES = 3
-_LONGEST_IN_PACKET = MAX_PACKET_PAYLOAD - _PREFIX_BYTES
+_MAX_IN_PACKET = MAX_PACKET_PAYLOAD - _PREFIX_BYTES
 _EVENT_PACKET = struct.Struct("<Ix")
 """A packet's header, length and number in one, and the zero that stands before an event."""
 
@@ -214,7 +214,7 @@ class DumpEncoder:
         while position <= last:
             _, length = read(view, position)
             end = position + length
-            if end > size or length < HEADER_BYTES or length >= _LONGEST_IN_PACKET:
+            if end > size or length < HEADER_BYTES or length >= _MAX_IN_PACKET:
                 break
             out.append(pack(sequence << 24 | length + _PREFIX_BYTES))
             out.append(view[position:end])

@@ -51,7 +51,7 @@ class EventType(IntEnum):
 class EventFlag(IntFlag):
     """The header's flags."""
 
-    BINLOG_IN_USE = 0x1
+    BINLOGIN_USE = 0x1
     """In a Format Description event: the file was not closed (yet)."""
     ARTIFICIAL = 0x20
     """Made for the replica, not in the primary's file."""
@@ -131,10 +131,10 @@ def check_checksum(event: bytes | bytearray | memoryview) -> None:
     (expected,) = _UINT32.unpack_from(event, end)
     # Not `parse_header`: the damage may be in the length.
     _, event_type, _, _, end_position, flags = HEADER.unpack_from(event)
-    if event_type == EventType.FORMAT_DESCRIPTION and flags & EventFlag.BINLOG_IN_USE:
+    if event_type == EventType.FORMAT_DESCRIPTION and flags & EventFlag.BINLOGIN_USE:
         # The checksum is that of the closed file, whose flag is not set (MariaDB sql/log_event_server.cc).
         closed = bytearray(event[:end])
-        closed[FLAGS_OFFSET] &= ~EventFlag.BINLOG_IN_USE & 0xFF
+        closed[FLAGS_OFFSET] &= ~EventFlag.BINLOGIN_USE & 0xFF
         if zlib.crc32(closed) == expected:
             return
     raise ChecksumMismatch(event_type, end_position)

@@ -59,7 +59,7 @@ class JoinRequest(msgspec.Struct, frozen=True, kw_only=True):
     question: bool = False
 
 
-class JoinAnswer(msgspec.Struct, frozen=True, kw_only=True):
+class JoinResponse(msgspec.Struct, frozen=True, kw_only=True):
     """The answer, and who gives it."""
 
     standing: Standing
@@ -170,7 +170,7 @@ class Admission:
         driver = self._driver
         leader = driver.raft.membership.get(driver.raft.leader) if driver.raft.leader else None
         return msgspec.msgpack.encode(
-            JoinAnswer(
+            JoinResponse(
                 standing=standing,
                 id=self._id,
                 name=self._name,

@@ -6,31 +6,31 @@ import msgspec
 import trio
 
 from wolfscale.node.errors import BootstrapRefused, JoinRefused, RpcError, SecretMismatch
-from wolfscale.node.membership.admission import JOIN, JoinAnswer, JoinRequest, Standing
+from wolfscale.node.membership.admission import JOIN, JoinRequest, JoinResponse, Standing
 from wolfscale.node.peers.rpc import RpcClient
 from wolfscale.raft.types import NodeId
 
-QUESTION_TIMEOUT = 2.0
+QUERY_TIMEOUT = 2.0
 ASK_TIMEOUT = 35.0
 """Seconds for an answer of a peer: the leader makes two changes of the membership meanwhile."""
 
 FIRST_RETRY, LAST_RETRY = 0.1, 2.0
 
 
-async def question(rpc: RpcClient, address: str, request: JoinRequest) -> JoinAnswer | RpcError:
+async def question(rpc: RpcClient, address: str, request: JoinRequest) -> JoinResponse | RpcError:
     """Ask one node who is there; an error is returned, not raised."""
     try:
         payload = msgspec.msgpack.encode(msgspec.structs.replace(request, question=True))
-        return _decode(await rpc.call(address, JOIN, payload, timeout=QUESTION_TIMEOUT))
+        return _decode(await rpc.call(address, JOIN, payload, timeout=QUERY_TIMEOUT))
     except RpcError as error:
         return error
 
 
 async def question_all(
     rpc: RpcClient, addresses: Iterable[str], request: JoinRequest
-) -> dict[str, JoinAnswer | RpcError]:
+) -> dict[str, JoinResponse | RpcError]:
     """Ask several nodes at the same time who is there."""
-    answers: dict[str, JoinAnswer | RpcError] = {}
+    answers: dict[str, JoinResponse | RpcError] = {}
 
     async def ask(address: str) -> None:
         answers[address] = await question(rpc, address, request)
@@ -70,7 +70,7 @@ async def check_bootstrap(rpc: RpcClient, peers: Iterable[str], request: JoinReq
             )
 
 
-async def check_founding(
+async def check_no_rival(
     rpc: RpcClient, peers: Iterable[str], request: JoinRequest, is_member: Callable[[NodeId], bool]
 ) -> None:
     """Make sure that no peer belongs to another cluster than this node, a lone founder.
@@ -116,7 +116,7 @@ class Joiner:
         peers: Iterable[str],
         patience: float,
         on_progress: Callable[[str], None],
-        on_answer: Callable[[str, JoinAnswer], None],
+        on_answer: Callable[[str, JoinResponse], None],
     ) -> None:
         self._rpc = rpc
         self._peers = tuple(peers)
@@ -124,7 +124,7 @@ class Joiner:
         self._on_progress = on_progress
         self._on_answer = on_answer
 
-    async def join(self, request: JoinRequest, also: Iterable[str] = ()) -> JoinAnswer:
+    async def join(self, request: JoinRequest, also: Iterable[str] = ()) -> JoinResponse:
         """Ask until the answer is final: a member, or removed.
 
         A checkpoint; may be cancelled and called again.
@@ -172,7 +172,7 @@ class Joiner:
             await trio.sleep(delay)
             delay = min(2 * delay, LAST_RETRY)
 
-    async def _ask(self, address: str, request: JoinRequest) -> JoinAnswer | RpcError:
+    async def _ask(self, address: str, request: JoinRequest) -> JoinResponse | RpcError:
         payload = msgspec.msgpack.encode(request)
         try:
             answer = await self._call(address, payload)
@@ -182,13 +182,13 @@ class Joiner:
         except RpcError as error:
             return error
 
-    async def _call(self, address: str, payload: bytes) -> JoinAnswer:
+    async def _call(self, address: str, payload: bytes) -> JoinResponse:
         answer = _decode(await self._rpc.call(address, JOIN, payload, timeout=ASK_TIMEOUT))
         self._on_answer(address, answer)
         return answer
 
 
-def _state_of(answer: JoinAnswer) -> str:
+def _state_of(answer: JoinResponse) -> str:
     where = f"{answer.name} at {answer.address}"
     if answer.standing is Standing.EMPTY:
         return f"{where} belongs to no cluster either: start one node with --bootstrap"
@@ -197,8 +197,8 @@ def _state_of(answer: JoinAnswer) -> str:
     return f"{where} knows no leader at the moment"
 
 
-def _decode(payload: bytes) -> JoinAnswer:
+def _decode(payload: bytes) -> JoinResponse:
     try:
-        return msgspec.msgpack.decode(payload, type=JoinAnswer)
+        return msgspec.msgpack.decode(payload, type=JoinResponse)
     except msgspec.MsgspecError as error:
         raise RpcError(f"the answer to a request to join makes no sense: {error}") from error

@@ -10,9 +10,9 @@ from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.node.driver import Driver
 from wolfscale.node.errors import JoinRefused, RpcError
-from wolfscale.node.membership.admission import Admission, JoinAnswer, JoinRequest, Standing
+from wolfscale.node.membership.admission import Admission, JoinRequest, JoinResponse, Standing
 from wolfscale.node.membership.identity import Identity, save_identity
-from wolfscale.node.membership.join import Joiner, check_bootstrap, check_founding, question_all
+from wolfscale.node.membership.join import Joiner, check_bootstrap, check_no_rival, question_all
 from wolfscale.node.options import NodeOptions
 from wolfscale.node.peers.rpc import RpcClient
 from wolfscale.raft.errors import RaftError
@@ -124,7 +124,7 @@ class MembershipKeeper:
         """
         raft = self._driver.raft
         while self._is_lone_founder():
-            await check_founding(
+            await check_no_rival(
                 self._rpc,
                 self._options.peers,
                 self._request(),
@@ -158,11 +158,11 @@ class MembershipKeeper:
             JoinRefused: another process has this identity.
         """
         answers = await question_all(self._rpc, {self.address, *self._options.peers}, self._request())
-        known_at = {answer.known_at for answer in answers.values() if isinstance(answer, JoinAnswer)}
+        known_at = {answer.known_at for answer in answers.values() if isinstance(answer, JoinResponse)}
         answers |= await question_all(self._rpc, known_at - {"", *answers}, self._request())
         for address, answer in answers.items():
             if (
-                isinstance(answer, JoinAnswer)
+                isinstance(answer, JoinResponse)
                 and answer.id == self.identity.id
                 and answer.process not in ("", self._admission.process)
             ):
@@ -232,7 +232,7 @@ class MembershipKeeper:
 
     async def _join(self, joiner: Joiner) -> None:
         self._set_joining("asking the cluster's nodes")
-        answer: JoinAnswer | None = None
+        answer: JoinResponse | None = None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._cancel_as_leader, nursery.cancel_scope)
             others = [member.address for member in self._driver.raft.membership.members]
@@ -273,11 +273,11 @@ class MembershipKeeper:
         leaders = {
             answer.leader_address
             for answer in answers.values()
-            if isinstance(answer, JoinAnswer) and answer.leader_address is not None
+            if isinstance(answer, JoinResponse) and answer.leader_address is not None
         }
         answers |= await question_all(self._rpc, leaders - answers.keys() - {self.address}, self._request())
         for address, answer in answers.items():
-            if not isinstance(answer, JoinAnswer):
+            if not isinstance(answer, JoinResponse):
                 continue
             if answer.standing is Standing.REMOVED:
                 self._set_removed(answer.reason)
@@ -285,7 +285,7 @@ class MembershipKeeper:
                 log.warning("a peer belongs to another cluster", reason=answer.reason)
             self._learn_from(address, answer)
 
-    def _learn_from(self, address: str, answer: JoinAnswer) -> None:
+    def _learn_from(self, address: str, answer: JoinResponse) -> None:
         known = self._driver.raft.membership.get(NodeId(answer.id))
         if known is not None and known.address != address:
             self._learn_address(known.id, address)

@@ -8,12 +8,12 @@ import trio
 
 from wolfscale import logs
 from wolfscale.errors import InvariantError
-from wolfscale.net.dead_peers import LOOK_SECONDS, end_if_silent
+from wolfscale.net.dead_peers import POLL_SECONDS, end_if_silent
 from wolfscale.net.frames import FrameError, build_frame, read_frame
 from wolfscale.net.streams import NonblockingStream, over_tls
-from wolfscale.net.timers import sleep_a_beat
+from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.peers.dialer import SESSION_NAME, describe, format_address, is_secret_mismatch, tune
-from wolfscale.node.peers.hello import decode_hello, encode_answer
+from wolfscale.node.peers.hello import decode_hello, encode_response
 from wolfscale.node.peers.tls import Credentials
 
 log = logs.logger("wolfscale.node.listener")
@@ -41,7 +41,7 @@ StreamAdmission = Callable[[bytes], str | None]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ReceptionStatus:
+class AcceptorStatus:
     """Counters since the start."""
 
     open_streams: int
@@ -51,7 +51,7 @@ class ReceptionStatus:
     turned_away: int
 
 
-class Reception:
+class Acceptor:
     """Owns the life of every stream that another node has opened to this process.
 
     Attributes:
@@ -79,9 +79,9 @@ class Reception:
             raise InvariantError(f"streams of kind {kind!r} have a handler already")
         self._handlers[kind] = (handler, admit)
 
-    def status(self) -> ReceptionStatus:
+    def status(self) -> AcceptorStatus:
         """The counters now."""
-        return ReceptionStatus(
+        return AcceptorStatus(
             open_streams=len(self._streams) + self.passed_on,
             handshakes=self._handshakes,
             wrong_secret=self._wrong_secret,
@@ -92,7 +92,7 @@ class Reception:
     async def end_silent(self) -> None:
         """What a lost machine's clients hold here, such as locks, is given up; runs until cancelled."""
         while True:
-            await sleep_a_beat(LOOK_SECONDS)
+            await sleep_aligned(POLL_SECONDS)
             for stream in self._streams:
                 end_if_silent(stream)
 
@@ -149,7 +149,7 @@ class Reception:
                     refusal: str | None = f"this node takes no streams of kind {hello.kind!r}"
                 else:
                     refusal = admit(hello.header) if admit is not None else None
-                await stream.send_all(build_frame(encode_answer(refusal)))
+                await stream.send_all(build_frame(encode_response(refusal)))
                 if handler is None or refusal is not None:
                     await stream.aclose()
                     return None

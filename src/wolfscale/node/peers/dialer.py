@@ -14,7 +14,7 @@ import trio
 from wolfscale.net.frames import FrameError, build_frame, read_frame
 from wolfscale.net.streams import NonblockingStream, over_tls
 from wolfscale.node.errors import SecretMismatch, StreamRefused, Unreachable
-from wolfscale.node.peers.hello import Hello, decode_answer, encode_hello
+from wolfscale.node.peers.hello import Hello, decode_response, encode_hello
 from wolfscale.node.peers.tls import HOSTNAME, Credentials
 
 _StreamT = TypeVar("_StreamT", trio.SSLStream[trio.SocketStream], NonblockingStream)
@@ -166,7 +166,7 @@ class Dialer:
             if isinstance(stream, NonblockingStream):
                 await stream.do_handshake()
             await stream.send_all(build_frame(encode_hello(hello)))
-            refusal = decode_answer(await read_frame(stream))
+            refusal = decode_response(await read_frame(stream))
             if refusal is not None:
                 raise StreamRefused(address, refusal)
             taken = True

@@ -45,12 +45,12 @@ def decode_hello(payload: bytes) -> Hello:
     return Hello(kind=kind, header=payload[end:])
 
 
-def encode_answer(refusal: str | None) -> bytes:
+def encode_response(refusal: str | None) -> bytes:
     """The payload of the listener's answer; None takes the stream."""
     return b"\0" if refusal is None else b"\1" + refusal.encode()[:MAX_REASON_BYTES]
 
 
-def decode_answer(payload: bytes) -> str | None:
+def decode_response(payload: bytes) -> str | None:
     """The reason why a stream was refused, None when it was taken.
 
     Raises:

@@ -4,15 +4,15 @@ import socket
 
 import trio
 
-from wolfscale.node.peers.acceptor import Reception
+from wolfscale.node.peers.acceptor import Acceptor
 from wolfscale.node.peers.dialer import format_address, parse_address
 
 
 class Listener:
     """Owns the peer port's sockets; what comes in through them is the reception's."""
 
-    def __init__(self, reception: Reception, bind_address: str) -> None:
-        self._reception = reception
+    def __init__(self, acceptor: Acceptor, bind_address: str) -> None:
+        self._acceptor = acceptor
         self._bind_address = bind_address
         self.bound_address: str | None = None
         """The address that is really listened on, known once `run` has started."""
@@ -33,8 +33,8 @@ class Listener:
         self.bound_address = format_address(host, bound[1])
         task_status.started(self.bound_address)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._reception.end_silent)
+            nursery.start_soon(self._acceptor.end_silent)
             await trio.serve_listeners(self._serve, listeners)
 
     async def _serve(self, transport: trio.SocketStream) -> None:
-        await self._reception.serve(socket.socket(fileno=transport.socket.detach()))
+        await self._acceptor.serve(socket.socket(fileno=transport.socket.detach()))

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 
 import trio
 
-from wolfscale.mariadb_versions import OLDEST, TELLS_EACH_OPTION, parse_version
+from wolfscale.mariadb_versions import OLDEST, REPORTS_EACH_OPTION, parse_version
 from wolfscale.mysql.constants import Command, Status
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
@@ -29,7 +29,7 @@ from wolfscale.proxy.cluster.confirmed_socket import heads_of
 from wolfscale.proxy.rules.refusals import WATCHED_VARIABLES
 
 Rows = list[tuple[bytes | None, ...]]
-MOST_ROWS = 4096
+MAX_ROWS = 4096
 """Of an answer to the proxy itself; more are read and dropped."""
 _QUERY = bytes((Command.QUERY,))
 RECEIVE_BYTES = 1 << 15
@@ -61,7 +61,7 @@ class BackendConnection:
         applied_settings: the number of the newest entry of the session's journal that it has been told.
         statement_ids: prepared statements, the client's id to this connection's.
         types_sent: the parameter types that this connection knows, by the client's statement id.
-        postponed: commands that the client has had its OK for, and that go before anything else that is sent.
+        deferred: commands that the client has had its OK for, and that go before anything else that is sent.
         closed: it broke or was closed.
         variables: the tracked session variables as last told.
         timeouts: those of them that say how long it may be idle.
@@ -104,7 +104,7 @@ class BackendConnection:
         self.applied_settings = 0
         self.statement_ids: dict[int, int] = {}
         self.types_sent: dict[int, bytes] = {}
-        self.postponed: tuple[bytes, ...] = ()
+        self.deferred: tuple[bytes, ...] = ()
         self.closed = False
         self.variables: dict[bytes, bytes] = {}
         self.timeouts = Timeouts()
@@ -196,7 +196,7 @@ class BackendConnection:
 
         Args:
             settings: further commands, sent with it.
-            log_in: reads the rest of a log-in whose packets are queued, so that all goes at once.
+            log_in: reads the rest of a login whose packets are queued, so that all goes at once.
             identity: what a pooled connection had before this login.
 
         Raises:
@@ -205,12 +205,12 @@ class BackendConnection:
             ConnectionLost: it is gone, or has another identity now.
         """
         self.profiles = False
-        self.postponed = ()
+        self.deferred = ()
         first = _QUERY + NO_ROWS if identity is None else identity_check(identity)
         commands = (first, _QUERY + setup_statement(self.version, read_only=not self.leader), *settings)
         try:
             results = await self.run_all(
-                commands if self.tells_each_option else (*commands, *_ASK_AT_FIRST), log_in=log_in
+                commands if self.reports_each_option else (*commands, *_ASK_AT_FIRST), log_in=log_in
             )
         except ServerError as error:
             # Before an expired password is changed, MariaDB takes SET only.
@@ -220,7 +220,7 @@ class BackendConnection:
             if results[0]:
                 self.close()
                 raise ConnectionLost("a pooled connection has another account or other limits than a new one")
-            if not self.tells_each_option:
+            if not self.reports_each_option:
                 self.variables |= misreported_variables(results[len(commands)][0])
         self.statement_ids.clear()
         self.types_sent.clear()
@@ -240,9 +240,9 @@ class BackendConnection:
         return again
 
     @property
-    def tells_each_option(self) -> bool:
+    def reports_each_option(self) -> bool:
         """Whether what it tells of variables is all that has changed; else see `ask_misreported`."""
-        return TELLS_EACH_OPTION.is_in(self.version)
+        return REPORTS_EACH_OPTION.is_in(self.version)
 
     async def ask_misreported(self) -> tuple[dict[bytes, bytes], bytes | None, bytes | None]:
         """Learn what the server has perhaps told as a change of `autocommit`.
@@ -274,7 +274,7 @@ class BackendConnection:
 
         Raises: as `run`.
         """
-        if self.postponed:
+        if self.deferred:
             await self.run(())
         status = self.tracker.status
         [row] = await self.run((_QUERY + query,))
@@ -295,10 +295,10 @@ class BackendConnection:
         answers = await self.run_all(commands, definitions)
         return answers[-1] if answers else []
 
-    def take_postponed(self) -> bytes:
+    def take_deferred(self) -> bytes:
         """The packets of what was postponed, for whoever sends a command beside the stream."""
-        postponed, self.postponed = self.postponed, ()
-        return b"".join([packet(payload, 0) for payload in postponed])
+        deferred, self.deferred = self.deferred, ()
+        return b"".join([packet(payload, 0) for payload in deferred])
 
     async def run_all(
         self,
@@ -309,8 +309,8 @@ class BackendConnection:
     ) -> list[Rows]:
         """The same; the rows of each. For `log_in` see `setup`."""
         self.used = time.monotonic()
-        postponed, self.postponed = self.postponed, ()
-        queued = [*postponed, *commands]
+        deferred, self.deferred = self.deferred, ()
+        queued = [*deferred, *commands]
         if self.profiles:
             # A statement is listed if profiling was on from its beginning to its end.
             queued = [_NO_PROFILING, *queued, _PROFILING]
@@ -329,8 +329,8 @@ class BackendConnection:
             for payload in queued:
                 answers.append(await self._read_response(payload[0], definitions))
                 failure = failure or self.tracker.error
-                if failure is not None and len(answers) <= len(postponed):
-                    raise ConnectionLost(f"a statement that was to be carried out is not: {failure.message}")
+                if failure is not None and len(answers) <= len(deferred):
+                    raise ConnectionLost(f"a statement that was to be executed is not: {failure.message}")
         except (ConnectionLost, RemoteProtocolError) as error:
             await self.abort()
             raise ConnectionLost(f"MariaDB's connection broke: {error}") from error
@@ -339,7 +339,7 @@ class BackendConnection:
             raise
         if failure is not None:
             raise failure
-        return answers[len(postponed) + 1 : -1] if self.profiles else answers[len(postponed) :]
+        return answers[len(deferred) + 1 : -1] if self.profiles else answers[len(deferred) :]
 
     async def _read_response(self, command: int, definitions: list[Column] | None = None) -> Rows:
         tracker = self.tracker
@@ -358,7 +358,7 @@ class BackendConnection:
             seen = tracker.rows
             tracker.rows = False
             tracker.packet(payload)
-            if tracker.rows and tracker.columns and len(rows) < MOST_ROWS:
+            if tracker.rows and tracker.columns and len(rows) < MAX_ROWS:
                 rows.append(parse_text_row(payload, tracker.columns))
             tracker.rows = tracker.rows or seen
         self.note_changes()
@@ -378,7 +378,7 @@ class BackendConnection:
         told = self.tracker.changes.variables
         lasting = {name: value for name, value in told.items() if name not in passing}
         self.keep_variables(lasting)
-        if b"autocommit" in told and not self.tells_each_option:
+        if b"autocommit" in told and not self.reports_each_option:
             for name in CHECKS:
                 self.variables.pop(name.encode(), None)  # perhaps it was one of these
         return lasting

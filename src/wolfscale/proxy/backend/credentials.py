@@ -1,4 +1,4 @@
-"""What a log-in has left, to open the session's other connections with."""
+"""What a login has left, to open the session's other connections with."""
 
 import msgspec
 
@@ -9,7 +9,7 @@ class Credentials(msgspec.Struct, frozen=True, kw_only=True):
     """What opens another connection as the client's user.
 
     Attributes:
-        response: the client's answer at log-in, capabilities already reduced to what the proxy supports.
+        response: the client's answer at login, capabilities already reduced to what the proxy supports.
         sha1_password: SHA1(password); None for an account without one.
         proxy_header: tells the server the client's address.
         client_capabilities: those that hold between client and proxy.

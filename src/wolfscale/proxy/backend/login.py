@@ -1,4 +1,4 @@
-"""Log-ins of a session's further connections, with what its client has proved."""
+"""Logins of a session's further connections, with what its client has proved."""
 
 import contextlib
 import functools
@@ -21,14 +21,14 @@ from wolfscale.mysql.session_reset import expect_ok, queue_change_user, read_cha
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import RECEIVE_BYTES, BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
-from wolfscale.proxy.backend.pool import Spare
+from wolfscale.proxy.backend.pool import PooledConnection
 from wolfscale.proxy.backend.server_tls import begin_tls
 
 CLEAR_TEXT = frozenset({"dialog", "mysql_clear_password"})
 """Client plugins whose answer is the password itself, ended by a NUL byte."""
 
-_LAST_OF_LOG_IN = 0xFF
-"""The last collation that the log-in packet's one byte can name; COM_CHANGE_USER has two."""
+_LAST_OF_LOGIN = 0xFF
+"""The last collation that the login packet's one byte can name; COM_CHANGE_USER has two."""
 
 
 async def log_in(
@@ -52,7 +52,7 @@ async def log_in(
         sha1 = credentials.sha1_password
         answer = scramble(sha1, greeting.salt) if sha1 else b""
         encrypted = await begin_tls(packets, greeting, response) if credentials.tls else 0
-        is_named_later = response.collation > _LAST_OF_LOG_IN
+        is_named_later = response.collation > _LAST_OF_LOGIN
         answered = HandshakeResponse(
             capabilities=response.capabilities | encrypted,
             user=response.user,
@@ -78,7 +78,7 @@ async def log_in(
             leader=leader,
             server_version=greeting.server_version,
         )
-        await connection.setup(_of_log_in(response.capabilities) if is_named_later else ())
+        await connection.setup(_of_login(response.capabilities) if is_named_later else ())
     except BaseException:
         await packets.aclose_forcefully()
         raise
@@ -86,7 +86,7 @@ async def log_in(
 
 
 async def log_in_again(
-    spare: Spare, credentials: Credentials, *, database: bytes = b""
+    spare: PooledConnection, credentials: Credentials, *, database: bytes = b""
 ) -> tuple[BackendConnection, bytes]:
     """Log in on a pooled connection.
 
@@ -119,7 +119,7 @@ async def log_in_again(
         if database:
             # Not with COM_CHANGE_USER, after whose failure the server sleeps for a second.
             packets.queue(bytes((Command.INIT_DB,)) + database, sequence=0)
-        settings = _of_log_in(credentials.response.capabilities)
+        settings = _of_login(credentials.response.capabilities)
         await again.setup(settings, log_in=read_login, identity=spare.identity)
     except BaseException:
         await packets.aclose_forcefully()
@@ -128,7 +128,7 @@ async def log_in_again(
 
 
 @functools.lru_cache(maxsize=16)
-def _of_log_in(capabilities: int) -> tuple[bytes, ...]:
+def _of_login(capabilities: int) -> tuple[bytes, ...]:
     """What a client's options have a server set when it logs in, but not at COM_CHANGE_USER."""
     options = (
         (Capability.IGNORE_SPACE, b"sql_mode=CONCAT(@@sql_mode,',IGNORE_SPACE')"),

@@ -18,24 +18,24 @@ from wolfscale.mysql.handshake import HandshakeResponse
 from wolfscale.mysql.proxy_protocol import client_address
 from wolfscale.mysql.session_reset import END_SESSION, parse_ended
 from wolfscale.net.streams import NonblockingStream
-from wolfscale.net.timers import sleep_a_beat
+from wolfscale.net.timers import sleep_aligned
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
 from wolfscale.proxy.cluster.processes import SPARE
 from wolfscale.proxy.cluster.view import View
 
-MOST = 64
+MAX_ENTRIES = 64
 """Of one worker."""
 LOCAL_SECONDS = 2.0
 """How long a connection is kept."""
-MOST_LOCAL = 16
+MAX_LOCAL = 16
 """From one address."""
 STEP_SECONDS = 1.0
 """Between two looks for those that nobody has taken."""
 RESET_SECONDS = 1.0
 
 
-class Spare(msgspec.Struct, frozen=True):
+class PooledConnection(msgspec.Struct, frozen=True):
     """A connection, and whose it was.
 
     Attributes:
@@ -53,12 +53,12 @@ class Spare(msgspec.Struct, frozen=True):
     def fits(self, response: HandshakeResponse) -> bool:
         """Tell whether a client has the same user name, and the options that no login can change."""
         last = self.credentials.response
-        # Whether a log-in names a schema: COM_CHANGE_USER has room for one in any case.
+        # Whether a login names a schema: COM_CHANGE_USER has room for one in any case.
         different = (last.capabilities ^ response.capabilities) & ~Capability.CONNECT_WITH_DB
         return last.user == response.user and not different
 
 
-class SpareConnections:
+class ConnectionPool:
     """Those of one worker.
 
     Attributes:
@@ -67,7 +67,7 @@ class SpareConnections:
 
     def __init__(self) -> None:
         self.taken = 0
-        self._spare: dict[bytes, deque[Spare]] = defaultdict(deque)
+        self._spare: dict[bytes, deque[PooledConnection]] = defaultdict(deque)
         self._count = 0
         self._runs = False
 
@@ -94,7 +94,7 @@ class SpareConnections:
         if ended is None or ended.is_restricted or not self._runs:
             return False
         until = time.monotonic() + LOCAL_SECONDS
-        self._spare[key].append(Spare(connection, credentials, ended.identity, until))
+        self._spare[key].append(PooledConnection(connection, credentials, ended.identity, until))
         self._count += 1
         return True
 
@@ -105,7 +105,7 @@ class SpareConnections:
         if not isinstance(connection.packets.stream, NonblockingStream) or credentials.tls:
             return False
         spares = self._spare.get(key, deque())
-        if self._count < MOST and len(spares) < MOST_LOCAL:
+        if self._count < MAX_ENTRIES and len(spares) < MAX_LOCAL:
             return True
         if not spares or spares[0].fits(credentials.response):
             return False
@@ -117,7 +117,9 @@ class SpareConnections:
         """Whether `take_local` may find one."""
         return bool(self._spare.get(_host(proxy_header)))
 
-    def take_local(self, proxy_header: bytes, response: HandshakeResponse, view: View) -> Spare | None:
+    def take_local(
+        self, proxy_header: bytes, response: HandshakeResponse, view: View
+    ) -> PooledConnection | None:
         """Take a connection to the server beside the node for a client that logs in; None: there is none."""
         key, leads = _host(proxy_header), view.is_leader and view.writable
         found, gone = None, []
@@ -163,7 +165,7 @@ class SpareConnections:
         self._runs = True
         try:
             while True:
-                await sleep_a_beat(STEP_SECONDS)
+                await sleep_aligned(STEP_SECONDS)
                 self._close_until(time.monotonic())
         finally:
             self._runs = False

@@ -70,7 +70,7 @@ class Refused(msgspec.Struct, frozen=True, kw_only=True, tag="refused"):
     message: str
 
 
-class LoginRefused(ConnectionLost):
+class RemoteLoginRefused(ConnectionLost):
     """The leader's node has relayed no command, so a statement behind the request has not run.
 
     Attributes:
@@ -134,7 +134,7 @@ async def finish_login(connection: BackendConnection, statement: bytes | None = 
         statement: a command to send first, whose response follows that of the login.
 
     Raises:
-        LoginRefused: the statement has not run.
+        RemoteLoginRefused: the statement has not run.
         ConnectionLost, RemoteProtocolError: the statement may have run.
     """
     try:
@@ -143,10 +143,10 @@ async def finish_login(connection: BackendConnection, statement: bytes | None = 
                 await connection.packets.command(statement)
             except ConnectionLost as error:
                 # MariaDB begins no command before it has the last byte.
-                raise LoginRefused(Refused(message=str(error))) from error
+                raise RemoteLoginRefused(Refused(message=str(error))) from error
         response = _decoded(_RESPONSES, await connection.packets.read())
         if isinstance(response, Refused):
-            raise LoginRefused(response)
+            raise RemoteLoginRefused(response)
     except BaseException:
         await connection.abort()
         raise

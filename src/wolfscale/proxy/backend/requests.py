@@ -53,18 +53,18 @@ class Request(Protocol):
 
 
 class CommandCutShort(ConnectionLost):
-    """The connection broke before it had the whole command, which was not carried out then."""
+    """The connection broke before it had the whole command, which was not executed then."""
 
 
-class NotCarriedOut(ProxyError):
-    """A command that only its client can send again was certainly not carried out (1213, 40001)."""
+class NotExecuted(ProxyError):
+    """A command that only its client can send again was certainly not executed (1213, 40001)."""
 
     def __init__(self, why: str, *, rolled_back: bool = False) -> None:
         also = ", and the transaction is rolled back" if rolled_back else ""
         super().__init__(
             Errno.LOCK_DEADLOCK,
             "40001",
-            f"{why} in the middle of the command, which was not carried out{also}: try it again",
+            f"{why} in the middle of the command, which was not executed{also}: try it again",
         )
 
 

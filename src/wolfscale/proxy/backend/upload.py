@@ -15,13 +15,13 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.backend.response import ClientGone
 from wolfscale.proxy.errors import ProxyError
-from wolfscale.proxy.sql.scanner import Condenser
+from wolfscale.proxy.sql.scanner import LongStatementScanner
 
 HEAD_BYTES = 1 << 20
 """The beginning that is kept. A shorter command is read whole."""
 MAX_COMMAND_BYTES = 64 << 20
 """A command that cannot be judged by its beginning stands in memory, up to this length."""
-LONGEST_COMMAND_BYTES = DEFAULT_MAX_PAYLOAD_BYTES
+MAX_UPLOAD_BYTES = DEFAULT_MAX_PAYLOAD_BYTES
 """No server takes more; a client that sends on is not read from any longer."""
 CHUNK_BYTES = 1 << 16
 
@@ -34,7 +34,7 @@ class SeveralStatements(ProxyError):
             Errno.NOT_SUPPORTED_YET,
             "42000",
             "A command of 16 MiB or more may hold one statement only, and no executable comment: nothing of "
-            "it was carried out, and the session ends; connect again, and send its statements one by one",
+            "it was executed, and the session ends; connect again, and send its statements one by one",
             fatal=True,
         )
 
@@ -126,7 +126,9 @@ class Upload:
         while await self._next():
             pass
 
-    async def send(self, connection: BackendConnection, head: bytes, scan: Condenser | None = None) -> bool:
+    async def send(
+        self, connection: BackendConnection, head: bytes, scan: LongStatementScanner | None = None
+    ) -> bool:
         """Pass it on.
 
         Args:
@@ -154,7 +156,7 @@ class Upload:
             await connection.abort()
             raise
 
-    async def _send(self, sender: "_Sender", held: bytes, scan: Condenser | None) -> None:
+    async def _send(self, sender: "_Sender", held: bytes, scan: LongStatementScanner | None) -> None:
         number = 0
         while True:
             # Every packet but the last is full, so its length is known before what follows is.
@@ -175,7 +177,7 @@ class Upload:
             if self._more:
                 await self._begin_packet()
 
-    async def _scanned(self, most: int, scan: Condenser | None) -> bytes:
+    async def _scanned(self, most: int, scan: LongStatementScanner | None) -> bytes:
         chunk = await self._chunk(most)
         if scan is not None:
             scan.feed(chunk.decode("latin-1"))
@@ -198,7 +200,7 @@ class Upload:
             raise ClientGone from error
         self._more = self._left == MAX_PACKET_PAYLOAD
         self._announced += self._left
-        if self._announced > LONGEST_COMMAND_BYTES:
+        if self._announced > MAX_UPLOAD_BYTES:
             self._left, self._more = 0, False
             raise EndlessCommand
 
@@ -219,7 +221,7 @@ class LongRequest:
     whole = False
     once = True
 
-    def __init__(self, request: Request, upload: Upload, scan: Condenser | None = None) -> None:
+    def __init__(self, request: Request, upload: Upload, scan: LongStatementScanner | None = None) -> None:
         """Put a request before the rest of an upload.
 
         Args:

@@ -1,8 +1,8 @@
-"""MariaDB's accounts as a proxy must know them: who logs in by what, and what a log-in has proved.
+"""MariaDB's accounts as a proxy must know them: who logs in by what, and what a login has proved.
 
-A proxy is not asked by MariaDB, it asks: after a log-in that the server accepted, whether the client itself
+A proxy is not asked by MariaDB, it asks: after a login that the server accepted, whether the client itself
 has proved anything. On the server's unix socket, where the proxy sits, the plugin `unix_socket` would take
-*the proxy's* operating system user for the client's; so a log-in through an account that has such a method
+*the proxy's* operating system user for the client's; so a login through an account that has such a method
 counts only with a proof that the proxy can check. Pure.
 """
 
@@ -65,14 +65,14 @@ class Account:
 
 
 @dataclass(slots=True)
-class Proof:
+class AuthResponse:
     """The last challenge and what the client answered to it.
 
     Attributes:
         salt: the challenge.
         answer: what the client said to it.
         plugin: the *client's* plugin that said it.
-        answers: how many times the client was asked, the log-in packet's answer not counted.
+        answers: how many times the client was asked, the login packet's answer not counted.
     """
 
     salt: bytes
@@ -81,8 +81,8 @@ class Proof:
     answers: int = 0
 
 
-class Proven(msgspec.Struct, frozen=True):
-    """What is certain after a log-in.
+class Authenticated(msgspec.Struct, frozen=True):
+    """What is certain after a login.
 
     Attributes:
         sha1_password: SHA1(password), where it is known.
@@ -101,7 +101,7 @@ class Proven(msgspec.Struct, frozen=True):
 def parse_accounts(rows: Iterable[Mapping[str, Any]]) -> tuple[Account, ...]:
     """Accounts from rows of mysql.global_priv: `user`, `host`, and `priv` as JSON text.
 
-    What is no JSON object is left out: MariaDB takes no log-in there either.
+    What is no JSON object is left out: MariaDB takes no login there either.
     """
     found = []
     for row in rows:
@@ -141,30 +141,30 @@ def matched(accounts: Sequence[Account], current_user: str) -> tuple[Account, ..
     return tuple(item for item in accounts if item.user == user and item.host == host)
 
 
-def proven(accounts: Sequence[Account], proof: Proof) -> Proven | None:
+def proven(accounts: Sequence[Account], proof: AuthResponse) -> Authenticated | None:
     """What the client's last answer proves against what is stored; None: nothing that can be checked here."""
     if proof.plugin == NATIVE_PASSWORD:
         for stored in _stored(accounts, NATIVE_PASSWORD):
             if not proof.answer:
                 if not stored:
-                    return Proven(None, reopens=True)
+                    return Authenticated(None, reopens=True)
                 continue
             double = parse_stored_hash(stored)
             if double is not None:
                 sha1 = proof_from_answer(proof.answer, proof.salt, double)
                 if sha1 is not None:
-                    return Proven(sha1, reopens=True, password_hash=double)
+                    return Authenticated(sha1, reopens=True, password_hash=double)
     elif proof.plugin == CLIENT_ED25519:
         for stored in _stored(accounts, ED25519):
             key = _decoded(stored)
             if is_signed(key, proof.salt[:_CHALLENGE_BYTES], proof.answer):
-                return Proven(None, reopens=False, password_hash=key)
+                return Authenticated(None, reopens=False, password_hash=key)
     elif proof.plugin == PARSEC:
         for stored in _stored(accounts, PARSEC):
             salted, key = _parsec_key(stored)
             own, signature = proof.answer[:_CHALLENGE_BYTES], proof.answer[_CHALLENGE_BYTES:]
             if is_signed(key, proof.salt[:_CHALLENGE_BYTES] + own, signature):
-                return Proven(None, reopens=False, password_hash=salted + key)
+                return Authenticated(None, reopens=False, password_hash=salted + key)
     return None
 
 

@@ -114,7 +114,7 @@ class Caller(PendingCalls[ControlReply]):
 
         Raises:
             ControlLost: the other end is gone, did not answer in time, or answered with an error. A
-                checkpoint; a request that is cancelled may still be carried out.
+                checkpoint; a request that is cancelled may still be executed.
         """
         if self._closed:
             raise ControlLost(f"the {self._other} is gone")

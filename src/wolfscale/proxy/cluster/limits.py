@@ -11,14 +11,14 @@ DRAIN_SECONDS = 5.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Bounds:
+class SessionLimits:
     """How long a session waits, and how old what it reads may be.
 
     Attributes:
         leader_seconds: for a writable leader, before a statement is refused.
         replica_seconds: for the local MariaDB to apply what a read must see, before the leader answers it.
         open_seconds: for a connection to open and log in.
-        log_in_seconds: for the client to log in.
+        login_seconds: for the client to log in.
         apply_seconds: for the local MariaDB to go on applying, before a read-only transaction that stands in
             its way is rolled back.
         fence_seconds: after a change of term, for the old leader's answer to a statement in flight.
@@ -31,7 +31,7 @@ class Bounds:
     leader_seconds: float = 30.0
     replica_seconds: float = 5.0
     open_seconds: float = 10.0
-    log_in_seconds: float = 20.0
+    login_seconds: float = 20.0
     apply_seconds: float = 3.0
     fence_seconds: float = 0.2
     outcome_seconds: float = 5.0

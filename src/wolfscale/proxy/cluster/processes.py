@@ -16,7 +16,7 @@ COLUMNS = (
 """Those of the table in its order, but for INFO_BINARY, which is INFO again."""
 NEWER_COLUMNS = {"SENT_ROWS": 110300, "TMP_SPACE_USED": 110500}
 """Those that older servers than these do not have."""
-LONGEST_TEXT = 1 << 16
+MAX_TEXT = 1 << 16
 """Characters of one statement."""
 ALL_TEXTS = 1 << 20
 """Characters of all statements of a list; beyond that each is cut to what SHOW PROCESSLIST shows."""
@@ -129,6 +129,6 @@ def _shortened(rows: list[Row]) -> list[Row]:
     for row in rows:
         text = row[_INFO]
         if text is not None:
-            row[_INFO] = text = text[: LONGEST_TEXT if left > 0 else SHORT_TEXT]
+            row[_INFO] = text = text[: MAX_TEXT if left > 0 else SHORT_TEXT]
             left -= len(text)
     return rows

@@ -17,7 +17,7 @@ STANDING_SECONDS = 0.05
 """After its statement; and from its beginning once it has served `FEW_STATEMENTS`. Then the leader may have
 the next statement wait for followers that are behind."""
 FEW_STATEMENTS = 12
-LONGEST_SECONDS = 0.5
+MAX_SECONDS = 0.5
 """From its beginning, however few it has served."""
 
 Ask = Callable[..., Awaitable[object]]
@@ -67,7 +67,7 @@ class StandingMarks:
         if mark is not None and finished:
             now = trio.current_time()
             mark.served += 1
-            if now < mark.began + (LONGEST_SECONDS if mark.served < FEW_STATEMENTS else STANDING_SECONDS):
+            if now < mark.began + (MAX_SECONDS if mark.served < FEW_STATEMENTS else STANDING_SECONDS):
                 mark.until = now + STANDING_SECONDS
                 self._changes.notify()
                 return

@@ -78,7 +78,7 @@ class Views:
             often how far it is.
         missed_sequence: a GTID sequence that a read has waited for in vain, and that this node's MariaDB had
             not applied when that ended; 0: none has.
-        missed_at_log_in: the same of a log-in.
+        missed_at_login: the same of a login.
     """
 
     __slots__ = (
@@ -86,7 +86,7 @@ class Views:
         "_leader_changes",
         "changes",
         "current",
-        "missed_at_log_in",
+        "missed_at_login",
         "missed_sequence",
         "on_waits_for_server",
         "place",
@@ -104,7 +104,7 @@ class Views:
         self.changes = Changes()
         self.place = 0
         self.missed_sequence = 0
-        self.missed_at_log_in = 0
+        self.missed_at_login = 0
         self.on_waits_for_server: Callable[[], None] = lambda: None
         self._comes_with_views = progress is None
         self._leader_changes = Changes()

@@ -16,26 +16,26 @@ from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.connection import ROLLBACK, BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
 from wolfscale.proxy.backend.login import log_in
-from wolfscale.proxy.backend.pool import SpareConnections
+from wolfscale.proxy.backend.pool import ConnectionPool
 from wolfscale.proxy.cluster.backends import Backends
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.errors import (
     ConnectionKilled,
     LeaderFull,
-    LogInNotRepeatable,
+    LoginNotRepeatable,
     NoLeader,
     ProxyError,
     SessionLost,
     TransactionLost,
 )
 from wolfscale.proxy.execution.leader_opening import LeaderOpening
-from wolfscale.proxy.execution.settings_replay import tell_settings
+from wolfscale.proxy.execution.settings_replay import replay_settings
 from wolfscale.proxy.execution.waits import RECEIVING, LeaderWait, Waits
 from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 from wolfscale.proxy.statistics import Statistics
 
-LOG_IN_REFUSED = frozenset(
+LOGIN_REFUSED = frozenset(
     {
         Errno.DBACCESS_DENIED_ERROR,
         Errno.ACCESS_DENIED_ERROR,
@@ -82,9 +82,9 @@ class Connections:
         credentials: Credentials,
         journal: SettingsJournal,
         facts: RoutingFacts,
-        bounds: Bounds,
+        limits: SessionLimits,
         statistics: Statistics,
-        spare_connections: SpareConnections,
+        pool: ConnectionPool,
     ) -> None:
         self.reader = None if first.leader else first
         self.writer = first if first.leader else None
@@ -99,9 +99,9 @@ class Connections:
         self._refused_locally = False
         self._journal = journal
         self._facts = facts
-        self._bounds = bounds
+        self._limits = limits
         self._statistics = statistics
-        self._opening = LeaderOpening(backends, journal, facts, bounds, spare_connections)
+        self._opening = LeaderOpening(backends, journal, facts, limits, pool)
 
     @property
     def any(self) -> BackendConnection | None:
@@ -171,7 +171,7 @@ class Connections:
     async def _open_local(self) -> BackendConnection | None:
         """Open the local connection, where there are several servers to choose from at one that answers."""
         backends = self.backends
-        until = trio.current_time() + self._bounds.open_seconds
+        until = trio.current_time() + self._limits.open_seconds
         while (view := backends.views.current).database_ready:
             try:
                 with self.waits.interruptible("Connecting to the local server"), trio.fail_at(until):
@@ -182,7 +182,7 @@ class Connections:
                 self._statistics.local_failures += 1
                 if trio.current_time() < until and self.reject_reader():
                     continue
-                self._refused_locally = isinstance(error, ServerError) and error.errno in LOG_IN_REFUSED
+                self._refused_locally = isinstance(error, ServerError) and error.errno in LOGIN_REFUSED
                 return None
         return None
 
@@ -202,7 +202,7 @@ class Connections:
             LeaderFull: its MariaDB had no room for another connection all the time.
             TransactionLost: the leader changed under an open transaction.
             SessionLost: it took with it what cannot be restored.
-            LogInNotRepeatable: only the client could open another connection.
+            LoginNotRepeatable: only the client could open another connection.
             ServerError: the new leader refuses the session's user or settings.
         """
         self.check_alive()
@@ -218,12 +218,12 @@ class Connections:
             # It broke under a statement, whose client was told of that only.
             raise SessionLost(lost)
         if not self.credentials.reopens:
-            raise LogInNotRepeatable
+            raise LoginNotRepeatable
         try:
             with self.waits.interruptible("Waiting for a leader"):
                 return await self._open_leader(rollback=rollback, read=read, pipelined=pipelined)
         except ServerError as error:
-            if error.errno not in LOG_IN_REFUSED:
+            if error.errno not in LOGIN_REFUSED:
                 raise
             # The password was changed, perhaps by this very session, or the account: as good as gone.
             message = f"{error.message}: the account has changed since this session logged in; connect again"
@@ -231,7 +231,7 @@ class Connections:
 
     async def wait_for_successor(self) -> None:
         """Wait until the present leader, which is about to hand over, takes no more statements."""
-        views, patience = self.backends.views, self._bounds.leader_seconds
+        views, patience = self.backends.views, self._limits.leader_seconds
         with self.waits.interruptible("Waiting for a leader"), trio.move_on_after(patience):
             await views.changes.wait_until(lambda: not views.current.ending)
 
@@ -239,7 +239,7 @@ class Connections:
         self, *, rollback: bool, read: LeaderWait | None, pipelined: bool
     ) -> BackendConnection:
         failure, full = "", False
-        until = trio.current_time() + self._bounds.leader_seconds if read is None else read.until
+        until = trio.current_time() + self._limits.leader_seconds if read is None else read.until
         with trio.move_on_at(until) as scope:
             while True:
                 if read is not None:
@@ -275,12 +275,12 @@ class Connections:
                         lambda views=views, term=view.term: views.current.term != term  # type: ignore[misc]
                     )
         if full:
-            raise LeaderFull(self._bounds.leader_seconds)
-        raise NoLeader(self._bounds.leader_seconds, failure, leads=self.backends.views.current.writable)
+            raise LeaderFull(self._limits.leader_seconds)
+        raise NoLeader(self._limits.leader_seconds, failure, leads=self.backends.views.current.writable)
 
     async def bring_up_to_date(self, connection: BackendConnection) -> None:
-        """Tell a connection what the session has set since it was last used, as `tell_settings` does."""
-        await tell_settings(connection, self._journal, self._facts)
+        """Tell a connection what the session has set since it was last used, as `replay_settings` does."""
+        await replay_settings(connection, self._journal, self._facts)
 
     async def _give_up_writer(self, *, rollback: bool) -> None:
         """The leader's connection is of an old term or broken: say what went with it."""

@@ -18,11 +18,11 @@ from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.state.facts import RoutingFacts
 
 _NOT_BEGUN = "42"
-"""How the states begin of errors that a statement gets before it is carried out: FOUND_ROWS() stands."""
+"""How the states begin of errors that a statement gets before it is executed: FOUND_ROWS() stands."""
 _ASK = select("FOUND_ROWS()", "ROW_COUNT()", "@@warning_count", "@@error_count")
 
 
-class EarlierAnswers:
+class Diagnostics:
     """Those of one session.
 
     Attributes:
@@ -48,7 +48,7 @@ class EarlierAnswers:
         Args:
             connection: its tracker has seen the answer.
             statement: what was answered.
-            prepares: it was not carried out.
+            prepares: it was not executed.
         """
         if statement.keeps_found_rows and connection is self.row_count is self.warnings:
             return  # one write after another

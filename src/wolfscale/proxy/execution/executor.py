@@ -24,11 +24,11 @@ from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.sql.set_statement import Scope
 from wolfscale.proxy.state.settings_journal import belongs_to_leader
 
-LOOK_SECONDS = 0.2
+POLL_SECONDS = 0.2
 """How often the servers are chosen among while they tell nothing: one that has failed may be chosen again."""
 RETRY_SECONDS = 1.0
 """A server that seemed to be able to answer, and was not, is tried again after this time."""
-MOST_SERVERS = 3
+MAX_SERVERS = 3
 """A read that has lost so many is the leader's: perhaps it is what ends them."""
 
 
@@ -76,7 +76,7 @@ class ReadAwaitingLeader:
         connections = self._connections
         served, retry_at = self._serves(), trio.current_time() + RETRY_SECONDS
         while not connections.backends.views.current.writable:
-            with trio.move_on_after(LOOK_SECONDS):
+            with trio.move_on_after(POLL_SECONDS):
                 await connections.backends.views.changes.wait()
             if await connections.reselect_reader():
                 served = False
@@ -93,7 +93,7 @@ class ReadAwaitingLeader:
             chosen.target is Target.LOCAL
             and chosen.wait is not Wait.APPLY
             and connections.may_read
-            and connections.failed_replicas - self._failed_before < MOST_SERVERS
+            and connections.failed_replicas - self._failed_before < MAX_SERVERS
         )
 
 
@@ -158,7 +158,7 @@ class Executor:
                 self._connections,
                 self._consistency,
                 partial(self._runner.route, statement),
-                self._runner.bounds.leader_seconds,
+                self._runner.limits.leader_seconds,
                 failed_before,
             )
             try:
@@ -166,7 +166,7 @@ class Executor:
             except ReplicaAvailable:
                 continue
             except NoLeader as error:
-                staleness, views = self._runner.bounds.staleness, self._runner.views
+                staleness, views = self._runner.limits.staleness, self._runner.views
                 if staleness.is_exceeded(views.progress.applied_sequence):
                     raise DataTooOld(staleness.max_seconds) from error
                 raise

@@ -8,7 +8,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.consistency import SessionConsistency, sequence_of
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.routing import Wait
@@ -20,12 +20,16 @@ class Freshness:
     """Holds one session's reads back until the server for them is as far as they need it."""
 
     def __init__(
-        self, connections: Connections, backends: Backends, consistency: SessionConsistency, bounds: Bounds
+        self,
+        connections: Connections,
+        backends: Backends,
+        consistency: SessionConsistency,
+        limits: SessionLimits,
     ) -> None:
         self._connections = connections
         self._backends = backends
         self._consistency = consistency
-        self._bounds = bounds
+        self._limits = limits
 
     async def confirm(self) -> None:
         """Have a majority confirm what is committed now; the read must have seen all of it.
@@ -64,7 +68,7 @@ class Freshness:
 
         if not has_applied() and views.progress.applied_sequence >= views.missed_sequence:
             waiting = self._connections.waits.interruptible("Waiting for the local server to catch up")
-            with waiting, trio.move_on_after(self._bounds.replica_seconds):
+            with waiting, trio.move_on_after(self._limits.replica_seconds):
                 await views.wait_applied(lambda: has_applied() or not views.current.database_ready)
             if not has_applied():
                 committed = views.progress.committed_sequence
@@ -80,7 +84,7 @@ class Freshness:
         if writer is not None and not writer.closed and writer.term == self._backends.views.current.term:
             # A leader that hangs is not waited for: its connection is given up with the question.
             with (
-                trio.move_on_after(self._bounds.replica_seconds),
+                trio.move_on_after(self._limits.replica_seconds),
                 contextlib.suppress(ConnectionLost, ServerError),
             ):
                 position = await writer.value("@@GLOBAL.gtid_binlog_pos") or b""
@@ -88,6 +92,6 @@ class Freshness:
         if self._backends.views.current.elsewhere:
             # What the server showed that was read from before, only a majority knows for sure.
             waiting = self._connections.waits.interruptible(CONFIRMATION)
-            with waiting, trio.move_on_after(self._bounds.replica_seconds), contextlib.suppress(ControlLost):
+            with waiting, trio.move_on_after(self._limits.replica_seconds), contextlib.suppress(ControlLost):
                 return await self._backends.node.read_position()
         return self._backends.views.progress.committed_sequence

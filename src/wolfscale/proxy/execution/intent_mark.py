@@ -11,7 +11,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.cluster.backends import Backends
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.state.facts import RoutingFacts
@@ -34,13 +34,13 @@ class IntentMark:
         backends: Backends,
         journal: SettingsJournal,
         facts: RoutingFacts,
-        bounds: Bounds,
+        limits: SessionLimits,
     ) -> None:
         self._connections = connections
         self._backends = backends
         self._journal = journal
         self._facts = facts
-        self._bounds = bounds
+        self._limits = limits
 
     @asynccontextmanager
     async def around(self, writer: BackendConnection, request: Request) -> AsyncIterator[None]:
@@ -65,7 +65,7 @@ class IntentMark:
             # A node that is gone needs no telling: its workers' marks stay.
             with (
                 trio.CancelScope(shield=True),
-                trio.move_on_after(self._bounds.open_seconds),
+                trio.move_on_after(self._limits.open_seconds),
                 contextlib.suppress(ControlLost),
             ):
                 ended = finished or request.cut_short

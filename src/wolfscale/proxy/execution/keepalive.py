@@ -15,12 +15,12 @@ from wolfscale.proxy.execution.connections import Connections
 
 KEPT_PART = 0.4
 """Of the time after which a server would end a connection: when it is told of the session."""
-LONGEST_SECONDS = 3600.0
+MAX_SECONDS = 3600.0
 
 _Result = TypeVar("_Result")
 
 
-class Keeping:
+class Keepalive:
     """Keeps the connections of one session."""
 
     def __init__(self, connections: Connections) -> None:
@@ -45,7 +45,7 @@ class Keeping:
     def due(self, now: float) -> float:
         """When a server is to be told next, by the monotonic clock."""
         times = [connection.used + _longest_silence(connection) for connection in self._kept()]
-        return min(times, default=now + LONGEST_SECONDS)
+        return min(times, default=now + MAX_SECONDS)
 
     def _kept(self) -> Iterator[BackendConnection]:
         for connection in (self._connections.writer, self._connections.reader):

@@ -11,13 +11,18 @@ from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
 from wolfscale.proxy.backend.login import log_in
-from wolfscale.proxy.backend.pool import SpareConnections
-from wolfscale.proxy.backend.remote_login import LoginRefused, finish_login, login_request, pending_connection
+from wolfscale.proxy.backend.pool import ConnectionPool
+from wolfscale.proxy.backend.remote_login import (
+    RemoteLoginRefused,
+    finish_login,
+    login_request,
+    pending_connection,
+)
 from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.cluster.backends import Backends
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View
-from wolfscale.proxy.execution.settings_replay import tell_settings
+from wolfscale.proxy.execution.settings_replay import replay_settings
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
@@ -45,16 +50,16 @@ class LeaderOpening:
         backends: Backends,
         journal: SettingsJournal,
         facts: RoutingFacts,
-        bounds: Bounds,
-        spare_connections: SpareConnections,
+        limits: SessionLimits,
+        pool: ConnectionPool,
     ) -> None:
         self.last_insert_id = 0
         self.given_insert_id = 0
         self._backends = backends
         self._journal = journal
         self._facts = facts
-        self._bounds = bounds
-        self._spare_connections = spare_connections
+        self._limits = limits
+        self._pool = pool
         self._scope: trio.CancelScope | None = None
         """Of the attempt that is under way."""
 
@@ -69,7 +74,7 @@ class LeaderOpening:
         return (
             (not connection.leader or self._backends.views.current.is_leader)
             and self._is_free(connection, credentials)
-            and await self._spare_connections.keep(connection, credentials)
+            and await self._pool.keep(connection, credentials)
         )
 
     def _is_free(self, connection: BackendConnection, credentials: Credentials) -> bool:
@@ -119,7 +124,7 @@ class LeaderOpening:
     async def _open(
         self, view: View, credentials: Credentials, settings: list[bytes] | None
     ) -> BackendConnection:
-        with trio.fail_after(self._bounds.open_seconds) as self._scope:
+        with trio.fail_after(self._limits.open_seconds) as self._scope:
             if view.is_leader:
                 stream = await self._backends.open_local(credentials.proxy_header)
                 writer = await log_in(stream, credentials, leader=True, term=view.term)
@@ -137,7 +142,7 @@ class LeaderOpening:
             if self.given_insert_id:
                 await writer.run((b"%cSET insert_id=%d" % (Command.QUERY, self.given_insert_id),))
             if begins := self._facts.begin_to_repeat or self._facts.next_transaction:
-                await tell_settings(writer, self._journal, self._facts)
+                await replay_settings(writer, self._journal, self._facts)
                 await writer.run(begins)
         except BaseException:
             await writer.abort()
@@ -154,14 +159,14 @@ class LeaderOpening:
         request = login_request(credentials, view.term, settings)
         requested = await self._backends.request_login(request, pipelined=settings is not None)
         stream = requested or await self._backends.open_leader(credentials.proxy_header)
-        bound.deadline = trio.current_time() + self._bounds.open_seconds
+        bound.deadline = trio.current_time() + self._limits.open_seconds
         if requested is None:
             return await log_in(stream, credentials, leader=True, term=view.term)
         writer = pending_connection(stream, credentials, view.term)
         if settings is None:
             try:
                 await finish_login(writer)
-            except LoginRefused as refused:
+            except RemoteLoginRefused as refused:
                 raise refused.error or refused from None
         return writer
 

@@ -17,21 +17,21 @@ from wolfscale.mysql.literals import literal
 from wolfscale.mysql.own_queries import select
 from wolfscale.mysql.results import Ok, build_ok
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.proxy.backend.connection import MOST_ROWS, BackendConnection
+from wolfscale.proxy.backend.connection import MAX_ROWS, BackendConnection
 from wolfscale.proxy.backend.requests import CommandCutShort
 from wolfscale.proxy.backend.response import ClientGone
 from wolfscale.proxy.backend.tracked_variables import CHANGES_OF_COMMITS
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.consistency import sequence_of
-from wolfscale.proxy.cluster.limits import Bounds
-from wolfscale.proxy.errors import AnswerLost, ControlLost, ProxyError, TransactionLost
+from wolfscale.proxy.cluster.limits import SessionLimits
+from wolfscale.proxy.errors import ControlLost, ProxyError, ResponseLost, TransactionLost
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.outcomes import Outcomes
 from wolfscale.proxy.rules.logged_responses import (
     Column,
     Definition,
     gives_number,
-    logged_answer,
+    logged_response,
     needs_definition,
     own_changes,
 )
@@ -42,7 +42,7 @@ from wolfscale.proxy.state.tracking import SettingsTracker
 _QUERY = bytes((Command.QUERY,))
 
 
-class LostAnswers:
+class LostResponses:
     """Finds out for one session what became of a statement, and answers its client."""
 
     def __init__(
@@ -54,7 +54,7 @@ class LostAnswers:
         backends: Backends,
         settings: SettingsTracker,
         outcomes: Outcomes,
-        bounds: Bounds,
+        limits: SessionLimits,
     ) -> None:
         self._client = client
         self._capabilities = client_capabilities
@@ -62,7 +62,7 @@ class LostAnswers:
         self._backends = backends
         self._settings = settings
         self._outcomes = outcomes
-        self._bounds = bounds
+        self._limits = limits
 
     async def answer(
         self, writer: BackendConnection, statement: Statement, sql: bytes, error: Exception
@@ -70,7 +70,7 @@ class LostAnswers:
         """The leader's connection broke before it answered a statement: tell the client what became of it.
 
         Returns:
-            Whether the client has its answer; if not, nothing was carried out, and it can run again.
+            Whether the client has its answer; if not, nothing was executed, and it can run again.
 
         Raises:
             ProxyError: the client is to be told that a transaction is lost, or that nobody knows.
@@ -104,7 +104,7 @@ class LostAnswers:
             if changes:
                 ok = await self._answer_of(sql, group)
         if ok is None:
-            raise AnswerLost from error
+            raise ResponseLost from error
         ok = replace(ok, status=self._settings.status)
         writer.tracker.affected_rows = ok.affected_rows  # for ROW_COUNT()
         try:
@@ -146,11 +146,11 @@ class LostAnswers:
         Then perhaps only this connection was lost, and what ran on it may commit at any time.
         """
         views = self._backends.views
-        with trio.move_on_after(self._bounds.outcome_seconds), views.unless_cut_off():
+        with trio.move_on_after(self._limits.outcome_seconds), views.unless_cut_off():
             await views.changes.wait_until(lambda: views.current.term != term or not views.current.writable)
         if views.current.term == term and views.current.writable:
             return False
-        with trio.move_on_after(self._bounds.leader_seconds), views.unless_cut_off():
+        with trio.move_on_after(self._limits.leader_seconds), views.unless_cut_off():
             await views.changes.wait_until(lambda: views.current.term != term or views.current.writable)
         return views.current.term != term
 
@@ -174,7 +174,7 @@ class LostAnswers:
         definition = None
         if needs_definition(tokens, counts_matches=counts_matches):
             definition = await self._definition_of(changes[0])
-        answer = logged_answer(tokens, changes, definition, counts_matches=counts_matches)
+        answer = logged_response(tokens, changes, definition, counts_matches=counts_matches)
         if answer is not None and answer.last_insert_id and definition is not None:
             await self._keep_insert_id(answer.last_insert_id, tokens, definition)
         return answer
@@ -187,13 +187,13 @@ class LostAnswers:
         columns = select(
             *("COLUMN_NAME", "COLUMN_TYPE", "EXTRA LIKE '%auto_increment%'"),
             rest=f"FROM information_schema.COLUMNS WHERE {where} ORDER BY ORDINAL_POSITION",
-            limit=MOST_ROWS,
+            limit=MAX_ROWS,
             reads_tables=True,
         )
         keys = select(
             *("INDEX_NAME", "COLUMN_NAME"),
             rest=f"FROM information_schema.STATISTICS WHERE {where} AND NOT NON_UNIQUE",
-            limit=MOST_ROWS,
+            limit=MAX_ROWS,
             reads_tables=True,
         )
         try:
@@ -218,7 +218,7 @@ class LostAnswers:
 
 
 class _NotTold(Exception):
-    """Nobody can tell whether the statement was carried out."""
+    """Nobody can tell whether the statement was executed."""
 
 
 def _name(value: bytes | None) -> str:

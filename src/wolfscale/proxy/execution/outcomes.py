@@ -14,7 +14,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.connection import BackendConnection
-from wolfscale.proxy.backend.requests import CommandCutShort, NotCarriedOut
+from wolfscale.proxy.backend.requests import CommandCutShort, NotExecuted
 from wolfscale.proxy.backend.response import PartlySent
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.consistency import SessionConsistency, sequence_of
@@ -22,8 +22,8 @@ from wolfscale.proxy.consequences import Consequences, consequences, is_committe
 from wolfscale.proxy.errors import (
     ControlLost,
     CutInTwo,
+    DiagnosticsLost,
     DivergingProgram,
-    EarlierAnswersLost,
     OutcomeUnknown,
     ProxyError,
     TransactionLost,
@@ -339,7 +339,7 @@ class Outcomes:
         await self._connections.drop_writer()
         if isinstance(error, CommandCutShort):
             self._statistics.transactions_lost += in_transaction
-            raise NotCarriedOut("The cluster's leader was lost", rolled_back=in_transaction) from error
+            raise NotExecuted("The cluster's leader was lost", rolled_back=in_transaction) from error
         if in_transaction and not statement.may_commit:
             # Rolled back with its connection. Only a COMMIT, or what commits by itself, may have been done.
             self._statistics.transactions_lost += 1
@@ -350,7 +350,7 @@ class Outcomes:
                 "try it again",
             ) from error
         if statement.kind is Kind.DIAGNOSTICS:
-            raise EarlierAnswersLost
+            raise DiagnosticsLost
         self._statistics.outcomes_unknown += 1
         raise OutcomeUnknown(
             "The connection to the cluster's leader broke before it answered: whether the statement was "

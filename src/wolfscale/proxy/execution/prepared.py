@@ -36,7 +36,7 @@ from wolfscale.proxy.execution.prepared_requests import (
 )
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.rules.diagnostics import Asked
-from wolfscale.proxy.rules.long_statements import condensed
+from wolfscale.proxy.rules.long_statements import shortened
 from wolfscale.proxy.rules.statement import Kind, Statement
 
 MAX_STATEMENTS = 16_382
@@ -218,7 +218,7 @@ class PreparedStatements:
         sql, handle = prepared.sql, prepared.handle
         await runner.earlier.gather(statement)
         if runner.user_variable_reads.is_active:
-            short = await condensed(sql, runner.settings.mode, runner.settings.character_set)
+            short = await shortened(sql, runner.settings.mode, runner.settings.character_set)
             counted = await runner.user_variable_reads.before(sql, short)
             # Parts of parameters belong to the statement as it was prepared before.
             prepared.sql = counted if long_data is None else sql

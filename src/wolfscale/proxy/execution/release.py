@@ -10,7 +10,7 @@ import contextlib
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.own_queries import select
-from wolfscale.proxy.backend.connection import MOST_ROWS, BackendConnection
+from wolfscale.proxy.backend.connection import MAX_ROWS, BackendConnection
 from wolfscale.proxy.backend.tracked_variables import is_tracked
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.runner import Runner
@@ -27,7 +27,7 @@ _ASK_CHANGED_VARIABLES = _QUERY + select(
     "VARIABLE_NAME",
     rest="FROM information_schema.SYSTEM_VARIABLES "
     "WHERE VARIABLE_SCOPE='SESSION' AND NOT SESSION_VALUE<=>GLOBAL_VALUE",
-    limit=MOST_ROWS,
+    limit=MAX_ROWS,
     reads_tables=True,
 )
 _CLEAR_WARNINGS = _QUERY + select("1", rest="FROM information_schema.ENGINES", limit=0, reads_tables=True)

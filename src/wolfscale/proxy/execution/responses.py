@@ -7,13 +7,13 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import BackendConnection
-from wolfscale.proxy.backend.requests import NotCarriedOut, Request
+from wolfscale.proxy.backend.requests import NotExecuted, Request
 from wolfscale.proxy.backend.response import ClientGone, Rewriter, without_error, without_tracking
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.consequences import Consequences, Decline
 from wolfscale.proxy.errors import PasswordExpired, TransactionLost
 from wolfscale.proxy.execution.connections import Connections, Phase
-from wolfscale.proxy.execution.diagnostics import EarlierAnswers
+from wolfscale.proxy.execution.diagnostics import Diagnostics
 from wolfscale.proxy.execution.outcomes import Outcomes
 from wolfscale.proxy.rules.statement import Effect, Statement
 from wolfscale.proxy.state.facts import RoutingFacts
@@ -22,7 +22,7 @@ from wolfscale.proxy.state.tracking import SettingsTracker
 from wolfscale.proxy.statistics import Statistics
 
 
-class Answers:
+class Responses:
     """Those of one session.
 
     Attributes:
@@ -40,7 +40,7 @@ class Answers:
         facts: RoutingFacts,
         settings: SettingsTracker,
         outcomes: Outcomes,
-        earlier: EarlierAnswers,
+        earlier: Diagnostics,
         statistics: Statistics,
     ) -> None:
         self.misjudged: Statement | None = None
@@ -131,7 +131,7 @@ class Answers:
         """Whether another server is to run what ended with an error, of which the client knows nothing yet.
 
         Raises:
-            NotCarriedOut: another could, but only the client can send the command again.
+            NotExecuted: another could, but only the client can send the command again.
             TransactionLost: it was part of a transaction that is lost.
             ProxyError: see `Outcomes.check_nothing_committed`.
         """
@@ -146,7 +146,7 @@ class Answers:
                 self._statistics.misjudged_reads += 1
                 self.misjudged = statement
             if once:
-                raise NotCarriedOut("The cluster's leader is giving up its role") from error
+                raise NotExecuted("The cluster's leader is giving up its role") from error
             return True
         if self._facts.in_transaction and decline is Decline.DEMOTED:
             await self._outcomes.check_nothing_committed(connection, statement, error)

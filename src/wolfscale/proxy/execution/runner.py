@@ -18,24 +18,24 @@ from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerEr
 from wolfscale.mysql.prepared_commands import opens_cursor
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import BackendConnection
-from wolfscale.proxy.backend.remote_login import LoginRefused, finish_login
-from wolfscale.proxy.backend.requests import CommandCutShort, NotCarriedOut, Request, TextRequest
+from wolfscale.proxy.backend.remote_login import RemoteLoginRefused, finish_login
+from wolfscale.proxy.backend.requests import CommandCutShort, NotExecuted, Request, TextRequest
 from wolfscale.proxy.backend.response import PartlySent, Rewriter, relay_response
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.consistency import SessionConsistency
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy.errors import NoLeader, RefusedStatement
 from wolfscale.proxy.execution.connections import Connections
-from wolfscale.proxy.execution.diagnostics import EarlierAnswers
+from wolfscale.proxy.execution.diagnostics import Diagnostics
 from wolfscale.proxy.execution.freshness import Freshness
 from wolfscale.proxy.execution.intent_mark import IntentMark, LeaderReplaced
-from wolfscale.proxy.execution.keepalive import Keeping
+from wolfscale.proxy.execution.keepalive import Keepalive
 from wolfscale.proxy.execution.leader_opening import LOGGING_IN, may_follow_login
-from wolfscale.proxy.execution.lost_responses import LostAnswers
+from wolfscale.proxy.execution.lost_responses import LostResponses
 from wolfscale.proxy.execution.outcomes import Outcomes
-from wolfscale.proxy.execution.responses import Answers, is_sent_once
+from wolfscale.proxy.execution.responses import Responses, is_sent_once
 from wolfscale.proxy.execution.second_runs import may_write_twice, reading_only
 from wolfscale.proxy.execution.table_checks import TableChecks
 from wolfscale.proxy.execution.user_variable_reads import UserVariableReads
@@ -70,7 +70,7 @@ class Runner:
         last: the connection that ran the last statement.
         runs_again: the next statement may have run already, on a leader that was lost.
         consistency: what its reads must have seen.
-        bounds: how long it waits, and how old what it reads may be.
+        limits: how long it waits, and how old what it reads may be.
     """
 
     def __init__(
@@ -82,18 +82,18 @@ class Runner:
         backends: Backends,
         journal: SettingsJournal,
         facts: RoutingFacts,
-        bounds: Bounds,
+        limits: SessionLimits,
         statistics: Statistics,
         acknowledged: Acknowledged | None = None,
     ) -> None:
         self.connections = connections
         self.journal = journal
         self.facts = facts
-        self.consistency = SessionConsistency(bounds.consistency, acknowledged)
+        self.consistency = SessionConsistency(limits.consistency, acknowledged)
         self._client = client
         self._client_capabilities = client_capabilities
         self._backends = backends
-        self.bounds = bounds
+        self.limits = limits
         self._statistics = statistics
         first = connections.writer or connections.reader
         assert first is not None
@@ -102,7 +102,7 @@ class Runner:
         self._rewrites = not client_capabilities & Capability.SESSION_TRACK
         self._deprecates_eof = bool(client_capabilities & Capability.DEPRECATE_EOF)
         self.settings = SettingsTracker(journal, facts, first)
-        self.earlier = EarlierAnswers(first, connections, facts)
+        self.earlier = Diagnostics(first, connections, facts)
         self.user_variable_reads = UserVariableReads(connections, journal, self.settings, self.earlier)
         self.settings.on_counts = self.earlier.note_counts
         self.outcomes = Outcomes(
@@ -126,17 +126,17 @@ class Runner:
     @cached_property
     def freshness(self) -> Freshness:
         """Holds local reads back until they see what they must."""
-        return Freshness(self.connections, self._backends, self.consistency, self.bounds)
+        return Freshness(self.connections, self._backends, self.consistency, self.limits)
 
     @cached_property
-    def keeping(self) -> Keeping:
+    def keepalive(self) -> Keepalive:
         """Has the session's servers hear of it."""
-        return Keeping(self.connections)
+        return Keepalive(self.connections)
 
     @cached_property
-    def answers(self) -> Answers:
+    def answers(self) -> Responses:
         """Draws the consequences from whole responses, and sends the client their ends."""
-        return Answers(
+        return Responses(
             client=self._client,
             client_capabilities=self._client_capabilities,
             connections=self.connections,
@@ -150,24 +150,24 @@ class Runner:
         )
 
     @cached_property
-    def lost_answers(self) -> LostAnswers:
+    def lost_responses(self) -> LostResponses:
         """Answers where the leader no longer can."""
-        return LostAnswers(
+        return LostResponses(
             client=self._client,
             client_capabilities=self._client_capabilities,
             connections=self.connections,
             backends=self._backends,
             settings=self.settings,
             outcomes=self.outcomes,
-            bounds=self.bounds,
+            limits=self.limits,
         )
 
     @cached_property
     def _intent_mark(self) -> IntentMark:
-        return IntentMark(self.connections, self._backends, self.journal, self.facts, self.bounds)
+        return IntentMark(self.connections, self._backends, self.journal, self.facts, self.limits)
 
     def begin_anew(self, *, was_reset: bool) -> None:
-        """The session has lost all that it had, but for its log-in and what a reset leaves."""
+        """The session has lost all that it had, but for its login and what a reset leaves."""
         self.user_variable_reads.clear()
         self.table_checks.clear()
         self.consistency.choose(None)
@@ -182,7 +182,7 @@ class Runner:
 
     def route(self, statement: Statement) -> Route:
         """Decide where a statement of this session runs now."""
-        return route(statement, self.facts, self.consistency, self._backends.views, self.bounds)
+        return route(statement, self.facts, self.consistency, self._backends.views, self.limits)
 
     async def run_locally(self, statement: Statement, request: Request, sql: bytes) -> bool:
         """Run a read on the local MariaDB; false when the leader has to."""
@@ -244,7 +244,7 @@ class Runner:
         if statement is self.answers.misjudged:
             # It writes after all, as by a function in a view: it must not run twice.
             statement = replace(statement, may_write=True)
-        retry_until = trio.current_time() + self.bounds.leader_seconds
+        retry_until = trio.current_time() + self.limits.leader_seconds
         runs_again, self.runs_again = self.runs_again, False
         pipelined = read is None and not runs_again and may_follow_login(statement, request)
         while True:
@@ -258,7 +258,7 @@ class Runner:
             try:
                 if writer.applied_settings != self.journal.last_number:
                     await self.connections.bring_up_to_date(writer)
-                if writer.postponed:
+                if writer.deferred:
                     await writer.run(())
                 if writer.forbidden_changes:
                     await self.outcomes.end_diverging_session(writer, sent=False)
@@ -284,15 +284,15 @@ class Runner:
                         sql,
                         may_decline=not self.facts.dies_with_connection,
                     )
-            except (LeaderReplaced, LoginRefused):
+            except (LeaderReplaced, RemoteLoginRefused):
                 continue
             except (ConnectionLost, RemoteProtocolError) as error:
                 writer.closed = True
                 if runs_again := self.outcomes.can_run_again(statement):
                     continue
-                done = await self.lost_answers.answer(writer, statement, sql, error)
+                done = await self.lost_responses.answer(writer, statement, sql, error)
                 if not done and is_sent_once(request, writer):
-                    raise NotCarriedOut("The cluster's leader was lost") from error
+                    raise NotExecuted("The cluster's leader was lost") from error
                 if not done:
                     continue
             if done:
@@ -306,7 +306,7 @@ class Runner:
                     lambda seen=term: self.views.current.term != seen or not self.views.current.writable  # type: ignore[misc]
                 )
             if scope.cancelled_caught:
-                raise NoLeader(self.bounds.leader_seconds, "the leader's MariaDB is read-only")
+                raise NoLeader(self.limits.leader_seconds, "the leader's MariaDB is read-only")
 
     async def run_on(
         self,
@@ -321,7 +321,7 @@ class Runner:
 
         Raises: see `Executor.execute`; also `ConnectionLost`.
         """
-        if connection.postponed:
+        if connection.deferred:
             await connection.run(())
         payload = await request.payload_for(connection)
         done = await self._send(connection, statement, request, payload, sql, may_decline=may_decline)
@@ -370,7 +370,7 @@ class Runner:
             )
         try:
             response = relay_response(connection, self._client, rewriter, whole=request.whole)
-            data, sent = await self.keeping.while_away(response, connection)
+            data, sent = await self.keepalive.while_away(response, connection)
         except ConnectionLost as error:
             if not all_sent:
                 raise CommandCutShort("the connection broke in the middle of the command") from error
@@ -408,7 +408,7 @@ class Runner:
         request = TextRequest(bytes((command,)))
         try:
             response = relay_response(connection, self._client, rewriter, first=data, sent=sent)
-            data, sent = await self.keeping.while_away(response, connection)
+            data, sent = await self.keepalive.while_away(response, connection)
             await self.answers.finish(
                 connection, statement, request, sql, data, sent=sent, rewriter=rewriter, resumed=True
             )
@@ -416,8 +416,8 @@ class Runner:
             connection.closed = True
             if (sent and not connection.tracker.asked_for_file) or not connection.leader:
                 raise PartlySent from error
-            if not await self.lost_answers.answer(connection, statement, sql, error):
-                raise NotCarriedOut("The cluster's leader was lost") from error
+            if not await self.lost_responses.answer(connection, statement, sql, error):
+                raise NotExecuted("The cluster's leader was lost") from error
 
 
 def _on_moved(consistency: SessionConsistency, backends: Backends) -> None:

@@ -9,7 +9,9 @@ from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 
 
-async def tell_settings(connection: BackendConnection, journal: SettingsJournal, facts: RoutingFacts) -> None:
+async def replay_settings(
+    connection: BackendConnection, journal: SettingsJournal, facts: RoutingFacts
+) -> None:
     """Tell a connection what the session has set since it was last used.
 
     Raises:

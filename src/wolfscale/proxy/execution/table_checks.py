@@ -16,9 +16,9 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.errors import RefusedStatement
 from wolfscale.proxy.rules.refusals import CASCADES_IN_HISTORY
 from wolfscale.proxy.rules.statement import Effect, Statement
-from wolfscale.proxy.rules.table_changes import order_question
+from wolfscale.proxy.rules.table_changes import order_query
 from wolfscale.proxy.rules.table_definitions import LoggedTables, TableCopy, expression_settings, qualified
-from wolfscale.proxy.rules.versioned_cascades import cascades_question, versioned_question
+from wolfscale.proxy.rules.versioned_cascades import cascades_query, versioned_query
 from wolfscale.proxy.sql.lexer import LexerMode, TokenKind, decode_sql, encode_sql, tokenize
 from wolfscale.proxy.state.tracking import SettingsTracker
 
@@ -73,9 +73,9 @@ class TableChecks:
         for schema, name, column in tables.numbered:
             await self._check_order(writer, schema, name, column)
         for schema, name in tables.versioned:
-            await self._check_history(writer, schema, name, cascades_question)
+            await self._check_history(writer, schema, name, cascades_query)
         for schema, name in tables.cascading:
-            await self._check_history(writer, schema, name, versioned_question)
+            await self._check_history(writer, schema, name, versioned_query)
         for copy in tables.copies:
             await self._check(writer, copy, tables, loses_options=loses_options)
         writer.tracker.status = status
@@ -136,7 +136,7 @@ class TableChecks:
         table = qualified(schema, name)
         if await self._temporary_definition(writer, table) is not None:
             return
-        if not await self._ask(writer, order_question(self._literal(schema), self._literal(name))):
+        if not await self._ask(writer, order_query(self._literal(schema), self._literal(name))):
             return
         try:
             if len(await self._ask(writer, f"SELECT 1 FROM {table} LIMIT 2")) < 2:

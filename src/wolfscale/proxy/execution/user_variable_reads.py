@@ -16,7 +16,7 @@ from wolfscale.mysql.results import Column
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.tracked_variables import ASK_MISREPORTED, LEFT_BY_PROGRAMS
 from wolfscale.proxy.execution.connections import Connections
-from wolfscale.proxy.execution.diagnostics import EarlierAnswers
+from wolfscale.proxy.execution.diagnostics import Diagnostics
 from wolfscale.proxy.rewrites.row_counts import (
     StatementCounts,
     leaves_found_rows,
@@ -57,7 +57,7 @@ class UserVariableReads:
         connections: Connections,
         journal: SettingsJournal,
         settings: SettingsTracker,
-        earlier: EarlierAnswers,
+        earlier: Diagnostics,
     ) -> None:
         self._connections = connections
         self._journal = journal
@@ -216,7 +216,7 @@ class UserVariableReads:
         names = _TOLD + tuple(name for name in LEFT_BY_PROGRAMS if name.encode() in before)
         have_told = b"SET " + ", ".join(f"{name}=@@{name}" for name in names).encode()
         queries = [list_query(), have_told]
-        if misreports := not writer.tells_each_option:
+        if misreports := not writer.reports_each_option:
             queries.append(ASK_MISREPORTED)
         if self._sees_locks:
             queries.append(ASK_USER_LOCKS)

@@ -1,1 +1,1 @@
-"""A log-in: from the greeting to the OK, and a change of user."""
+"""A login: from the greeting to the OK, and a change of user."""

@@ -25,16 +25,16 @@ class Admission:
     failure has them logged in, one after the other.
     """
 
-    def __init__(self, *, max_sessions: int, max_log_ins: int) -> None:
+    def __init__(self, *, max_sessions: int, max_logins: int) -> None:
         """Bound what is not logged in.
 
         Args:
             max_sessions: connections at once, logged in or not.
-            max_log_ins: connections that are logging in at once.
+            max_logins: connections that are logging in at once.
         """
         self._half_open_of_one = max_sessions - max_sessions // 4
-        self._at_once_of_one = max(1, max_log_ins // 2)
-        self._turns = trio.Semaphore(max_log_ins)
+        self._at_once_of_one = max(1, max_logins // 2)
+        self._turns = trio.Semaphore(max_logins)
         self._addresses: dict[str, _Address] = {}
 
     def arrive(self, address: str) -> bool:

@@ -1,4 +1,4 @@
-"""The dialogue of a log-in between a client and a MariaDB server, relayed; and what it proved.
+"""The dialogue of a login between a client and a MariaDB server, relayed; and what it proved.
 
 A server asks its client to answer by the plugin of the account. What the proxy lets pass of that depends on
 the plugin (`CLIENT_PLUGINS`): whether its answer is as good as the password, so that it may pass under TLS
@@ -34,9 +34,9 @@ from wolfscale.proxy.cluster.accounts import (
     CLIENT_ED25519,
     PARSEC,
     Account,
+    Authenticated,
+    AuthResponse,
     Method,
-    Proof,
-    Proven,
     matched,
     proven,
 )
@@ -44,7 +44,7 @@ from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import BackendUnavailable, ControlLost, ProxyError
 
 SERVER_SECONDS = 10.0
-"""For one answer of a server to a log-in; none comes while an account statement waits for its majority."""
+"""For one answer of a server to a login; none comes while an account statement waits for its majority."""
 APPLY_SECONDS = 10.0
 """For the MariaDB beside the node to have the account that the leader's has."""
 _PARSEC_ACCOUNT = re.compile(r"VIA parsec USING '([^']*)'")
@@ -93,7 +93,7 @@ class KeptChallenge:
     user: str
     backends: Backends
 
-    async def answer(self, proof: Proof, asked: bytes) -> bytes:
+    async def answer(self, proof: AuthResponse, asked: bytes) -> bytes:
         """The answer to a server's challenge, made from the client's to this one.
 
         Where the client's proves nothing it is returned as it is: the server refuses it in its own words.
@@ -118,7 +118,7 @@ class KeptChallenge:
         return scramble(found.sha1_password, asked)
 
 
-class LogInRefused(Exception):
+class LoginRefused(Exception):
     """The client was answered and must be disconnected."""
 
 
@@ -137,7 +137,7 @@ class LeaderWanted(Exception):
 async def authenticate(
     client: PacketStream,
     server: PacketStream,
-    proof: Proof,
+    proof: AuthResponse,
     *,
     secure: bool,
     final: bool,
@@ -156,7 +156,7 @@ async def authenticate(
         kept: what the client is asked in place of the server's own challenge.
 
     Raises:
-        LogInRefused: the client has been told.
+        LoginRefused: the client has been told.
         LeaderWanted: the dialogue must be had with the leader's MariaDB.
         ProxyError: the plugin is not let pass.
         ConnectionLost: either is gone.
@@ -170,7 +170,7 @@ async def authenticate(
             return payload
         if header == ERROR_HEADER:
             await client.write(_explained(payload))
-            raise LogInRefused
+            raise LoginRefused
         if header == EOF_HEADER:
             switch = parse_auth_switch(payload)
             plugin = _allowed(switch.plugin, secure=secure)
@@ -194,7 +194,7 @@ async def authenticate(
         await server.write(await kept.answer(proof, asked) if kept is not None and asked else proof.answer)
 
 
-async def past_refused(server: PacketStream, proof: Proof) -> bytes:
+async def past_refused(server: PacketStream, proof: AuthResponse) -> bytes:
     """What the leader's server asks first, but for a native password that another server has refused.
 
     Some clients, PyMySQL among them, take one switch of plugin and no second one.
@@ -223,7 +223,7 @@ async def server_word(server: PacketStream) -> bytes:
     with trio.move_on_after(SERVER_SECONDS):
         return await server.read()
     raise BackendUnavailable(
-        f"MariaDB has not answered this log-in for {SERVER_SECONDS:g} s: it hangs, or an account statement "
+        f"MariaDB has not answered this login for {SERVER_SECONDS:g} s: it hangs, or an account statement "
         "(CREATE USER, GRANT) waits for a majority of the nodes. See `wolfscale status`, then try again"
     )
 
@@ -267,11 +267,11 @@ _AT_THE_SOCKET = (
 
 
 def prove_certificate(
-    ok: bytes, capabilities: int, proven: Proven, challenge: bytes, fingerprint: bytes
+    ok: bytes, capabilities: int, proven: Authenticated, challenge: bytes, fingerprint: bytes
 ) -> bytes:
-    """The OK packet of a log-in under TLS, with the proof that the certificate is the account's server's.
+    """The OK packet of a login under TLS, with the proof that the certificate is the account's server's.
 
-    MariaDB since 11.4 gives one for its own, and only in the first log-in of a connection.
+    MariaDB since 11.4 gives one for its own, and only in the first login of a connection.
 
     Args:
         ok: what the server said.
@@ -302,10 +302,10 @@ async def prove(
     backends: Backends,
     connection: BackendConnection,
     user: str,
-    proof: Proof,
+    proof: AuthResponse,
     accounts: Sequence[Account] | None = None,
-) -> Proven:
-    """What a log-in that the server accepted has proved, by the accounts that the node's own MariaDB has.
+) -> Authenticated:
+    """What a login that the server accepted has proved, by the accounts that the node's own MariaDB has.
 
     It may not have applied yet what the leader's, which has accepted, goes by; that is waited for then.
 
@@ -338,9 +338,9 @@ async def _wait_applied(backends: Backends, committed: int) -> None:
 
 
 async def verify(
-    connection: BackendConnection, accounts: Sequence[Account], user: str, proof: Proof
-) -> Proven:
-    """What a log-in that the server accepted has proved, if these are the accounts.
+    connection: BackendConnection, accounts: Sequence[Account], user: str, proof: AuthResponse
+) -> Authenticated:
+    """What a login that the server accepted has proved, if these are the accounts.
 
     Args:
         connection: logged in.
@@ -372,11 +372,11 @@ async def verify(
     if plugin is not None and proof.answers and proof.plugin not in (NATIVE_PASSWORD, CLIENT_ED25519):
         # Only the server can check it, and none of the account's methods looks at anything but the answer.
         password = _clear_password(proof)
-        return Proven(None, reopens=password is not None, clear_password=password)
+        return Authenticated(None, reopens=password is not None, clear_password=password)
     raise ProxyError(
         Errno.NOT_SUPPORTED_AUTH_MODE,
         "08004",
-        f"The account '{user}' was changed during the log-in, or did not log in by {NATIVE_PASSWORD}, "
+        f"The account '{user}' was changed during the login, or did not log in by {NATIVE_PASSWORD}, "
         "ed25519 or, with TLS, by clear text: see SHOW CREATE USER, and try again",
         fatal=True,
     )
@@ -393,7 +393,7 @@ async def _own_account(connection: BackendConnection) -> Account:
     return Account(user="", host="", methods=methods)
 
 
-def _clear_password(proof: Proof) -> bytes | None:
+def _clear_password(proof: AuthResponse) -> bytes | None:
     """The password, if the client was asked for nothing else."""
     if proof.plugin not in CLEAR_TEXT or proof.answers != 1:
         return None

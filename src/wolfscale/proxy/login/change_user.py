@@ -1,4 +1,4 @@
-"""COM_CHANGE_USER: a log-in in the middle of a session, relayed like the first one."""
+"""COM_CHANGE_USER: a login in the middle of a session, relayed like the first one."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
@@ -12,13 +12,13 @@ from wolfscale.mysql.results import rewrite_ok
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
-from wolfscale.proxy.cluster.accounts import Proof
+from wolfscale.proxy.cluster.accounts import AuthResponse
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.login.authentication import (
     KeptChallenge,
     LeaderWanted,
-    LogInRefused,
+    LoginRefused,
     authenticate,
     prove,
 )
@@ -54,7 +54,7 @@ async def relay_change_user(
         the client, not sent yet.
 
     Raises:
-        LogInRefused: the server refused and the client has been told.
+        LoginRefused: the server refused and the client has been told.
         ProxyError: the proxy refuses; the session ends with it.
     """
     response = replace(
@@ -62,7 +62,7 @@ async def relay_change_user(
     )
     user = response.user_name
     refuse_node_account(backends, user)
-    proof = Proof(before.challenge, command.answer)
+    proof = AuthResponse(before.challenge, command.answer)
     if command.plugin:
         proof.plugin = command.plugin.decode(errors="replace")
     secure = is_secure(client)
@@ -70,7 +70,7 @@ async def relay_change_user(
 
     async def change(carrier: BackendConnection, *, final: bool) -> bytes:
         # The session whose it was ends here; the next one must not get it with the first question.
-        carrier.postponed = ()
+        carrier.deferred = ()
         async with _without_role(carrier):
             await carrier.packets.command(payload)
             return await authenticate(client, carrier.packets, proof, secure=secure, final=final, kept=kept)
@@ -107,7 +107,7 @@ async def _without_role(connection: BackendConnection) -> AsyncIterator[None]:
         await connection.run((role_command(None),))
     try:
         yield
-    except LogInRefused:
+    except LoginRefused:
         if role is not None:
             # The reset that follows a refusal restores the character set.
             with suppress(ServerError, ConnectionLost):

@@ -1,4 +1,4 @@
-"""TLS towards clients: what is offered, what is required, and the change from plain to TLS in a log-in."""
+"""TLS towards clients: what is offered, what is required, and the change from plain to TLS in a login."""
 
 import ssl
 from collections.abc import Callable

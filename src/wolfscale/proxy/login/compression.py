@@ -1,4 +1,4 @@
-"""Compression towards clients: the packets of a session run over this stream once its log-in has ended.
+"""Compression towards clients: the packets of a session run over this stream once its login has ended.
 
 The connections to MariaDB are not compressed: they are on the same machine, or on the link between nodes.
 """
@@ -88,5 +88,5 @@ class CompressedStream(trio.abc.Stream):
 
 
 def begin_compression(client: PacketStream) -> None:
-    """Go on compressed with a client that has been told the end of its log-in."""
+    """Go on compressed with a client that has been told the end of its login."""
     client.stream = CompressedStream(client.stream, client.take_buffered())

@@ -1,4 +1,4 @@
-"""A client's log-in: answered by MariaDB itself, watched by the proxy.
+"""A client's login: answered by MariaDB itself, watched by the proxy.
 
 The greeting and all that follows is relayed between the client and a real server, so that accounts, hosts,
 locks and error numbers are MariaDB's own. TLS and compression are between client and proxy. The proxy takes
@@ -33,15 +33,15 @@ from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
 from wolfscale.proxy.backend.login import log_in_again
-from wolfscale.proxy.backend.pool import SpareConnections
+from wolfscale.proxy.backend.pool import ConnectionPool
 from wolfscale.proxy.backend.server_tls import begin_tls
-from wolfscale.proxy.cluster.accounts import Account, Proof, Proven
+from wolfscale.proxy.cluster.accounts import Account, Authenticated, AuthResponse
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.login.authentication import (
     KeptChallenge,
     LeaderWanted,
-    LogInRefused,
+    LoginRefused,
     authenticate,
     find_accounts,
     past_refused,
@@ -52,7 +52,7 @@ from wolfscale.proxy.login.authentication import (
 from wolfscale.proxy.login.client_tls import ClientTls, InsecureTransport, is_secure, secure
 from wolfscale.proxy.login.compression import begin_compression
 from wolfscale.proxy.login.login_server import (
-    AnsweringServer,
+    LoginServer,
     ask_leader,
     open_server,
     wait_for_accounts,
@@ -60,7 +60,7 @@ from wolfscale.proxy.login.login_server import (
 from wolfscale.proxy.login.recent_accounts import RecentAccounts
 from wolfscale.proxy.login.restrictions import leader_only, refuse_node_account
 
-MAX_LOG_IN_BYTES = 1 << 17
+MAX_LOGIN_BYTES = 1 << 17
 """What a client may send before it is logged in, in one packet."""
 
 NOT_RELAYED = int(
@@ -83,7 +83,7 @@ class LoggedIn(msgspec.Struct, frozen=True, kw_only=True):
     """A session that may begin.
 
     Attributes:
-        connection: to the server that answered the log-in.
+        connection: to the server that answered the login.
         credentials: what opens others.
         database: the schema asked for, in UTF-8.
     """
@@ -112,15 +112,15 @@ class _Handshake(msgspec.Struct, frozen=True, kw_only=True):
     fingerprint: bytes
     proxy_header: bytes
 
-    def proof(self) -> Proof:
+    def proof(self) -> AuthResponse:
         """Return the client's first auth response; a dialogue with the server updates it."""
-        proof = Proof(self.greeting.salt, self.response.answer)
+        proof = AuthResponse(self.greeting.salt, self.response.answer)
         if self.response.plugin:
             proof.plugin = self.response.plugin.decode(errors="replace")
         return proof
 
 
-async def relay_log_in(
+async def relay_login(
     client: PacketStream,
     backends: Backends,
     proxy_header: bytes,
@@ -128,7 +128,7 @@ async def relay_log_in(
     session_id: int,
     *,
     recent_accounts: RecentAccounts,
-    spare_connections: SpareConnections,
+    pool: ConnectionPool,
 ) -> LoggedIn:
     """Log a client in.
 
@@ -139,24 +139,24 @@ async def relay_log_in(
         tls: what the client is offered; None: nothing.
         session_id: what the client is told as its connection's id.
         recent_accounts: the worker's.
-        spare_connections: the worker's; the client may log in on one.
+        pool: the worker's; the client may log in on one.
 
     Raises:
-        LogInRefused: the client has been told.
-        ProxyError: to be told to the client, who waits for a greeting or for the end of its log-in.
+        LoginRefused: the client has been told.
+        ProxyError: to be told to the client, who waits for a greeting or for the end of its login.
         ConnectionLost: the client or the server went away.
         RemoteProtocolError: the client sent nonsense; to be answered with its errno.
     """
     async with contextlib.AsyncExitStack() as on_failure:
 
-        async def connect() -> AnsweringServer:
+        async def connect() -> LoginServer:
             opened = await _connect(client, backends, proxy_header)
             on_failure.push_async_callback(opened.packets.aclose_forcefully)
             return opened
 
         # Greet the client. If a pooled connection may serve it, no server is needed for that.
         server, greeting = None, recent_accounts.greeting
-        if greeting is not None and spare_connections.has_local(proxy_header) and await _is_current(backends):
+        if greeting is not None and pool.has_local(proxy_header) and await _is_current(backends):
             # Whoever has listened could repeat the response to a challenge that was used before.
             greeting = replace(greeting, salt=new_salt())
         else:
@@ -170,7 +170,7 @@ async def relay_log_in(
         if server is None:
             # Log in on a pooled connection of the same account, if the password can be checked here.
             known = recent_accounts.checked(user, proof, greeting, secure=encrypted)
-            if known and (pooled := await _log_in_pooled(handshake, known, backends, spare_connections)):
+            if known and (pooled := await _log_in_pooled(handshake, known, backends, pool)):
                 connection, ok = pooled
                 on_failure.push_async_callback(connection.abort)
                 logged_in = await _admit(client, handshake, connection, ok, proof, known, tls_account=False)
@@ -227,17 +227,17 @@ async def _is_current(backends: Backends) -> bool:
     return needed <= views.progress.applied_sequence and views.current.database_ready
 
 
-async def _connect(client: PacketStream, backends: Backends, proxy_header: bytes) -> AnsweringServer:
+async def _connect(client: PacketStream, backends: Backends, proxy_header: bytes) -> LoginServer:
     """Connect to a server and read its greeting. If it sends an error instead, the client gets that."""
     while True:
         packets, leader, term = await open_server(backends, proxy_header)
         try:
-            return AnsweringServer(packets, leader, term, parse_greeting(await server_word(packets)))
+            return LoginServer(packets, leader, term, parse_greeting(await server_word(packets)))
         except BaseException as error:
             await packets.aclose_forcefully()
             if isinstance(error, ServerError):
                 await client.write(build_error(error.errno, error.sqlstate, error.message))
-                raise LogInRefused from error
+                raise LoginRefused from error
             if leader or not isinstance(error, ConnectionLost) or not backends.reject_reader():
                 raise
 
@@ -249,7 +249,7 @@ async def _shake_hands(
     offered = greeting.capabilities & ~NOT_RELAYED
     shown = offered | Capability.COMPRESS | (0 if tls is None else Capability.SSL)
     greeting = replace(greeting, capabilities=shown, connection_id=session_id)
-    client.max_payload_bytes = MAX_LOG_IN_BYTES
+    client.max_payload_bytes = MAX_LOGIN_BYTES
     await client.write(build_greeting(greeting), sequence=0)
     payload, fingerprint = await client.read(), b""
     if is_tls_request(payload):
@@ -277,7 +277,7 @@ async def _shake_hands(
 
 
 async def _log_in_pooled(
-    handshake: _Handshake, proven: Proven, backends: Backends, pool: SpareConnections
+    handshake: _Handshake, proven: Authenticated, backends: Backends, pool: ConnectionPool
 ) -> tuple[BackendConnection, bytes] | None:
     """Return a pooled connection that has logged in as the client, and its OK packet.
 
@@ -292,7 +292,7 @@ async def _log_in_pooled(
     return None
 
 
-async def _send_response(server: AnsweringServer, response: HandshakeResponse, *, tls: bool) -> None:
+async def _send_response(server: LoginServer, response: HandshakeResponse, *, tls: bool) -> None:
     flag = await begin_tls(server.packets, server.greeting, response) if tls else 0
     # Each side counts its own packets, so that the client may be one ahead. A server that turns the client's
     # address away has said so by now, and reads no more.
@@ -301,7 +301,7 @@ async def _send_response(server: AnsweringServer, response: HandshakeResponse, *
         await server.packets.write(build_handshake_response(response))
 
 
-def _connection_to(server: AnsweringServer, response: HandshakeResponse, ok: bytes) -> BackendConnection:
+def _connection_to(server: LoginServer, response: HandshakeResponse, ok: bytes) -> BackendConnection:
     connection = BackendConnection(
         server.packets,
         capabilities=response.capabilities,
@@ -316,7 +316,12 @@ def _connection_to(server: AnsweringServer, response: HandshakeResponse, ok: byt
 
 
 def _credentials(
-    handshake: _Handshake, connection: BackendConnection, proof: Proof, proven: Proven, *, tls_account: bool
+    handshake: _Handshake,
+    connection: BackendConnection,
+    proof: AuthResponse,
+    proven: Authenticated,
+    *,
+    tls_account: bool,
 ) -> Credentials:
     return Credentials(
         response=handshake.response,
@@ -336,8 +341,8 @@ async def _admit(
     handshake: _Handshake,
     connection: BackendConnection,
     ok: bytes,
-    proof: Proof,
-    proven: Proven,
+    proof: AuthResponse,
+    proven: Authenticated,
     *,
     tls_account: bool,
 ) -> LoggedIn:

@@ -1,4 +1,4 @@
-"""The server that answers a log-in: the one beside the node if it can, else the leader's."""
+"""The server that answers a login: the one beside the node if it can, else the leader's."""
 
 import errno
 from dataclasses import dataclass
@@ -20,15 +20,15 @@ from wolfscale.proxy.login.authentication import server_word
 log = logs.logger("wolfscale.proxy.login.answering_server")
 
 BEHIND_SECONDS = 1.0
-"""For the MariaDB beside the node to apply what is committed, before the leader's answers a log-in."""
+"""For the MariaDB beside the node to apply what is committed, before the leader's answers a login."""
 
 _without_files = logs.Repetition()
 _NO_PLUGIN = b"wolfscale"
 
 
 @dataclass(frozen=True, slots=True)
-class AnsweringServer:
-    """A server that has been connected to for a log-in."""
+class LoginServer:
+    """A server that has been connected to for a login."""
 
     packets: PacketStream
     leader: bool
@@ -37,26 +37,26 @@ class AnsweringServer:
 
 
 async def wait_for_accounts(views: Views) -> int:
-    """Let the MariaDB beside the node apply what a log-in needs now, within a bound; that GTID sequence.
+    """Let the MariaDB beside the node apply what a login needs now, within a bound; that GTID sequence.
 
     An account, a grant or a database that was acknowledged before the client came must be there. Nobody waits
     for as long as what was waited for is still missing: a long ALTER TABLE would delay every client.
     """
     needed = views.progress.known_sequence
-    if views.missed_at_log_in <= views.progress.applied_sequence < needed:
+    if views.missed_at_login <= views.progress.applied_sequence < needed:
         with trio.move_on_after(BEHIND_SECONDS):
             await views.wait_applied(
                 lambda: views.progress.applied_sequence >= needed or not views.current.database_ready
             )
         if views.progress.applied_sequence < needed:
-            views.missed_at_log_in = needed
+            views.missed_at_login = needed
     return needed
 
 
 async def open_server(backends: Backends, proxy_header: bytes) -> tuple[PacketStream, bool, int]:
     """Connect to the server that answers; whether it is the leader's, and its term. Waits until one does.
 
-    It is the leader's where the one beside the node has not applied in time what a log-in needs.
+    It is the leader's where the one beside the node has not applied in time what a login needs.
     """
     backends.reselect_reader()
     views = backends.views
@@ -114,11 +114,11 @@ def _packets(stream: trio.abc.Stream) -> PacketStream:
 
 async def ask_leader(
     backends: Backends, proxy_header: bytes, asked: HandshakeResponse, *, tls: bool
-) -> AnsweringServer | None:
-    """Begin the client's log-in at the leader's MariaDB; None: there is none that can be reached.
+) -> LoginServer | None:
+    """Begin the client's login at the leader's MariaDB; None: there is none that can be reached.
 
     Raises:
-        ProxyError: it refuses the client before any log-in.
+        ProxyError: it refuses the client before any login.
         ConnectionLost: it is gone.
     """
     view = backends.views.current
@@ -141,4 +141,4 @@ async def ask_leader(
     except BaseException:
         await packets.aclose_forcefully()
         raise
-    return AnsweringServer(packets, True, view.term, greeting)
+    return LoginServer(packets, True, view.term, greeting)

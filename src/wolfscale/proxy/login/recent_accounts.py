@@ -9,10 +9,10 @@ from collections.abc import Sequence
 
 from wolfscale.mysql.constants import NATIVE_PASSWORD
 from wolfscale.mysql.handshake import Greeting
-from wolfscale.proxy.cluster.accounts import Account, Proof, Proven, proven
+from wolfscale.proxy.cluster.accounts import Account, Authenticated, AuthResponse, proven
 
 KEPT_SECONDS = 1.0
-MOST = 256
+MAX_ENTRIES = 256
 
 
 class RecentAccounts:
@@ -34,7 +34,7 @@ class RecentAccounts:
 
     def note(self, user: str, accounts: Sequence[Account]) -> None:
         """Keep those for a name; not where the server may have gone by something else than a password."""
-        if len(self._known) >= MOST:
+        if len(self._known) >= MAX_ENTRIES:
             self._known.clear()
         if not any(account.trusts_the_socket for account in accounts):
             self._known[user] = time.monotonic(), accounts
@@ -53,13 +53,15 @@ class RecentAccounts:
             for method in account.methods
         )
 
-    def checked(self, user: str, proof: Proof, greeting: Greeting, *, secure: bool) -> Proven | None:
+    def checked(
+        self, user: str, proof: AuthResponse, greeting: Greeting, *, secure: bool
+    ) -> Authenticated | None:
         """Return what an auth response proves, but only if a server would ask the client nothing more."""
         if greeting.plugin != NATIVE_PASSWORD or not self.have_passwords_only(user, secure=secure):
             return None
         return self.proven(user, proof)
 
-    def proven(self, user: str, proof: Proof) -> Proven | None:
+    def proven(self, user: str, proof: AuthResponse) -> Authenticated | None:
         """What an answer proves by them; None: they are too old, or it is not by a native password."""
         since, accounts = self._known.get(user, (0.0, ()))
         if proof.plugin != NATIVE_PASSWORD or time.monotonic() - since > KEPT_SECONDS:

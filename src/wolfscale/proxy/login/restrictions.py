@@ -2,7 +2,7 @@
 
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.proxy.backend.connection import BackendConnection
-from wolfscale.proxy.cluster.accounts import Proof, Proven
+from wolfscale.proxy.cluster.accounts import Authenticated, AuthResponse
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import ProxyError
 
@@ -23,8 +23,8 @@ def refuse_node_account(backends: Backends, user: str) -> None:
         )
 
 
-def leader_only(proven: Proven, proof: Proof, connection: BackendConnection) -> str:
+def leader_only(proven: Authenticated, proof: AuthResponse, connection: BackendConnection) -> str:
     """Why a session that has just logged in runs on the leader alone; empty: it does not."""
     if proven.reopens or not connection.leader:
         return ""
-    return f"the log-in by {proof.plugin} holds for one connection"
+    return f"the login by {proof.plugin} holds for one connection"

@@ -16,7 +16,7 @@ from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.rules.statement import Effect, Statement
 from wolfscale.proxy.sql.set_statement import Assignment, Scope
 
-LONGEST_SET_BYTES = 48
+MAX_SET_BYTES = 48
 """A longer text is none that sets autocommit alone, or one of a person."""
 
 _begins = re.compile(rb"\s*+(?:BEGIN(?:\s++WORK)?+|START\s++TRANSACTION)\s*+", re.IGNORECASE).fullmatch
@@ -34,7 +34,7 @@ _TRACKS_TRANSACTIONS = "SESSION_TRACK_TRANSACTION_INFO"
 _TRACKS_VARIABLES = "SESSION_TRACK_SYSTEM_VARIABLES"
 
 
-class Postponing:
+class Deferral:
     """Answers such statements of one session in its server's place."""
 
     __slots__ = (
@@ -71,11 +71,11 @@ class Postponing:
             return None
         command = _QUERY + sql
         if _begins(sql):
-            writer.postponed += (command,)
+            writer.deferred += (command,)
             self._facts.note_transaction(True, command)
         elif (statement.commit or statement.rollback) and not _chains(writer):
             # A pool sends one each time: the newest is enough, behind a SET.
-            writer.postponed = (*self._without_ending(writer), command)
+            writer.deferred = (*self._without_ending(writer), command)
             self._ending = command
         else:
             return None
@@ -93,7 +93,7 @@ class Postponing:
         writer.applied_settings = self._journal.last_number
         # An application that sets it back and forth has its server told once.
         others = [each for each in self._without_ending(writer) if not each.startswith(_SETS_AUTOCOMMIT)]
-        writer.postponed = (*others, _QUERY + command)
+        writer.deferred = (*others, _QUERY + command)
         self._spare_reader(on)
         changes = SessionChanges(variables={b"autocommit": b"ON" if on else b"OFF"})
         return self._ok(writer, build_session_changes(changes))
@@ -129,7 +129,7 @@ class Postponing:
 
     def _without_ending(self, writer: BackendConnection) -> list[bytes]:
         """What is postponed there but for the end of a transaction, which another one makes superfluous."""
-        return [each for each in writer.postponed if each != self._ending]
+        return [each for each in writer.deferred if each != self._ending]
 
     def _ok(self, writer: BackendConnection, session_data: bytes = b"") -> bytes:
         self._runner.last = writer
@@ -150,7 +150,7 @@ def _chains(writer: BackendConnection) -> bool:
     return writer.variables.get(b"completion_type") == b"CHAIN"
 
 
-class PostponedAnswers:
+class DeferredResponses:
     """Takes the answers to postponed statements out of what comes before a command's own (sans-IO)."""
 
     __slots__ = ("_connection", "_due", "_rest")

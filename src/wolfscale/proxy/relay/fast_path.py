@@ -13,8 +13,8 @@ from wolfscale.proxy.execution.connections import Phase
 from wolfscale.proxy.execution.prepared import PreparedStatements, preparing
 from wolfscale.proxy.execution.prepared_requests import executed_in_place
 from wolfscale.proxy.execution.runner import Runner
-from wolfscale.proxy.relay.deferred import LONGEST_SET_BYTES, PostponedAnswers, Postponing, ok_packet
-from wolfscale.proxy.relay.response_path import DONE, HAND_OVER, SEND, ResponsePath, Verdict
+from wolfscale.proxy.relay.deferred import MAX_SET_BYTES, Deferral, DeferredResponses, ok_packet
+from wolfscale.proxy.relay.response_path import DONE, FALL_BACK, SEND, ResponsePath, Verdict
 from wolfscale.proxy.routing import LOCAL, NO_WAIT, route
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import RUNS_PROGRAMS, Kind, Statement
@@ -35,7 +35,7 @@ _WITH_ID = struct.Struct("<5xI")
 class FastPath(ResponsePath):
     """A fast path decides about the commands of one session."""
 
-    __slots__ = ("_classifier", "_postponing")
+    __slots__ = ("_classifier", "_deferral")
 
     def __init__(
         self,
@@ -50,7 +50,7 @@ class FastPath(ResponsePath):
             client_capabilities=client_capabilities, runner=runner, prepared=prepared, statistics=statistics
         )
         self._classifier = classifier
-        self._postponing = Postponing(runner, client_capabilities)
+        self._deferral = Deferral(runner, client_capabilities)
 
     def request(self, data: bytes) -> Verdict:
         """Decide about a command.
@@ -63,7 +63,7 @@ class FastPath(ResponsePath):
         """
         # A command's sequence number is 0; the session's task deals with any other.
         if len(data) < 5 or data[3] or self._runner.connections.phase is not _OPEN:
-            return HAND_OVER
+            return FALL_BACK
         code = data[4]
         if code in (_QUERY, _STMT_PREPARE):
             return self._text(code, data)
@@ -71,23 +71,23 @@ class FastPath(ResponsePath):
             return self._execute(data)
         if code == _STMT_CLOSE and len(data) == _WITH_ID.size:
             self.data = b""
-            return DONE if self._prepared.close_at_once(_WITH_ID.unpack(data)[0]) else HAND_OVER
-        return self._ping() if code == _PING and len(data) == 5 else HAND_OVER
+            return DONE if self._prepared.close_at_once(_WITH_ID.unpack(data)[0]) else FALL_BACK
+        return self._ping() if code == _PING and len(data) == 5 else FALL_BACK
 
     def _text(self, code: int, data: bytes) -> Verdict:
         """Decide about COM_QUERY or COM_STMT_PREPARE."""
         settings, sql = self._runner.settings, data[5:]
         if settings.character_set:
-            return HAND_OVER  # No digests are kept in a character set that needs care.
+            return FALL_BACK  # No digests are kept in a character set that needs care.
         statement = self._classifier.find(sql, settings.mode, prepared=code == _STMT_PREPARE)
         if statement is None or statement.kind is Kind.SETTINGS:
-            return self._set_autocommit(sql) if code == _QUERY else HAND_OVER
+            return self._set_autocommit(sql) if code == _QUERY else FALL_BACK
         connection = self._connection_for(statement)
         if connection is None:
-            return HAND_OVER
+            return FALL_BACK
         if code == _STMT_PREPARE:
             if not self._begin_preparing(statement, sql):
-                return HAND_OVER
+                return FALL_BACK
             statement = preparing(statement)
         elif statement.kind is _TRANSACTION and self._defers(connection, statement, sql):
             return DONE
@@ -97,13 +97,13 @@ class FastPath(ResponsePath):
         """Decide about COM_STMT_EXECUTE."""
         prepared = self._prepared.passable.get(data[5:9])
         if prepared is None or (connection := self._connection_for(prepared.statement)) is None:
-            return HAND_OVER
+            return FALL_BACK
         statement = prepared.statement
         if statement.kind is _TRANSACTION and self._defers(connection, statement, prepared.sql):
             return DONE
         executed = executed_in_place(data, prepared, connection)
         if executed is None:
-            return HAND_OVER
+            return FALL_BACK
         return self._send(_STMT_EXECUTE, statement, connection, prepared.sql, executed)
 
     def _connection_for(self, statement: Statement) -> BackendConnection | None:
@@ -115,7 +115,7 @@ class FastPath(ResponsePath):
         ):
             return None  # The proxy holds FOUND_ROWS() or the like, which this statement reads or replaces.
         facts, connections, views = runner.facts, runner.connections, runner.views
-        chosen = route(statement, facts, runner.consistency, views, runner.bounds)
+        chosen = route(statement, facts, runner.consistency, views, runner.limits)
         if chosen.wait is not NO_WAIT or chosen.confirms:
             return None
         if chosen.target is LOCAL:
@@ -146,23 +146,23 @@ class FastPath(ResponsePath):
             connection.may_have_run_programs |= statement.kind in RUNS_PROGRAMS
         self.begin(code, statement, connection, sql)
         self.data = data
-        if connection.postponed:
-            self._postponed_answers = PostponedAnswers(connection, len(connection.postponed))
-            self.data = connection.take_postponed() + data
+        if connection.deferred:
+            self._deferred_responses = DeferredResponses(connection, len(connection.deferred))
+            self.data = connection.take_deferred() + data
         return SEND
 
     def _defers(self, writer: BackendConnection, statement: Statement, sql: bytes) -> bool:
         """Respond to BEGIN, or to a COMMIT or ROLLBACK that ends nothing, if it can be deferred."""
-        ok = self._postponing.control(writer, statement, sql)
+        ok = self._deferral.control(writer, statement, sql)
         if ok is not None:
             self._count(writer)
             self._respond(ok)
         return ok is not None
 
     def _set_autocommit(self, sql: bytes) -> Verdict:
-        writer = self._connection_for(_A_SETTING) if len(sql) < LONGEST_SET_BYTES else None
-        if writer is None or (ok := self._postponing.set_autocommit(writer, sql)) is None:
-            return HAND_OVER
+        writer = self._connection_for(_A_SETTING) if len(sql) < MAX_SET_BYTES else None
+        if writer is None or (ok := self._deferral.set_autocommit(writer, sql)) is None:
+            return FALL_BACK
         self._count(writer)
         return self._respond(ok)
 
@@ -170,7 +170,7 @@ class FastPath(ResponsePath):
         """Respond to a ping, unless the session has something on the leader: then that must respond."""
         runner = self._runner
         if runner.facts.is_pinned_by_transaction or runner.journal.lives_on_leader:
-            return HAND_OVER
+            return FALL_BACK
         return self._respond(ok_packet(runner.settings.status, self._capabilities))
 
     def _respond(self, ok: bytes) -> Verdict:

@@ -1,6 +1,6 @@
 """The relay engine: carries what all sessions of a worker only pass on, without a task of theirs.
 
-It has an `EventLoop` of its own. A session whose task has nothing to do is relayed in a `Lane`: its sockets
+It has an `EventLoop` of its own. A session whose task has nothing to do is a `RelayedSession`: its sockets
 are in that loop, and a command, its response and the next command cost system calls and the `FastPath`'s
 decisions, but no turn of trio's. The session's task sleeps until something comes that is its own.
 
@@ -24,7 +24,7 @@ from wolfscale.proxy.cluster.view import Views
 
 CHUNK_BYTES = 1 << 15
 """One receive; at least a TLS record, so that none is left in a socket that looks empty to epoll."""
-LONGEST_COMMAND_BYTES = 1 << 16
+MAX_COMMAND_BYTES = 1 << 16
 """A longer command is the session's task's, which streams it."""
 
 
@@ -38,11 +38,11 @@ class Arrival(Enum):
     RESPONSE = auto()
     """A response goes on in the session's task: `ResponsePath.resume`."""
     UNKNOWN = auto()
-    """The leader did not answer a command, which is the client's next again: `ResponsePath.answer_lost`."""
+    """The leader did not answer a command, which is the client's next again: `ResponsePath.report_lost`."""
     BROKEN = auto()
     """A response cannot be completed; the session ends."""
     IDLE = auto()
-    """Nothing has come: the task was called by `Lane.call_idle_task`."""
+    """Nothing has come: the task was called by `RelayedSession.call_idle_task`."""
 
 
 class Held(Protocol):
@@ -53,7 +53,7 @@ class Held(Protocol):
         ...
 
 
-class Engine:
+class Relay:
     """Has the lanes' sockets served, and tells responses that are held when to look again."""
 
     def __init__(self, views: Views) -> None:

@@ -18,8 +18,8 @@ from wolfscale.mysql.transport import PacketStream
 from wolfscale.net.streams import NOT_NOW, NonblockingStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.relay.fast_path import FastPath
-from wolfscale.proxy.relay.relay import CHUNK_BYTES, LONGEST_COMMAND_BYTES, Arrival, BackendSocket, Engine
-from wolfscale.proxy.relay.response_path import BROKEN, DONE, HAND_OVER, HOLD, REPLAY, SEND, UNKNOWN, Verdict
+from wolfscale.proxy.relay.relay import CHUNK_BYTES, MAX_COMMAND_BYTES, Arrival, BackendSocket, Relay
+from wolfscale.proxy.relay.response_path import BROKEN, DONE, FALL_BACK, HOLD, REPLAY, SEND, UNKNOWN, Verdict
 
 
 class State(Enum):
@@ -42,7 +42,7 @@ class State(Enum):
 _TASK, _COMMAND, _RESPONSE, _HELD, _BLOCKED, _ENDING = State
 
 
-class Lane:
+class RelayedSession:
     """A lane relays one session while its task has nothing to do."""
 
     __slots__ = (
@@ -53,24 +53,24 @@ class Lane:
         "_end",
         "_ended",
         "_ends",
-        "_engine",
         "_failure",
         "_fast_path",
         "_inbound",
         "_listening",
         "_outbound",
         "_receive",
+        "_relay",
         "_request",
         "_send",
         "_state",
         "_task",
     )
 
-    def __init__(self, engine: Engine, client: PacketStream, fast_path: FastPath) -> None:
+    def __init__(self, relay: Relay, client: PacketStream, fast_path: FastPath) -> None:
         """Make a lane for a client whose stream is a `NonblockingStream`."""
         stream = client.stream
         assert isinstance(stream, NonblockingStream)
-        self._engine = engine
+        self._relay = relay
         self._client = client
         self._fast_path = fast_path
         self._receive = stream.socket.recv
@@ -132,12 +132,12 @@ class Lane:
         return trio.lowlevel.Abort.SUCCEEDED
 
     def _leave(self) -> None:
-        engine = self._engine
+        relay = self._relay
         self._turn_away()
-        engine.let_go(self)
+        relay.let_go(self)
         for end in self._ends.values():
             if end.watched:
-                engine.forget(end.descriptor)
+                relay.forget(end.descriptor)
             end.stream.on_closing = None
         self._ends.clear()
         self._end = None
@@ -169,12 +169,12 @@ class Lane:
     def _listen(self) -> None:
         """Wait for what the client sends."""
         self._listening = True
-        self._engine.watch(self._descriptor, EPOLLIN, self.on_client)
+        self._relay.watch(self._descriptor, EPOLLIN, self.on_client)
 
     def _turn_away(self) -> None:
         """Wait for nothing from the client."""
         self._listening = False
-        self._engine.forget(self._descriptor)
+        self._relay.forget(self._descriptor)
 
     # The client has sent something.
 
@@ -212,7 +212,7 @@ class Lane:
             if len(data) < 4:
                 break
             end = 4 + (read_header(data)[0] & 0xFFFFFF)
-            if end > LONGEST_COMMAND_BYTES:
+            if end > MAX_COMMAND_BYTES:
                 self._arrive(Arrival.COMMAND)
                 return
             if len(data) < end:
@@ -264,7 +264,7 @@ class Lane:
         end.watched = True
         mask = EPOLLIN | EPOLLOUT if self._request else EPOLLIN
         # The interpreter calls a function of its own kind at less cost than a `partial`.
-        self._engine.watch(end.descriptor, mask, lambda: self.on_backend(end))
+        self._relay.watch(end.descriptor, mask, lambda: self.on_backend(end))
 
     def on_backend(self, end: BackendSocket) -> None:
         """A back end's socket is readable; or writable, if that was waited for."""
@@ -302,7 +302,7 @@ class Lane:
         return True
 
     def _part_with(self, end: BackendSocket) -> None:
-        self._engine.forget(end.descriptor)
+        self._relay.forget(end.descriptor)
         end.watched = False
         end.connection.closed = True
 
@@ -319,7 +319,7 @@ class Lane:
     def _release(self) -> None:
         verdict = self._fast_path.release()
         if verdict is not HOLD:
-            self._engine.let_go(self)
+            self._relay.let_go(self)
             self._answer(verdict)
 
     def _guarded(self, step: Callable[[], None]) -> None:
@@ -337,13 +337,13 @@ class Lane:
             self._deliver(done=False)
         elif verdict is HOLD:
             self._state = _HELD
-            self._engine.hold(self)
+            self._relay.hold(self)
             # The node may have heard of the commit just before it could see that somebody waits.
             self._release()
         elif verdict is REPLAY:
             self._inbound = self._command + self._inbound
             self._arrive(Arrival.COMMAND)
-        elif verdict is HAND_OVER:
+        elif verdict is FALL_BACK:
             self._arrive(Arrival.RESPONSE)
         elif verdict is UNKNOWN:
             self._inbound = self._command + self._inbound
@@ -377,11 +377,11 @@ class Lane:
         self._outbound = rest
         end = self._end
         if end is not None and end.watched:
-            self._engine.forget(end.descriptor)
+            self._relay.forget(end.descriptor)
             end.watched = False
         self._state, self._end = (_ENDING, None) if done else (_BLOCKED, end)
         self._listening = False
-        self._engine.watch(self._descriptor, EPOLLOUT, self._on_room)
+        self._relay.watch(self._descriptor, EPOLLOUT, self._on_room)
 
     def _on_room(self) -> None:
         """Send the client what it had no room for; once it has all of that, continue."""

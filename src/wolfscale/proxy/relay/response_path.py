@@ -13,7 +13,7 @@ from wolfscale.proxy.errors import ProxyError, is_interruption
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.prepared_requests import PrepareRequest
 from wolfscale.proxy.execution.runner import Runner
-from wolfscale.proxy.relay.deferred import PostponedAnswers
+from wolfscale.proxy.relay.deferred import DeferredResponses
 from wolfscale.proxy.rules.statement import UNKNOWN as UNKNOWN_STATEMENT
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.statistics import Statistics
@@ -26,7 +26,7 @@ _CLOSING = frozenset({Errno.CONNECTION_KILLED, Errno.SERVER_SHUTDOWN})
 class Verdict(Enum):
     """A verdict says what the relay does with a command, or with a chunk of a response."""
 
-    HAND_OVER = auto()
+    FALL_BACK = auto()
     """The session's task takes over."""
     SEND = auto()
     """The data is passed on, and more follows."""
@@ -42,7 +42,7 @@ class Verdict(Enum):
     """The connection broke in the middle of a response, which ends the session."""
 
 
-HAND_OVER, SEND, DONE, HOLD, REPLAY, UNKNOWN, BROKEN = Verdict
+FALL_BACK, SEND, DONE, HOLD, REPLAY, UNKNOWN, BROKEN = Verdict
 
 
 class ResponsePath:
@@ -61,8 +61,8 @@ class ResponsePath:
 
     __slots__ = (
         "_capabilities",
+        "_deferred_responses",
         "_deprecates_eof",
-        "_postponed_answers",
         "_prepared",
         "_preparing",
         "_rewrites",
@@ -94,7 +94,7 @@ class ResponsePath:
         self._statistics = statistics
         self._preparing: tuple[PrepareRequest, bytearray] | None = None
         """This is the COM_STMT_PREPARE that is under way, with what has come of its response."""
-        self._postponed_answers: PostponedAnswers | None = None
+        self._deferred_responses: DeferredResponses | None = None
         """These responses come before the one that the client waits for."""
         self.connection: BackendConnection | None = None
         self.statement = UNKNOWN_STATEMENT
@@ -110,7 +110,7 @@ class ResponsePath:
         self.since = connection.used = monotonic()
         self.command, self.statement, self.connection, self.text = code, statement, connection, sql
         self.sent = False
-        self._postponed_answers = None
+        self._deferred_responses = None
         connection.tracker.begin(code, statement.head)
         self._runner.last = connection
         self.rewriter = None
@@ -126,9 +126,9 @@ class ResponsePath:
         connection = self.connection
         assert connection is not None
         tracker = connection.tracker
-        if self._postponed_answers is not None:
+        if self._deferred_responses is not None:
             try:
-                data = self._postponed_answers.feed(data)
+                data = self._deferred_responses.feed(data)
             except ServerError as refusal:
                 # The command may have run outside its transaction, unless the server has stopped reading.
                 connection.closed = True
@@ -136,7 +136,7 @@ class ResponsePath:
             if not data:
                 self.data = data
                 return SEND
-            self._postponed_answers = None
+            self._deferred_responses = None
         try:
             end = tracker.feed(data)
         except RemoteProtocolError:
@@ -149,7 +149,7 @@ class ResponsePath:
             return self._continue_preparing(connection, data)
         self.data = data if self.rewriter is None else self.rewriter.feed(data)
         if not tracker.done:
-            return HAND_OVER if tracker.awaiting_client else SEND
+            return FALL_BACK if tracker.awaiting_client else SEND
         return self._conclude(connection)
 
     def release(self) -> Verdict:
@@ -157,7 +157,7 @@ class ResponsePath:
         writer = self.connection
         assert writer is not None
         verdict, view = self._conclude(writer), self._runner.views.current
-        return HAND_OVER if verdict is HOLD and (writer.term != view.term or view.cut_off) else verdict
+        return FALL_BACK if verdict is HOLD and (writer.term != view.term or view.cut_off) else verdict
 
     def lost(self) -> Verdict:
         """Decide about a command whose connection broke: REPLAY, UNKNOWN or BROKEN."""
@@ -187,8 +187,8 @@ class ResponsePath:
             rewriter=self.rewriter,
         )
 
-    async def answer_lost(self) -> bool:
-        """Tell the client what became of its command, after UNKNOWN. It raises as `LostAnswers.answer`.
+    async def report_lost(self) -> bool:
+        """Tell the client what became of its command, after UNKNOWN. It raises as `LostResponses.answer`.
 
         Returns:
             Whether the client has been told. If not, the command must run from its start.
@@ -200,7 +200,7 @@ class ResponsePath:
             await self._runner.outcomes.check_nothing_committed(connection, self.statement, error)
             return False
         lost = ConnectionLost("the leader closed the connection")
-        return await self._runner.lost_answers.answer(connection, self.statement, self.text, lost)
+        return await self._runner.lost_responses.answer(connection, self.statement, self.text, lost)
 
     def _conclude(self, connection: BackendConnection) -> Verdict:
         """Finish a complete response, unless its consequences take I/O."""
@@ -209,7 +209,7 @@ class ResponsePath:
         if due.decline is not None and (connection.leader or not self.sent):
             return self._declined(connection)
         if due.changes_session or due.asks_transaction or due.asks_gtid:
-            return HAND_OVER
+            return FALL_BACK
         if due.awaits_commit:
             return HOLD
         if connection.leader:
@@ -226,7 +226,7 @@ class ResponsePath:
         # Of several statements, the ones before the error may have been executed.
         is_first = self.statement.one_result or (not self.sent and self.data[4] == ERROR_HEADER)
         if self.sent or not is_first or self._runner.facts.dies_with_connection:
-            return HAND_OVER
+            return FALL_BACK
         assert connection.tracker.error is not None
         return UNKNOWN if is_interruption(connection.tracker.error) else REPLAY
 

@@ -27,10 +27,10 @@ def question(sql: bytes, tokens: Tokens, source: tuple[int, int]) -> bytes:
     start, end = source
     # An executable comment around the verb would stay open: then it is asked without what stands before.
     before = b"" if tokens.executable_comment else sql[: _verb(tokens, start).start]
-    return before + value_question(sql[start:end])
+    return before + value_query(sql[start:end])
 
 
-def value_question(expression: bytes) -> bytes:
+def value_query(expression: bytes) -> bytes:
     """The statement that answers with the value of an expression without subqueries and stored functions."""
     # The new line ends a comment that the expression may end with.
     value = b"HEX(CONVERT((" + expression + b"\n) USING utf8mb4))"

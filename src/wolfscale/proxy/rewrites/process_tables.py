@@ -16,7 +16,7 @@ from wolfscale.proxy.sql.splitting import split_statements
 _MENTION = b"processlist"
 _TABLE = "PROCESSLIST"
 _SCHEMA = "INFORMATION_SCHEMA"
-_LONGEST_BYTES = 1 << 16
+_MAX_BYTES = 1 << 16
 _TEXT = "CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci"
 _TYPES = {
     "USER": f"VARCHAR(128) {_TEXT}",
@@ -72,7 +72,7 @@ def _rows(server_version: int) -> bytes:
 
 def mentions_processes(sql: bytes) -> bool:
     """Whether a text may ask for the list; if not, nothing here has to look at it."""
-    return len(sql) <= _LONGEST_BYTES and _MENTION in sql.lower()
+    return len(sql) <= _MAX_BYTES and _MENTION in sql.lower()
 
 
 def shows_processes(sql: bytes, mode: LexerMode) -> bool | None:

@@ -11,7 +11,7 @@ _ISOLATION = frozenset({b"tx_isolation", b"transaction_isolation"})
 """Two names of one variable, which may be told by either."""
 
 
-def judge_assignments(assignments: tuple[Assignment, ...]) -> Statement:
+def classify_assignments(assignments: tuple[Assignment, ...]) -> Statement:
     """A SET of these variables."""
     effects = Effect.NONE
     scopes = {assignment.scope for assignment in assignments}
@@ -55,7 +55,7 @@ def assigns_mode(assignments: Sequence[Assignment]) -> bool:
     return any("SQL_MODE" in item.name and item.scope is not Scope.GLOBAL for item in assignments)
 
 
-def told_names(assignments: Sequence[Assignment]) -> frozenset[bytes]:
+def reported_names(assignments: Sequence[Assignment]) -> frozenset[bytes]:
     """The variables' names as session tracking tells them."""
     names = frozenset(item.name.lower().encode("latin-1", "replace") for item in assignments)
     return names | _ISOLATION if names & _ISOLATION else names

@@ -9,9 +9,9 @@ import operator
 from collections.abc import Sequence
 from dataclasses import replace
 
-from wolfscale.proxy.rules.assignments import assigns_mode, judge_assignments, told_names
-from wolfscale.proxy.rules.ddl import judge_definition
-from wolfscale.proxy.rules.descriptions import judge_explain, judge_show
+from wolfscale.proxy.rules.assignments import assigns_mode, classify_assignments, reported_names
+from wolfscale.proxy.rules.ddl import classify_ddl
+from wolfscale.proxy.rules.descriptions import classify_explain, classify_show
 from wolfscale.proxy.rules.diagnostics import Asked, asked_by, keeps_found_rows, keeps_warnings
 from wolfscale.proxy.rules.expression_effects import expression_effects, with_user_variables
 from wolfscale.proxy.rules.queries import classify_query, may_call_a_writer
@@ -125,7 +125,7 @@ def _combine(judged: list[Statement], tokens: Tokens, mode: LexerMode, node_acco
         releases=judged[-1].releases,
         # What the other mode makes of the text depends on its literals.
         cacheable=all(statement.cacheable for statement in judged) and not assigns_mode(assignments),
-        passing=frozenset().union(*(statement.passing for statement in judged)) - told_names(assignments),
+        passing=frozenset().union(*(statement.passing for statement in judged)) - reported_names(assignments),
     )
 
 
@@ -187,7 +187,7 @@ def _judge_by_words(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node
         case "USE":
             return Statement(kind=Kind.SETTINGS, reason="changes the default schema", schema=True)
         case "SHOW":
-            return judge_show(tokens)
+            return classify_show(tokens)
         case "SAVEPOINT" | "RELEASE":
             return Statement(kind=Kind.TRANSACTION, reason="transaction control", savepoint=True)
         case "BEGIN":
@@ -215,7 +215,7 @@ def _judge_by_words(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node
         case "DEALLOCATE" | "DROP" if first == "DEALLOCATE" or second == "PREPARE":
             return other_statement("drops a prepared statement", effects=Effect.NAMED_STATEMENTS)
         case "EXPLAIN" | "DESCRIBE" | "DESC":
-            return judge_explain(tokens)
+            return classify_explain(tokens)
         case "ANALYZE":
             if second in ("TABLE", "TABLES", "LOCAL", "NO_WRITE_TO_BINLOG"):
                 return other_statement("writes statistics", intent=True, may_write=True)
@@ -255,7 +255,7 @@ def _judge_by_words(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node
                 effects=Effect.PERHAPS_TEMPORARY_TABLES | expression_effects(tokens),
             )
         case "CREATE" | "ALTER" | "DROP" | "RENAME" | "TRUNCATE":
-            return judge_definition(tokens)
+            return classify_ddl(tokens)
         case "XA" if second in ("START", "BEGIN", "END", "RECOVER"):
             begins = second in ("START", "BEGIN")
             return other_statement("an XA transaction that is not prepared", begins=begins)
@@ -305,7 +305,7 @@ def _judge_set(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_acco
             one_result=inner.one_result,
             cacheable=inner.cacheable,
             source=inner.source,
-            passing=told_names(settings),
+            passing=reported_names(settings),
         )
     if starts_with(tokens, ("SET", "SESSION", "AUTHORIZATION")):
         return other_statement(
@@ -314,7 +314,7 @@ def _judge_set(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_acco
     assignments = parse_assignments(tokens[1:])
     if assignments is None:
         return UNKNOWN
-    return judge_assignments(tuple(assignments))
+    return classify_assignments(tuple(assignments))
 
 
 def _using(tokens: Sequence[Token]) -> int:

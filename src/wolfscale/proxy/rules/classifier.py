@@ -5,7 +5,7 @@ import functools
 import trio
 
 from wolfscale.proxy.rules.classification import classify_tokens
-from wolfscale.proxy.rules.digest import LONGEST_DIGESTED_BYTES, Digests
+from wolfscale.proxy.rules.digest import MAX_DIGESTED_BYTES, Digests
 from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.sql.lexer import LexerMode, decode_sql, is_multibyte_unsafe, tokenize
 
@@ -62,7 +62,7 @@ class Classifier:
         """
         if is_multibyte_unsafe(character_set):
             self.misses += 1
-            return self.judge(sql, mode, character_set=character_set)
+            return self.classify_uncached(sql, mode, character_set=character_set)
         digests = self.digests(mode, prepared=prepared)
         digest = digests.digest(sql)
         statement = digests.get(digest)
@@ -70,7 +70,7 @@ class Classifier:
             self.hits += 1
             return statement
         self.misses += 1
-        statement = self.judge(sql, mode)
+        statement = self.classify_uncached(sql, mode)
         digests.remember(digest, statement, entries=self._entries)
         return statement
 
@@ -87,7 +87,7 @@ class Classifier:
 
         The arguments are those of `classify`.
         """
-        is_remembered = len(sql) <= LONGEST_DIGESTED_BYTES and not is_multibyte_unsafe(character_set)
+        is_remembered = len(sql) <= MAX_DIGESTED_BYTES and not is_multibyte_unsafe(character_set)
         digests = self.digests(mode, prepared=prepared)
         digest = digests.digest(sql) if is_remembered else b""
         statement = digests.get(digest)
@@ -96,14 +96,14 @@ class Classifier:
             return statement
         self.misses += 1
         statement = await trio.to_thread.run_sync(
-            functools.partial(self.judge, sql, mode, character_set=character_set),
+            functools.partial(self.classify_uncached, sql, mode, character_set=character_set),
             abandon_on_cancel=True,
             limiter=self._apart,
         )
         digests.remember(digest, statement, entries=self._entries)
         return statement
 
-    def judge(self, sql: bytes, mode: LexerMode, *, character_set: str = "") -> Statement:
+    def classify_uncached(self, sql: bytes, mode: LexerMode, *, character_set: str = "") -> Statement:
         """Classify a text by the rules alone.
 
         In a character set that needs care nothing is a local read: our reading of such a text may differ from

@@ -10,7 +10,7 @@ _LOGGED_ONCE = frozenset({"CREATE", "ALTER", "DROP", "RENAME"})
 _KINDS_OF_INDEXES = frozenset({"UNIQUE", "FULLTEXT", "SPATIAL"})
 
 
-def judge_definition(tokens: Sequence[Token]) -> Statement:
+def classify_ddl(tokens: Sequence[Token]) -> Statement:
     """What a CREATE, ALTER, DROP, RENAME or TRUNCATE is."""
     words = [token.word for token in tokens[:5] if token.kind is TokenKind.WORD]
     accounts = "USER" in words or "ROLE" in words or "SERVER" in words

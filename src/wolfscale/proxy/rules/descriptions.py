@@ -11,7 +11,7 @@ from wolfscale.proxy.sql.scanner import QUERY_WORDS
 _EXPLAIN_OPTIONS = frozenset({"EXTENDED", "PARTITIONS"})
 
 
-def judge_show(tokens: Sequence[Token]) -> Statement:
+def classify_show(tokens: Sequence[Token]) -> Statement:
     """SHOW: a plain read only if every node shows the same."""
     rest = tokens[1:]
     if starts_with(rest, ("WARNINGS",)) or starts_with(rest, ("ERRORS",)) or starts_with(rest, ("COUNT",)):
@@ -33,7 +33,7 @@ def _names_system_schema(tokens: Sequence[Token]) -> bool:
     return any(token.name in SYSTEM_SCHEMAS for token in tokens)
 
 
-def judge_explain(tokens: Sequence[Token]) -> Statement:
+def classify_explain(tokens: Sequence[Token]) -> Statement:
     """EXPLAIN of a statement, or DESCRIBE of a table."""
     rest = tokens[1:]
     while rest and rest[0].word in _EXPLAIN_OPTIONS:

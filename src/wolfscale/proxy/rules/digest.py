@@ -7,11 +7,11 @@ import re
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.sql.lexer import ELSE_NOTHING, LexerMode
 
-LONGEST_KEY_BYTES = 1024
+MAX_KEY_BYTES = 1024
 """A longer digest is kept as its hash."""
-LONGEST_DIGESTED_BYTES = 64 * 1024
+MAX_DIGESTED_BYTES = 64 * 1024
 """The digest of a longer text would cost a turn of some length itself."""
-LONGEST_WHOLE_BYTES = 4 * 1024
+MAX_WHOLE_BYTES = 4 * 1024
 """A text up to this length is read as it is, a longer one as `long_text.condensed` makes it short."""
 
 _HASH, _SLASH, _DASH, _QUOTE, _DOUBLE_QUOTE, _BACKTICK, _BACKSLASH = b"#/-'\"`\\"
@@ -124,7 +124,7 @@ class Digests:
         Returns:
             Nothing if only the lexer can read it, since it has an executable comment or an open quote.
         """
-        if _QUOTE in sql and len(sql) <= LONGEST_WHOLE_BYTES and (rest := _around_strings(sql)) is not None:
+        if _QUOTE in sql and len(sql) <= MAX_WHOLE_BYTES and (rest := _around_strings(sql)) is not None:
             digest = _substitute(b"?", rest)
         elif has_comment(sql):
             digest = self._read_with_care(sql)
@@ -140,7 +140,7 @@ class Digests:
             _BACKTICK in sql and not _has_plain_names(sql)
         ):
             return self._read_with_care(sql)
-        if len(sql) <= LONGEST_WHOLE_BYTES:
+        if len(sql) <= MAX_WHOLE_BYTES:
             return self._literals.sub(b"?", sql)
         literals = _literals(backslash_escapes=self._mode.backslash_escapes, long=True)
         digest = literals.sub(b"?", sql + b" ")
@@ -174,8 +174,8 @@ class Digests:
             return None
         if commented or _QUOTE in sql or _DOUBLE_QUOTE in sql or _BACKTICK in sql:
             # Of a long text that is no query parts are left out before it is classified.
-            is_long = len(sql) > LONGEST_WHOLE_BYTES
-            if is_long and (len(sql) > LONGEST_DIGESTED_BYTES or not _is_query(sql)):
+            is_long = len(sql) > MAX_WHOLE_BYTES
+            if is_long and (len(sql) > MAX_DIGESTED_BYTES or not _is_query(sql)):
                 return None
             return self.get(self.digest(sql))
         digest = _substitute(b"?", sql)
@@ -197,7 +197,7 @@ class Digests:
 
 def _key(digest: bytes) -> bytes:
     """What a digest is kept by."""
-    if len(digest) > LONGEST_KEY_BYTES:
+    if len(digest) > MAX_KEY_BYTES:
         return hashlib.blake2b(digest, digest_size=16).digest()
     savepoint = _savepoint(digest)
     return digest if savepoint is None else savepoint[1]

@@ -6,8 +6,8 @@ A table with reasons, which docs/refused.md repeats. What no session may set eit
 from wolfscale.proxy.sql.lexer import TokenKind
 from wolfscale.proxy.sql.set_statement import Assignment, Scope
 
-LEAST_CONNECTIONS = 50
-MOST_PACKET_BYTES = 1 << 30
+MIN_CONNECTIONS = 50
+MAX_PACKET_BYTES = 1 << 30
 """MariaDB's own limit of max_allowed_packet."""
 
 _REPLICA_THREADS = "it decides how a node applies the log, and the node keeps it"
@@ -98,11 +98,11 @@ def why_not_global(assignment: Assignment) -> str | None:
         reason = next((why for prefix, why in REFUSED_FAMILIES if name.startswith(prefix)), None)
     if reason is None and name.startswith("TRANSACTION ") and "READ" in _properties(assignment):
         reason = REFUSED_GLOBALS["TX_READ_ONLY"]
-    if name == "MAX_CONNECTIONS" and not (is_default(assignment) or _is_least(assignment, LEAST_CONNECTIONS)):
-        reason = f"give a number of at least {LEAST_CONNECTIONS}: the nodes need connections of their own"
+    if name == "MAX_CONNECTIONS" and not (is_default(assignment) or _is_least(assignment, MIN_CONNECTIONS)):
+        reason = f"give a number of at least {MIN_CONNECTIONS}: the nodes need connections of their own"
     if name == "MAX_SESSION_MEM_USED" and not is_default(assignment):
         reason = "it would end the sessions by which nodes lead and replicate, too; set the session's"
-    if name == "MAX_ALLOWED_PACKET" and not _is_least(assignment, MOST_PACKET_BYTES):
+    if name == "MAX_ALLOWED_PACKET" and not _is_least(assignment, MAX_PACKET_BYTES):
         reason = "a replica must take the largest row; it is 1 GiB already"
     return f"SET GLOBAL {name.lower()}: {reason}" if reason else None
 

@@ -70,7 +70,7 @@ def needs_definition(tokens: Sequence[Token], *, counts_matches: bool) -> bool:
     return tokens[0].word == "INSERT" or (tokens[0].word == "UPDATE" and counts_matches)
 
 
-def logged_answer(
+def logged_response(
     tokens: Sequence[Token],
     changes: Sequence[ChangedRows],
     definition: Definition | None,

@@ -11,13 +11,13 @@ from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.rules.assignments import assigns_mode
 from wolfscale.proxy.rules.classification import other_mode_refusal
 from wolfscale.proxy.rules.classifier import Classifier
-from wolfscale.proxy.rules.digest import LONGEST_WHOLE_BYTES
+from wolfscale.proxy.rules.digest import MAX_WHOLE_BYTES
 from wolfscale.proxy.rules.statement import WRITE_WORDS, Effect, Kind, Statement
 from wolfscale.proxy.sql.lexer import LexerMode, codec_of, decode_sql, encode_sql, tokenize
-from wolfscale.proxy.sql.scanner import PIECE_BYTES, QUERY_WORDS, Condenser
+from wolfscale.proxy.sql.scanner import PIECE_BYTES, QUERY_WORDS, LongStatementScanner
 from wolfscale.proxy.sql.splitting import split_statements
 
-LONGEST_EXPRESSION_BYTES = 4 << 20
+MAX_EXPRESSION_BYTES = 4 << 20
 """A text with a statement that is prepared from an expression is taken apart where it stands."""
 
 
@@ -29,7 +29,7 @@ class ExpressionTooLong(ProxyError):
             Errno.NET_PACKET_TOO_LARGE,
             "42000",
             "The proxy prepares statements from expressions in texts of up to "
-            f"{LONGEST_EXPRESSION_BYTES >> 20} MiB only: give the text as one literal",
+            f"{MAX_EXPRESSION_BYTES >> 20} MiB only: give the text as one literal",
         )
 
 
@@ -39,17 +39,17 @@ def text_pieces(sql: bytes) -> Iterator[bytes]:
         yield sql[start : start + PIECE_BYTES]
 
 
-async def condensed(sql: bytes, mode: LexerMode, character_set: str) -> bytes:
-    """What of a text means something to the proxy, see `Condenser`; a short one as it is.
+async def shortened(sql: bytes, mode: LexerMode, character_set: str) -> bytes:
+    """What of a text means something to the proxy, see `LongStatementScanner`; a short one as it is.
 
     Args:
         sql: as the client sent it.
         mode: how the session's server reads it.
         character_set: the session's character_set_client, "" when it is one that needs no care.
     """
-    if len(sql) <= LONGEST_WHOLE_BYTES:
+    if len(sql) <= MAX_WHOLE_BYTES:
         return sql
-    condenser = Condenser(mode)
+    condenser = LongStatementScanner(mode)
     decoder = codecs.getincrementaldecoder(codec_of(character_set))("replace")
     for piece in text_pieces(sql):
         condenser.feed(decoder.decode(piece))
@@ -82,7 +82,7 @@ async def classify(
     Raises:
         ExpressionTooLong: see there.
     """
-    if len(short) <= LONGEST_WHOLE_BYTES:
+    if len(short) <= MAX_WHOLE_BYTES:
         statement = classifier.classify(short, mode, prepared=prepared, character_set=character_set)
     else:
         statement = await classifier.classify_apart(
@@ -90,7 +90,7 @@ async def classify(
         )
     if short is sql:
         return statement
-    if statement.source is not None and len(sql) > LONGEST_EXPRESSION_BYTES:
+    if statement.source is not None and len(sql) > MAX_EXPRESSION_BYTES:
         raise ExpressionTooLong
     tables = statement.tables
     lacks_engine = tables is not None and tables.engine_at is not None
@@ -103,7 +103,7 @@ async def classify(
         # What is left out was read in this mode.
         tokens = tokenize(decode_sql(short, character_set), mode).tokens
         if len(split_statements(tokens)) > 1:
-            other = await condensed(sql, mode.with_other_escapes(), character_set)
+            other = await shortened(sql, mode.with_other_escapes(), character_set)
             text = decode_sql(other, character_set)
             statement = replace(statement, refusal=other_mode_refusal(text, mode, classifier.node_account))
     return statement

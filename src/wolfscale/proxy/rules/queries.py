@@ -24,7 +24,7 @@ from wolfscale.proxy.rules.replica_safe import (
 )
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.sql.lexer import Token, TokenKind
-from wolfscale.proxy.sql.scanner import LONGEST_QUERY_TOKENS
+from wolfscale.proxy.sql.scanner import MAX_QUERY_TOKENS
 
 # It warns about syntax that it falls back on; we ask only whether it understands.
 logging.getLogger("sqlglot").setLevel(logging.CRITICAL)
@@ -105,7 +105,7 @@ def classify_query(tokens: Sequence[Token]) -> Statement:
 def _check_tokens(tokens: Sequence[Token]) -> bool:
     """Whether the query asks about the previous statement; raises `_LeaderOnly`."""
     # Parsing it would cost more than the trip.
-    if len(tokens) > LONGEST_QUERY_TOKENS:
+    if len(tokens) > MAX_QUERY_TOKENS:
         raise _LeaderOnly("is too long to be judged", may_write=True)
     about_previous = False
     depth = nesting = signs = joins = 0

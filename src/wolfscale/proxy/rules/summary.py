@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from wolfscale.mysql.literals import literal
 from wolfscale.proxy.rules.refusals import compound_refusal
-from wolfscale.proxy.rules.table_changes import order_question
+from wolfscale.proxy.rules.table_changes import order_query
 from wolfscale.proxy.rules.table_definitions import logged_tables
 from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, decode_sql, tokenize
 from wolfscale.proxy.sql.splitting import split_statements
@@ -45,7 +45,7 @@ class StatementSummary:
         is_temporary: what it defines is a temporary table.
         schemas: names, lower case, that stand where a database's may stand.
         refusal: why no client may run it, if none may.
-        order_questions: queries; one that has a row says that servers would carry it out differently, since
+        order_queries: queries; one that has a row says that servers would carry it out differently, since
             the rows of a table may be in another order on each.
         parameters: the named ones, in order.
     """
@@ -58,7 +58,7 @@ class StatementSummary:
     is_temporary: bool = False
     schemas: frozenset[str] = frozenset()
     refusal: str | None = None
-    order_questions: tuple[str, ...] = ()
+    order_queries: tuple[str, ...] = ()
     parameters: tuple[NamedParameter, ...] = ()
 
 
@@ -88,7 +88,7 @@ def summarize(sql: str, *, node_account: str = "") -> StatementSummary:
         is_temporary=definition and "TEMPORARY" in head,
         schemas=frozenset(_schemas(tokens)),
         refusal=refusal.reason if refusal is not None else None,
-        order_questions=tuple(_order_questions(tokens)) if definition else (),
+        order_queries=tuple(_order_questions(tokens)) if definition else (),
         parameters=tuple(_named_parameters(tokens)),
     )
 
@@ -96,7 +96,7 @@ def summarize(sql: str, *, node_account: str = "") -> StatementSummary:
 def _order_questions(tokens: Sequence[Token]) -> Iterator[str]:
     tables = logged_tables(tokens)
     for schema, name, _ in tables.numbered if tables is not None else ():
-        yield order_question("DATABASE()" if schema is None else _literal(schema), _literal(name))
+        yield order_query("DATABASE()" if schema is None else _literal(schema), _literal(name))
 
 
 def _literal(name: str) -> str:

@@ -114,7 +114,7 @@ def numbered_column(tokens: Sequence[Token]) -> str | None:
     return columns[0] if len(columns) == 1 else None
 
 
-def order_question(schema: str, name: str) -> str:
+def order_query(schema: str, name: str) -> str:
     """The query that finds a table if the order of its rows may be another on each server.
 
     Args:

@@ -41,7 +41,7 @@ def cascades_in_history(tokens: Sequence[Token]) -> bool:
     return is_versioned(tokens) and cascades(tokens)
 
 
-def cascades_question(schema: str, name: str) -> str:
+def cascades_query(schema: str, name: str) -> str:
     """The query that finds a table if it has such a foreign key.
 
     Args:
@@ -54,7 +54,7 @@ def cascades_question(schema: str, name: str) -> str:
     )
 
 
-def versioned_question(schema: str, name: str) -> str:
+def versioned_query(schema: str, name: str) -> str:
     """The query that finds a table if it has system versioning; the arguments as above."""
     return (
         f"SELECT 1 FROM information_schema.TABLES WHERE TABLE_SCHEMA={schema} AND TABLE_NAME={name} "

@@ -4,10 +4,10 @@ import msgspec
 
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.net.streams import NonblockingStream
-from wolfscale.proxy.backend.pool import SpareConnections
+from wolfscale.proxy.backend.pool import ConnectionPool
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.backends import Backends
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared import PreparedStatements
@@ -15,13 +15,13 @@ from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.sequences import Sequences
 from wolfscale.proxy.login.login import LoggedIn
 from wolfscale.proxy.relay.fast_path import FastPath
-from wolfscale.proxy.relay.relay import Engine
-from wolfscale.proxy.relay.relayed_session import Lane
+from wolfscale.proxy.relay.relay import Relay
+from wolfscale.proxy.relay.relayed_session import RelayedSession
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.session.admin.activity import Activity
 from wolfscale.proxy.session.admin.kill import Killing
 from wolfscale.proxy.session.admin.process_lists import ProcessLists
-from wolfscale.proxy.session.admin.proxy_responses import ProxyAnswers
+from wolfscale.proxy.session.admin.proxy_responses import ProxyResponses
 from wolfscale.proxy.session.commands import Commands
 from wolfscale.proxy.session.held_connections import HeldConnections
 from wolfscale.proxy.session.idle import IdleSessions
@@ -36,25 +36,25 @@ class Worker(msgspec.Struct, frozen=True, kw_only=True):
     """What the sessions of one worker have in common.
 
     Attributes:
-        bounds: how long they wait.
+        limits: how long they wait.
         statistics: counters.
         acknowledged: what the proxy's sessions were told.
         classifier: knows texts.
-        engine: carries what needs no task, if the client's stream lets it.
+        relay: carries what needs no task, if the client's stream lets it.
         idle_sessions: ends one whose client has asked for nothing for too long.
         held_connections: has them give their connections back when there are too many.
-        spare_connections: those that ended sessions have left.
+        pool: those that ended sessions have left.
         sequences: tells whether an idle session has used one.
     """
 
-    bounds: Bounds
+    limits: SessionLimits
     statistics: Statistics
     acknowledged: Acknowledged
     classifier: Classifier
-    engine: Engine
+    relay: Relay
     idle_sessions: IdleSessions
     held_connections: HeldConnections
-    spare_connections: SpareConnections
+    pool: ConnectionPool
     sequences: Sequences
 
 
@@ -65,7 +65,7 @@ class SessionParts(msgspec.Struct, frozen=True, kw_only=True):
         runner: runs a statement on a connection; has the connections, and what the session has set.
         prepared: the binary protocol's statements.
         fast_path: decides for the engine.
-        lane: the session's in the engine; None: its client's stream has none.
+        relayed: the session's in the engine; None: its client's stream has none.
         commands: runs what the client asks for.
         process_lists: SHOW PROCESSLIST and its kin.
         interruption: KILL of this client.
@@ -75,7 +75,7 @@ class SessionParts(msgspec.Struct, frozen=True, kw_only=True):
     runner: Runner
     prepared: PreparedStatements
     fast_path: FastPath
-    lane: Lane | None
+    relayed: RelayedSession | None
     commands: Commands
     process_lists: ProcessLists
     interruption: Interruption
@@ -86,7 +86,7 @@ def assemble(
     client: PacketStream, session_id: int, logged_in: LoggedIn, backends: Backends, worker: Worker
 ) -> SessionParts:
     """Build the parts of a session that begins."""
-    classifier, statistics, bounds = worker.classifier, worker.statistics, worker.bounds
+    classifier, statistics, limits = worker.classifier, worker.statistics, worker.limits
     credentials = logged_in.credentials
     journal, facts = SettingsJournal(), RoutingFacts()
     facts.log_in = credentials.leader_only
@@ -96,9 +96,9 @@ def assemble(
         credentials=credentials,
         journal=journal,
         facts=facts,
-        bounds=bounds,
+        limits=limits,
         statistics=statistics,
-        spare_connections=worker.spare_connections,
+        pool=worker.pool,
     )
     runner = Runner(
         client=client,
@@ -107,7 +107,7 @@ def assemble(
         backends=backends,
         journal=journal,
         facts=facts,
-        bounds=bounds,
+        limits=limits,
         statistics=statistics,
         acknowledged=worker.acknowledged,
     )
@@ -121,10 +121,14 @@ def assemble(
         classifier=classifier,
         statistics=statistics,
     )
-    lane = Lane(worker.engine, client, fast_path) if isinstance(client.stream, NonblockingStream) else None
+    relayed = (
+        RelayedSession(worker.relay, client, fast_path)
+        if isinstance(client.stream, NonblockingStream)
+        else None
+    )
     killing = Killing(runner=runner, backends=backends, session_id=session_id)
     process_lists = ProcessLists(runner, backends)
-    proxy_answers = ProxyAnswers(
+    proxy_responses = ProxyResponses(
         runner=runner, classifier=classifier, backends=backends, statistics=statistics
     )
     queries = QueryHandler(
@@ -134,7 +138,7 @@ def assemble(
         executor=executor,
         runner=runner,
         prepared=prepared,
-        proxy_answers=proxy_answers,
+        proxy_responses=proxy_responses,
         killing=killing,
         process_lists=process_lists,
         classifier=classifier,
@@ -160,7 +164,7 @@ def assemble(
         runner=runner,
         prepared=prepared,
         fast_path=fast_path,
-        lane=lane,
+        relayed=relayed,
         commands=commands,
         process_lists=process_lists,
         interruption=interruption,

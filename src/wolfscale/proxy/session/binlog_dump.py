@@ -23,7 +23,7 @@ from wolfscale.proxy.execution.runner import Runner
 _NON_BLOCKING, _SEND_ANNOTATE_ROWS = 1, 2
 _WITH_GTIDS = 4
 """From this `@mariadb_slave_capability` on a replica knows them."""
-_LONGEST_NAME = 255
+_MAX_NAME = 255
 _FILE_BEGIN = 4
 """The position that a client gives where it was told none."""
 _OLDEST = b"oldest"
@@ -100,7 +100,7 @@ class BinlogDump:
             raise _refusal(_NO_START)
         if not checksum:
             raise _refusal("the events have checksums: set @master_binlog_checksum=@@global.binlog_checksum")
-        if len(file) > _LONGEST_NAME:
+        if len(file) > _MAX_NAME:
             raise _refusal(f"no binary log has a name of {len(file)} bytes")
         if semi_sync not in ("", "0"):
             raise _refusal("no replica is waited for: set rpl_semi_sync_slave_enabled=OFF on it")

@@ -20,7 +20,7 @@ from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.waits import RECEIVING
-from wolfscale.proxy.login.authentication import LogInRefused
+from wolfscale.proxy.login.authentication import LoginRefused
 from wolfscale.proxy.login.change_user import relay_change_user
 from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.session.admin.kill import Killing
@@ -114,7 +114,7 @@ class Commands:
             case Command.SET_OPTION:
                 await self._on_set_option(payload)
             case Command.PROCESS_INFO:
-                await self._queries.answer_processes(full=False)
+                await self._queries.send_process_list(full=False)
             case Command.DEBUG:
                 await self._executor.execute(_DEBUG, TextRequest(payload))
             case Command.REFRESH:
@@ -209,7 +209,7 @@ class Commands:
                 self._runner.settings.on_new_session(connection)
 
     async def _on_change_user(self, payload: bytes) -> None:
-        """COM_CHANGE_USER: one connection carries the log-in, the other is closed.
+        """COM_CHANGE_USER: one connection carries the login, the other is closed.
 
         Raises:
             ProxyError: refused by the proxy; the session ends.
@@ -230,7 +230,7 @@ class Commands:
                 self._connections.credentials,
                 self._connections.leader,
             )
-        except LogInRefused:
+        except LoginRefused:
             # As in MariaDB, the session goes on as who it was, with its default schema and role and no more.
             await self._reset()
             return

@@ -8,13 +8,13 @@ import time
 from collections.abc import Callable
 from typing import Protocol
 
-from wolfscale.net.timers import sleep_a_beat
+from wolfscale.net.timers import sleep_aligned
 
 STEP_SECONDS = 0.25
 """Between two looks."""
-LEAST_IDLE_SECONDS = 1.0
+MIN_IDLE_SECONDS = 1.0
 """A session that was busy a moment ago soon will be again."""
-MOST_AT_ONCE = 250
+MAX_AT_ONCE = 250
 """Sessions that are asked in one look, which each take a turn of the process."""
 
 
@@ -63,7 +63,7 @@ class HeldConnections:
     async def run(self) -> None:
         """Look until cancelled."""
         while True:
-            await sleep_a_beat(STEP_SECONDS)
+            await sleep_aligned(STEP_SECONDS)
             self.check(time.monotonic())
 
     def check(self, now: float) -> None:
@@ -81,10 +81,10 @@ class HeldConnections:
             held += count
             since = session.idle_since
             # One that has kept them would do so again.
-            if since is not None and since != asked and now - since >= LEAST_IDLE_SECONDS:
+            if since is not None and since != asked and now - since >= MIN_IDLE_SECONDS:
                 idle.append((since, count, session))
         idle.sort(key=lambda item: item[0])
-        for since, count, session in idle[:MOST_AT_ONCE]:
+        for since, count, session in idle[:MAX_AT_ONCE]:
             if held <= share:
                 return
             held -= count

@@ -14,7 +14,7 @@ from typing import Protocol
 
 import trio
 
-from wolfscale.net.timers import sleep_a_beat
+from wolfscale.net.timers import sleep_aligned
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.session.admin.activity import Activity
 
@@ -93,7 +93,7 @@ class IdleSessions:
         """Check until cancelled."""
         async with trio.open_nursery() as self._nursery:
             while True:
-                await sleep_a_beat(STEP_SECONDS)
+                await sleep_aligned(STEP_SECONDS)
                 self.check(time.monotonic())
 
 
@@ -146,10 +146,10 @@ class Lifetime:
         if self._is_over(now - since):
             self._end()
             return math.inf
-        keeping = self._runner.keeping
-        if keeping.due(now) <= now:
+        keepalive = self._runner.keepalive
+        if keepalive.due(now) <= now:
             self._idle_sessions.start(self._tell)
-        return min(since + self._runner.last.timeouts.next_after(now - since), keeping.due(now))
+        return min(since + self._runner.last.timeouts.next_after(now - since), keepalive.due(now))
 
     def end_if_quiet(self, seconds: float) -> None:
         """End the session if its client has asked for nothing for so long, and no transaction is open."""
@@ -164,7 +164,7 @@ class Lifetime:
         return facts.in_transaction or facts.local_transaction
 
     async def _tell(self) -> None:
-        await self._runner.keeping.tell(time.monotonic())
+        await self._runner.keepalive.tell(time.monotonic())
 
     def _is_over(self, idle_seconds: float) -> bool:
         facts, connections = self._runner.facts, self._runner.connections

@@ -20,7 +20,7 @@ FIRST_ID = WORKERS * _COUNTED
 """Smaller numbers are MariaDB's own."""
 
 _NAME = b"connection_id"
-_LONGEST_BYTES = 1 << 16
+_MAX_BYTES = 1 << 16
 _SHORT_BYTES = 256
 _OWN_IDS_MATTER = frozenset(
     {
@@ -70,7 +70,7 @@ def with_session_id(sql: bytes, mode: LexerMode, session_id: int, *, lists_sessi
         session_id: the id.
         lists_sessions: a PROCESSLIST in it is the cluster's, by sessions' ids.
     """
-    if len(sql) > _LONGEST_BYTES or _NAME not in sql.lower():
+    if len(sql) > _MAX_BYTES or _NAME not in sql.lower():
         return sql
     parts = (_short_parts if len(sql) <= _SHORT_BYTES else _parts)(sql, mode, lists_sessions)
     # Of the type and the width of CONNECTION_ID(). A bare number in ORDER BY would be that of a column.

@@ -15,7 +15,7 @@ from wolfscale.mysql.results import ERROR_HEADER
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.rules.classification import SOURCE_AMONG_OTHERS
-from wolfscale.proxy.rules.long_statements import LONGEST_EXPRESSION_BYTES, ExpressionTooLong
+from wolfscale.proxy.rules.long_statements import MAX_EXPRESSION_BYTES, ExpressionTooLong
 from wolfscale.proxy.sql.lexer import LexerMode
 from wolfscale.proxy.sql.splitting import statement_texts
 
@@ -108,7 +108,7 @@ async def run_one_by_one(
         ProxyError: what the client is to be told of the statement that has failed.
         ServerError: likewise.
     """
-    if len(sql) > LONGEST_EXPRESSION_BYTES:
+    if len(sql) > MAX_EXPRESSION_BYTES:
         raise ExpressionTooLong
     read_in = mode()
     texts = await trio.to_thread.run_sync(statement_texts, sql, read_in)

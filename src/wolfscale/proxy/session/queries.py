@@ -32,14 +32,14 @@ from wolfscale.proxy.rewrites.stored_programs import loggable, may_be_unloggable
 from wolfscale.proxy.rewrites.variable_scopes import may_lack_scope, with_scopes
 from wolfscale.proxy.rules.classification import SOURCE_AMONG_OTHERS, classify_tokens, other_mode_refusal
 from wolfscale.proxy.rules.classifier import Classifier
-from wolfscale.proxy.rules.long_statements import classify, classify_beginning, condensed, text_pieces
+from wolfscale.proxy.rules.long_statements import classify, classify_beginning, shortened, text_pieces
 from wolfscale.proxy.rules.refusals import NESTED_GLOBAL, NESTED_KILL
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.rules.table_definitions import LOSSLESS
 from wolfscale.proxy.rules.table_engines import with_engine
 from wolfscale.proxy.session.admin.kill import Killing
 from wolfscale.proxy.session.admin.process_lists import SHOWN, ProcessLists
-from wolfscale.proxy.session.admin.proxy_responses import ProxyAnswers
+from wolfscale.proxy.session.admin.proxy_responses import ProxyResponses
 from wolfscale.proxy.session.admin.proxy_statements import (
     Choose,
     Hint,
@@ -51,7 +51,7 @@ from wolfscale.proxy.session.one_by_one import run_one_by_one
 from wolfscale.proxy.session.stream_status import asked_stream_status, stream_status
 from wolfscale.proxy.sql.kill_statement import first_kill
 from wolfscale.proxy.sql.lexer import tokenize
-from wolfscale.proxy.sql.scanner import Condenser
+from wolfscale.proxy.sql.scanner import LongStatementScanner
 from wolfscale.proxy.state.tracking import SettingsTracker
 from wolfscale.proxy.statistics import Statistics
 
@@ -70,7 +70,7 @@ class QueryHandler:
         executor: Executor,
         runner: Runner,
         prepared: PreparedStatements,
-        proxy_answers: ProxyAnswers,
+        proxy_responses: ProxyResponses,
         killing: Killing,
         process_lists: ProcessLists,
         classifier: Classifier,
@@ -83,7 +83,7 @@ class QueryHandler:
         self._executor = executor
         self._runner = runner
         self._prepared = prepared
-        self._proxy_answers = proxy_answers
+        self._proxy_responses = proxy_responses
         self._killing = killing
         self._process_lists = process_lists
         self._classifier = classifier
@@ -101,7 +101,7 @@ class QueryHandler:
         if asked is not None and asked in self._stream_status:
             await self._answer_texts(("Variable_name", "Value"), [(asked, self._stream_status[asked])])
         elif (full := self._shows_processes(sql)) is not None:
-            await self.answer_processes(full=full)
+            await self.send_process_list(full=full)
         elif not may_address_proxy(sql):
             await self._run_query(payload, sql)
         elif not await self._answers_itself(sql):
@@ -124,7 +124,7 @@ class QueryHandler:
                 return
             sql = explained
         has_counts = False
-        read, short = sql, await condensed(sql, settings.mode, settings.character_set)
+        read, short = sql, await shortened(sql, settings.mode, settings.character_set)
         if mentions_counts(short):
             await runner.earlier.gather(await self._classify(sql, short))
         if runner.user_variable_reads.is_active:
@@ -213,7 +213,7 @@ class QueryHandler:
         """Whether a SHOW PROCESSLIST is a full one; None when the text is another."""
         return shows_processes(sql, self._runner.settings.mode) if mentions_processes(sql) else None
 
-    async def answer_processes(self, *, full: bool) -> None:
+    async def send_process_list(self, *, full: bool) -> None:
         """Answer SHOW PROCESSLIST.
 
         Raises:
@@ -235,7 +235,7 @@ class QueryHandler:
                 runner.consistency.choose(level)
                 await self._answer_ok()
             case question:
-                await self._answer_texts(*await self._proxy_answers.answer(question))
+                await self._answer_texts(*await self._proxy_responses.answer(question))
         return True
 
     async def _answer_ok(self, *, affected_rows: int = 0) -> None:
@@ -272,7 +272,7 @@ class QueryHandler:
         """
         settings = self._runner.settings
         if short is None:
-            short = await condensed(sql, settings.mode, settings.character_set)
+            short = await shortened(sql, settings.mode, settings.character_set)
         return await classify(
             self._classifier,
             sql,
@@ -354,7 +354,7 @@ class QueryHandler:
                 "What is addressed to the proxy cannot be prepared: send it as text",
             )
         settings = runner.settings
-        read, short = sql, await condensed(sql, settings.mode, settings.character_set)
+        read, short = sql, await shortened(sql, settings.mode, settings.character_set)
         sql, lists_sessions = self._with_sessions(sql)
         ids = id_template(sql, settings.mode, settings.character_set) if mentions_ids(short) else None
         if ids is not None:
@@ -391,7 +391,7 @@ class QueryHandler:
         sql = upload.head[1:]
         if settings.character_set:
             return False
-        scan = Condenser(settings.mode)
+        scan = LongStatementScanner(settings.mode)
         for piece in text_pieces(sql):
             scan.feed(piece.decode("latin-1"))
             await trio.lowlevel.checkpoint()

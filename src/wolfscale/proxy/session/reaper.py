@@ -6,27 +6,27 @@ from collections.abc import Callable, Sequence
 
 import trio
 
-from wolfscale.net.dead_peers import LOOK_SECONDS
-from wolfscale.net.timers import sleep_a_beat
-from wolfscale.proxy.cluster.limits import Bounds
+from wolfscale.net.dead_peers import POLL_SECONDS
+from wolfscale.net.timers import sleep_aligned
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.session.session import Session
 
 
-class Cutting:
+class Reaper:
     """Looks after those of one worker.
 
     Args:
         sessions: gives those of the moment.
         views: tell the term.
-        bounds: how long is waited before.
+        limits: how long is waited before.
     """
 
-    def __init__(self, sessions: Callable[[], list[Session]], views: Views, bounds: Bounds) -> None:
+    def __init__(self, sessions: Callable[[], list[Session]], views: Views, limits: SessionLimits) -> None:
         self._sessions = sessions
         self._views = views
-        self._bounds = bounds
+        self._limits = limits
 
     async def run(self) -> None:
         """Look until cancelled."""
@@ -50,8 +50,8 @@ class Cutting:
     async def _cut_before(self, term: int) -> None:
         """What the old leader has committed it tells at once, if it can: a frozen one never does."""
         views = self._views
-        answered_at = trio.current_time() + self._bounds.fence_seconds
-        with trio.move_on_after(self._bounds.leader_seconds):
+        answered_at = trio.current_time() + self._limits.fence_seconds
+        with trio.move_on_after(self._limits.leader_seconds):
             await views.changes.wait_until(lambda: views.current.writable or views.current.term != term)
         await trio.sleep_until(answered_at)
         for session in self._sessions():
@@ -60,7 +60,7 @@ class Cutting:
     async def _end_silent(self) -> None:
         """A machine can be lost to this one alone: then no new term ends the wait for its answers."""
         while True:
-            await sleep_a_beat(LOOK_SECONDS)
+            await sleep_aligned(POLL_SECONDS)
             for session in self._sessions():
                 if session.idle_since is None:
                     session.connections.end_silent()
@@ -69,7 +69,7 @@ class Cutting:
         """Roll local transactions back whose locks keep the local MariaDB from applying the log."""
         stuck_at: dict[Views, int] = {}
         while True:
-            await trio.sleep(self._bounds.apply_seconds)
+            await trio.sleep(self._limits.apply_seconds)
             servers: dict[Views, list[Session]] = defaultdict(list)
             for session in self._sessions():
                 servers[session.connections.backends.views].append(session)

@@ -60,12 +60,12 @@ class Session:
         self._activity = parts.activity
         self._release = ConnectionRelease(parts.runner, parts.prepared, worker.sequences)
         self._held_connections = worker.held_connections
-        self._lane = parts.lane
+        self._relayed = parts.relayed
         self._lifetime = Lifetime(
             runner=self._runner,
             activity=self._activity,
             idle_sessions=worker.idle_sessions,
-            is_sending=lambda: self._lane is not None and self._lane.is_sending,
+            is_sending=lambda: self._relayed is not None and self._relayed.is_sending,
             end=self._end_idle,
         )
         client.packets.max_payload_bytes = HEAD_BYTES
@@ -179,7 +179,7 @@ class Session:
     @property
     def held_connections(self) -> int:
         """How many connections to MariaDB it has; 0 also where it cannot be asked to give them back."""
-        if self._lane is None:
+        if self._relayed is None:
             return 0
         connections = self.connections
         return (connections.reader is not None) + (connections.writer is not None)
@@ -191,8 +191,8 @@ class Session:
 
     def release_connections(self) -> None:
         """Have the session's task give them back, if nothing lives on them."""
-        if self._lane is not None:
-            self._lane.call_idle_task()
+        if self._relayed is not None:
+            self._relayed.call_idle_task()
 
     def described(self) -> dict[str, str]:
         """A row of SHOW WOLFSCALE SESSIONS, and by which connection another server knows the session."""
@@ -222,16 +222,16 @@ class Session:
             ProxyError: the answer to a command that the engine had begun.
             ServerError: likewise.
         """
-        client, lane, while_away = self._client, self._lane, self._runner.keeping.while_away
-        while lane is not None and not client.inside_payload:
-            arrival = await while_away(lane.relay_until_needed())
+        client, relayed, while_away = self._client, self._relayed, self._runner.keepalive.while_away
+        while relayed is not None and not client.inside_payload:
+            arrival = await while_away(relayed.relay_until_needed())
             if arrival is Arrival.COMMAND:
                 break
             if arrival is Arrival.RESPONSE:
                 await self._fast_path.resume()
             elif arrival is Arrival.UNKNOWN:
                 command = await client.read()
-                if not await self._fast_path.answer_lost():
+                if not await self._fast_path.report_lost():
                     return command
             elif arrival is Arrival.IDLE:
                 if not await self._release.release(self._activity.since):

@@ -13,7 +13,7 @@ from wolfscale.net.streams import NonblockingStream
 from wolfscale.net.tls import TlsSocket
 from wolfscale.proxy.login.compression import CompressedStream
 
-_LONGEST_BYTES = 160
+_MAX_BYTES = 160
 _QUESTION = re.compile(
     rb"\s*(?:SET\s+STATEMENT\s+(?:(?:max_statement_time|SQL_SELECT_LIMIT)\s*=\s*[\d.]+[\s,]+)+FOR\s+)?"
     rb"SHOW\s+(?:(?:SESSION|LOCAL)\s+)?STATUS\s+LIKE\s+"
@@ -39,5 +39,5 @@ def asked_stream_status(sql: bytes) -> str | None:
 
     Double quotes are taken for a literal's, whatever the session's `sql_mode`.
     """
-    found = _QUESTION.fullmatch(sql) if len(sql) <= _LONGEST_BYTES else None
+    found = _QUESTION.fullmatch(sql) if len(sql) <= _MAX_BYTES else None
     return None if found is None else found["name"].rstrip(b"%").capitalize().decode("ascii")

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, tokenize
 from wolfscale.proxy.sql.splitting import is_compound
 
-_LONGEST_NAME = 200
+_MAX_NAME = 200
 _HEAD_TOKENS = 200
 """Tokens after which a statement is known to be a compound one, or not."""
 
@@ -158,7 +158,7 @@ def text_around_calls(
         inside = [call for call in calls if start <= call.start < end]
         if not inside or (len(inside) == 1 and inside[0].is_item):
             continue
-        if end - start <= _LONGEST_NAME and not has_name(item):
+        if end - start <= _MAX_NAME and not has_name(item):
             ends[end] = as_named(sql[start:end])
     return _with_names(sql, calls, ends)
 

@@ -30,9 +30,9 @@ KEPT_CHARACTERS = 512
 """A literal up to this length stays as it is."""
 PIECE_BYTES = 1 << 16
 """What is fed at a time: some hundred microseconds of work."""
-LONGEST_QUERY_TOKENS = 4000
+MAX_QUERY_TOKENS = 4000
 """Longer queries are not judged, so that their rest is left out."""
-_LOOK_CHARACTERS = 16 * 1024
+_POLL_CHARACTERS = 16 * 1024
 """A query that is as long as this may have more tokens."""
 _FAR_CHARACTERS = 64 * 1024
 """An executable comment's end is looked for so far."""
@@ -42,7 +42,7 @@ _ROW_WORDS = frozenset({"INSERT", "REPLACE", "UPDATE", "DELETE", "LOAD", "CALL"}
 """First words of statements of which only `runs.MEANING` matters."""
 QUERY_WORDS = frozenset({"SELECT", "WITH", "VALUES", "("})
 """First words of queries."""
-_LONGEST_NAME = 32
+_MAX_NAME = 32
 """More than any of these names has, with its quotes."""
 _AFTER_DASHES = frozenset(map(chr, range(0x21))) | {"\x7f"}
 _EMPTY_COMMENT = "/**/"
@@ -64,7 +64,7 @@ _SIMPLE_EXECUTABLE = re.compile(
 """An executable comment that ends there, however it is read."""
 
 
-class Condenser:
+class LongStatementScanner:
     """Reads one text and gives it back short.
 
     Its characters must be such that all that means anything is ASCII, see `lexer.decode_sql`.
@@ -107,7 +107,7 @@ class Condenser:
         """What ends the quotes or comment that the text read so far leaves open; empty: it leaves none."""
         self._held: str | None = None
         """The beginning of the literal under way, as long as it is short."""
-        self._child: Condenser | None = None
+        self._child: LongStatementScanner | None = None
         """Condenses the literal under way, which is a statement."""
 
     @property
@@ -177,7 +177,7 @@ class Condenser:
             found = _FIRST_WORD.match(text, position)
             assert found is not None
             word, position = found[1], found.end()
-            if position == len(text) and word != "(" and len(word) < _LONGEST_NAME:
+            if position == len(text) and word != "(" and len(word) < _MAX_NAME:
                 self._rest = word
                 return position
             if word:
@@ -222,7 +222,7 @@ class Condenser:
         # The end of an executable comment, which may be open, must be seen.
         if not self._executable:
             self._dropping = word in _ROW_WORDS
-            self._look = _LOOK_CHARACTERS if word in QUERY_WORDS and not self._forgets else math.inf
+            self._look = _POLL_CHARACTERS if word in QUERY_WORDS and not self._forgets else math.inf
 
     def _name(self, text: str, position: int) -> int:
         """What is left out is interrupted by what matters, or by what is cut off here; where to go on."""
@@ -230,7 +230,7 @@ class Condenser:
         assert found is not None
         name, end = found.group(), found.end()
         if end == len(text):
-            if len(name) < _LONGEST_NAME:
+            if len(name) < _MAX_NAME:
                 self._rest = name
             elif name[0] in '"`':
                 self._inside, self._held = name[0], ""
@@ -255,7 +255,7 @@ class Condenser:
     def _without_rest(self) -> str:
         """Take back what a query has after the tokens that count, to be read as what is left out."""
         kept = "".join(self._out[self._first :])
-        found = more_commas(self._mode, LONGEST_QUERY_TOKENS).match(kept)
+        found = more_commas(self._mode, MAX_QUERY_TOKENS).match(kept)
         if found is None:
             self._look *= 2
             return ""
@@ -338,7 +338,7 @@ class Condenser:
                 if self._depth >= _DEEPEST:
                     self._keep_all()
                     return
-                self._child = Condenser(self._mode, depth=self._depth + 1)
+                self._child = LongStatementScanner(self._mode, depth=self._depth + 1)
             content, self._held = self._held, None
         if self._child is not None:
             quote = self._inside
@@ -365,7 +365,7 @@ class Condenser:
             held = self._condensed(child, quote)
         self._emit(quote + (_PLACEHOLDER if held is None else held) + quote)
 
-    def _condensed(self, child: "Condenser", quote: str) -> str:
+    def _condensed(self, child: "LongStatementScanner", quote: str) -> str:
         """A literal's content, or its beginning, as it stands between quotes."""
         content = child.finish()
         if self._mode.backslash_escapes:

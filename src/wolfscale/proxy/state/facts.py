@@ -38,7 +38,7 @@ class RoutingFacts:
         isolation: the level that its transactions have, as MariaDB spells it.
         system_schema: whether the default schema is a system schema, whose tables need no qualifying then.
         profiles: whether the session has its statements profiled, by the server that runs them.
-        log_in: why the log-in holds on the leader only, or "".
+        log_in: why the login holds on the leader only, or "".
         foreign_syntax: why the session's text is not read as usual (Oracle mode, a character set,
             sql_auto_is_null), or "".
     """
@@ -78,7 +78,7 @@ class RoutingFacts:
         return rolled_back
 
     def begin_anew(self) -> None:
-        """The session has lost all that it had, but for its log-in."""
+        """The session has lost all that it had, but for its login."""
         self.effects = Effect.NONE
         self.note_transaction(False, None)
         self.local_transaction = False

@@ -220,7 +220,7 @@ class SettingsJournal:
         return entry.payload[1:] if entry is not None else b""
 
     def add_settings(self, assignments: tuple[Assignment, ...], sql: bytes) -> None:
-        """A SET of session variables to constants was carried out."""
+        """A SET of session variables to constants was executed."""
         names = names_of(assignments)
         if names & NAMES_VARIABLES:
             self.user_variables.on_character_set()

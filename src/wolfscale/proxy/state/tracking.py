@@ -22,7 +22,7 @@ from wolfscale.proxy.state.facts import REPEATABLE_READ, RoutingFacts
 from wolfscale.proxy.state.settings_journal import ONE_SHOT_VARIABLES, SettingsJournal, names_of
 from wolfscale.proxy.state.user_variable_values import KEPT_BYTES
 
-LONGEST_LITERALS_BYTES = 2 * KEPT_BYTES
+MAX_LITERALS_BYTES = 2 * KEPT_BYTES
 """A longer SET gives variables more than is kept of them, which their server tells without the values."""
 _AUTOCOMMIT = int(Status.AUTOCOMMIT)
 _IN_TRANS = int(Status.IN_TRANS)
@@ -168,7 +168,7 @@ class SettingsTracker:
         if statement.effects & Effect.PERHAPS_TEMPORARY_TABLES:
             variables.assign(None)
         elif statement.effects & Effect.USER_VARIABLES:
-            short = len(sql) <= LONGEST_LITERALS_BYTES
+            short = len(sql) <= MAX_LITERALS_BYTES
             if short and statement.assignments and not self.character_set and tracker.error is None:
                 literals = literal_variables(sql, mode)
             if literals is None:
@@ -310,7 +310,7 @@ def _may_set_misreported(connection: BackendConnection, statement: Statement) ->
 
     What a SET names is known; a procedure or the like may have set any.
     """
-    if connection.tells_each_option:
+    if connection.reports_each_option:
         return False
     return not statement.assignments or any(
         assignment.name in MISREPORTED_VARIABLES for assignment in statement.assignments

@@ -20,7 +20,7 @@ from wolfscale.mysql.binlog.primary_dump import Checkpoint
 from wolfscale.replication.capture.follower_speed import GROUP_WORK, Follower, FollowerSpeed, WorkHistory
 from wolfscale.replication.capture.groups import CaptureStatistics
 
-LOOK_SECONDS = 0.1
+POLL_SECONDS = 0.1
 """The follower's position is read so often while groups come, and never otherwise."""
 AIM = 0.8
 """The share of the limit at which the leader goes exactly as fast as the follower."""
@@ -69,12 +69,12 @@ class FlowControl:
 
     def wait_seconds(self, now: float) -> float:
         """How long the next group must wait before this is asked again; 0: it may enter the log."""
-        if now - self._looked_at >= LOOK_SECONDS:
+        if now - self._looked_at >= POLL_SECONDS:
             self._look(now)
         if now >= self._free_at:
             return 0.0
         self._waited_at = now
-        return min(self._free_at - now, LOOK_SECONDS)
+        return min(self._free_at - now, POLL_SECONDS)
 
     def count(self, now: float, sequence: int, size: int, *, plain: bool) -> None:
         """Count a group of so many bytes that has entered the log."""

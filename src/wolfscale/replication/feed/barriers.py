@@ -32,11 +32,11 @@ class FeedBarriers:
         self._settler = settler
         self._changes.notify()
 
-    def hold_definitions(self) -> None:
+    def hold_ddl(self) -> None:
         """Serve none from now on: the server has a definition of its own, which they might copy."""
         self._definitions_held = True
 
-    def release_definitions(self) -> None:
+    def release_ddl(self) -> None:
         """The server's definitions are the cluster's. Nobody has looked yet when the process starts."""
         self._definitions_held = False
         self._changes.notify()

@@ -1,4 +1,4 @@
-"""The feed's side of a connection until the replica asks for its dump: log-in and questions.
+"""The feed's side of a connection until the replica asks for its dump: login and questions.
 
 What a MariaDB replica asks before it asks for the binlog, and what the feed answers. Pure.
 
@@ -34,7 +34,7 @@ FEED_SERVER_ID = 0x7FFFFFFF
 FEED_VERSION = "10.6.0-MariaDB"
 """What the feed claims to be: the oldest version that every replica of a cluster can follow."""
 
-LOG_IN_SECONDS = 30.0
+LOGIN_SECONDS = 30.0
 ACCESS_DENIED_ERRNO = Errno.ACCESS_DENIED_ERROR
 UNKNOWN_COMMAND_ERRNO = Errno.UNKNOWN_COM_ERROR
 
@@ -53,7 +53,7 @@ _SET = re.compile(r"\s*SET\s+@(?P<name>\w+)\s*=\s*(?P<value>.*?)\s*;?\s*", re.IG
 _SET_OTHER = re.compile(r"\s*SET\s", re.IGNORECASE)
 
 
-class ReplicaQuestions:
+class ReplicaQueries:
     """Answers one connection's statements and remembers what it set.
 
     Attributes:
@@ -152,7 +152,7 @@ class FeedSession:
             double_hash: the double SHA1 of its password.
         """
         self.packets = packets
-        self.questions = ReplicaQuestions(server_id=FEED_SERVER_ID, version=FEED_VERSION)
+        self.questions = ReplicaQueries(server_id=FEED_SERVER_ID, version=FEED_VERSION)
         self._connection_id = connection_id
         self._user = user
         self._double_hash = double_hash
@@ -165,11 +165,11 @@ class FeedSession:
             ReplicaGone: it left, could not prove its password, took too long or asked for nonsense.
         """
         try:
-            with trio.fail_after(LOG_IN_SECONDS):
+            with trio.fail_after(LOGIN_SECONDS):
                 await self._log_in()
                 return await self._answer_until_dump()
         except trio.TooSlowError:
-            raise ReplicaGone(f"no dump was asked for within {LOG_IN_SECONDS:g} s") from None
+            raise ReplicaGone(f"no dump was asked for within {LOGIN_SECONDS:g} s") from None
         except ConnectionLost as error:
             raise ReplicaGone(str(error)) from error
         except RemoteProtocolError as error:

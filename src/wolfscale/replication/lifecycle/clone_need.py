@@ -14,7 +14,7 @@ from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason
 
 log = logs.logger("wolfscale.replication.cloning")
 
-PATIENCE_SECONDS = 10.0
+TIMEOUT_SECONDS = 10.0
 """How long a leader without a donor waits for voters that it has not heard from."""
 START_AGAIN_SECONDS = 20.0
 """How long a server that does not start is left alone while nobody can give a copy; then it is tried again,
@@ -108,5 +108,5 @@ class Cloning:
             self.worth,
             cluster.peers(),
             cluster.votes_elsewhere,
-            patient=trio.current_time() < self._needed_since + PATIENCE_SECONDS,
+            patient=trio.current_time() < self._needed_since + TIMEOUT_SECONDS,
         )

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from wolfscale.replication.feed.barriers import FeedBarriers
 from wolfscale.replication.feed.feed import Feed
-from wolfscale.replication.lifecycle.ddl_throttle import DefinitionPace
+from wolfscale.replication.lifecycle.ddl_throttle import DdlThrottle
 from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.lost_rows import EmptiedTables
@@ -51,7 +51,7 @@ class DatabaseContext:
     barriers: FeedBarriers
     intent_mark: DurableIntentMark
     intents: OpenIntents
-    definitions: DefinitionPace
+    definitions: DdlThrottle
     emptied_tables: EmptiedTables
     settings: GlobalSettings
     application: Application

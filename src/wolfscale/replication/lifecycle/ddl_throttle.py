@@ -13,14 +13,14 @@ import trio
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.steps import DatabaseState
 
-MOST_WAITING = 50
+MAX_WAITING = 50
 """So many may wait for the follower that is the furthest: one or two seconds of its work."""
-LONGEST_SECONDS = 3.0
+MAX_SECONDS = 3.0
 """No statement waits for longer: what a follower applies may be one that takes hours."""
-LOOK_SECONDS = 0.02
+POLL_SECONDS = 0.02
 
 
-class DefinitionPace:
+class DdlThrottle:
     """Belongs to the leader's node; any task may wait for its turn.
 
     Args:
@@ -30,7 +30,7 @@ class DefinitionPace:
     def __init__(self, peers: Callable[[], Sequence[Peer]]) -> None:
         self._peers = peers
         # Log indexes of the newest such groups, without those that a follower is known to have settled.
-        self._unsettled: deque[int] = deque(maxlen=MOST_WAITING)
+        self._unsettled: deque[int] = deque(maxlen=MAX_WAITING)
 
     def note(self, index: int) -> None:
         """Note that a group was committed that is no plain transaction."""
@@ -38,9 +38,9 @@ class DefinitionPace:
 
     async def turn(self) -> None:
         """Return when a statement that may make another one may begin."""
-        with trio.move_on_after(LONGEST_SECONDS):
-            while self._waiting() >= MOST_WAITING:
-                await trio.sleep(LOOK_SECONDS)
+        with trio.move_on_after(MAX_SECONDS):
+            while self._waiting() >= MAX_WAITING:
+                await trio.sleep(POLL_SECONDS)
 
     def _waiting(self) -> int:
         if not self._unsettled:

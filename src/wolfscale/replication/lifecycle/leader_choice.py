@@ -7,10 +7,10 @@ ALTER, and none of these is interrupted for it.
 import trio
 
 from wolfscale import logs
-from wolfscale.net.timers import next_beat
+from wolfscale.net.timers import next_aligned
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
-from wolfscale.replication.lifecycle.leadership_transfer import HandOver
+from wolfscale.replication.lifecycle.leadership_transfer import LeadershipTransfer
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.members.succession import Outlook, Succession
 
@@ -25,7 +25,11 @@ class LeaderChoice:
     """Carries out what `Succession` decides. One task calls `run`."""
 
     def __init__(
-        self, context: DatabaseContext, condition: Condition, versions: VersionRules, hand_over: HandOver
+        self,
+        context: DatabaseContext,
+        condition: Condition,
+        versions: VersionRules,
+        hand_over: LeadershipTransfer,
     ) -> None:
         self._context = context
         self._condition = condition
@@ -41,7 +45,7 @@ class LeaderChoice:
             is_urgent = bool(outlook.peers) and not outlook.takes_writes
             if is_urgent:
                 self._context.applied_demand.renew()
-            await self._wait(next_beat(URGENT_SECONDS if is_urgent else PUBLISH_SECONDS))
+            await self._wait(next_aligned(URGENT_SECONDS if is_urgent else PUBLISH_SECONDS))
 
     async def wait_chosen(self) -> None:
         """Return once this leader, which has applied everything, is the one to take writes.
@@ -49,7 +53,7 @@ class LeaderChoice:
         The caller begins the promotion before its next checkpoint.
         """
         while not self._choose(self._publish(is_ready=True)):
-            await self._wait(next_beat(URGENT_SECONDS))
+            await self._wait(next_aligned(URGENT_SECONDS))
 
     def _choose(self, outlook: Outlook) -> bool:
         """Do what is due about the leadership, and return whether this member may promote its server."""

@@ -9,12 +9,12 @@ from wolfscale.replication.members.ranking import successor
 
 log = logs.logger("wolfscale.replication.lifecycle")
 
-HAND_OVER_SECONDS = 5.0
+TRANSFER_SECONDS = 5.0
 CATCH_UP_SECONDS = 3.0
 """A named successor has this long to apply what was committed while the primary was drained."""
 
 
-class HandOver:
+class LeadershipTransfer:
     """A change of leadership that somebody asked for.
 
     Attributes:
@@ -56,7 +56,7 @@ class HandOver:
         cluster, term, wanted = self._cluster, self._cluster.term, self._heir
         heir = successor(cluster.peers(), wanted)
         # A wanted heir that went away during the drain is not waited for: nobody can write meanwhile.
-        patience = HAND_OVER_SECONDS if heir is not None or wanted is None else 0.0
+        patience = TRANSFER_SECONDS if heir is not None or wanted is None else 0.0
         if patience:
             cluster.transfer_leadership(heir.id if heir else None)
         with trio.move_on_after(patience):
@@ -77,6 +77,6 @@ class HandOver:
         await self.run()
 
     def end(self) -> None:
-        """Forget the plan: it is carried out, or has failed."""
+        """Forget the plan: it is executed, or has failed."""
         self.planned, self._heir = False, None
         self._changes.notify()

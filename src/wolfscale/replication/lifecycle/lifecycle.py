@@ -19,13 +19,13 @@ from wolfscale.replication.lifecycle.clone_need import Cloning
 from wolfscale.replication.lifecycle.clone_step import CloneStep
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
-from wolfscale.replication.lifecycle.ddl_throttle import DefinitionPace
+from wolfscale.replication.lifecycle.ddl_throttle import DdlThrottle
 from wolfscale.replication.lifecycle.failures import FailureHandler
 from wolfscale.replication.lifecycle.fencing import fence
 from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.leader_choice import LeaderChoice
-from wolfscale.replication.lifecycle.leadership_transfer import HandOver
+from wolfscale.replication.lifecycle.leadership_transfer import LeadershipTransfer
 from wolfscale.replication.lifecycle.lost_rows import EmptiedTables
 from wolfscale.replication.lifecycle.primary_step import PrimaryStep
 from wolfscale.replication.lifecycle.promotion import no_uploads
@@ -55,7 +55,7 @@ class StepChoice:
     """Gathers the situation for `next_step`."""
 
     def __init__(
-        self, cluster: Cluster, condition: Condition, versions: VersionRules, hand_over: HandOver
+        self, cluster: Cluster, condition: Condition, versions: VersionRules, hand_over: LeadershipTransfer
     ) -> None:
         self._cluster = cluster
         self._condition = condition
@@ -119,7 +119,7 @@ class Lifecycle:
         """What happened since the node's start."""
         self.open_intents = OpenIntents(database, intent_mark)
         """What runs on this primary and is no plain transaction."""
-        self.definitions = DefinitionPace(cluster.peers)
+        self.definitions = DdlThrottle(cluster.peers)
         """Has them wait for the followers."""
         self.settings = GlobalSettings(database, self.open_intents)
         """Global variables that clients have set for the cluster."""
@@ -158,7 +158,7 @@ class Lifecycle:
         self.changes = condition.changes
         """Notified when the state, writability or what is applied moves."""
         self._settings_keeper = settings = SettingsKeeper(self.settings, versions, condition)
-        self._hand_over = HandOver(cluster, condition.changes)
+        self._hand_over = LeadershipTransfer(cluster, condition.changes)
         self._choice = StepChoice(cluster, condition, versions, self._hand_over)
         self._leader_choice = LeaderChoice(context, condition, versions, self._hand_over)
         self._failures = FailureHandler(context, condition, versions)
@@ -248,7 +248,7 @@ class Lifecycle:
         """What this member reports of its database to its peers."""
         return self._condition.notice()
 
-    def tell_peers(self) -> None:
+    def notify_peers(self) -> None:
         """Report it now, not within the next second."""
         self._cluster.publish(self.notice())
 
@@ -257,7 +257,7 @@ class Lifecycle:
     def retire(self) -> None:
         """Tell the peers that this member is about to stop, so that nobody hands it the leadership."""
         self._condition.retiring = True
-        self.tell_peers()
+        self.notify_peers()
 
     def step_down(self, heir: str | None = None) -> None:
         """Begin a planned hand-over: drain the primary, become a replica, give leadership away.

@@ -18,7 +18,7 @@ from wolfscale.replication.mariadb.lock_waits import LockHolder, lock_holders
 
 log = logs.logger("wolfscale.replication.obstacles")
 
-LOOK_SECONDS = 0.25
+POLL_SECONDS = 0.25
 """Whoever is in the way at two looks in a row is ended."""
 _WAITING_BACKUPS = (
     "SELECT id, user, host FROM information_schema.processlist "
@@ -49,7 +49,7 @@ async def ending_obstacles(database: Database) -> AsyncIterator[None]:
 async def _end_obstacles(database: Database) -> None:
     before: set[int] = set()
     while True:
-        await trio.sleep(LOOK_SECONDS)
+        await trio.sleep(POLL_SECONDS)
         found = await _obstacles(database)
         for holder in found:
             if holder.connection_id in before:

@@ -28,7 +28,7 @@ MIN_BACKLOG = 16
 """Fewer transactions are not worth stopping the threads for."""
 CURRENT_SECONDS = 30.0
 """The worker threads end when the replica has not been behind for so long."""
-TRIAL_LOOKS = 4
+TRIAL_POLLS = 4
 """They also end when they were slower than the SQL thread over so many times `BEHIND_SECONDS`, as they are
 where most transactions have a row in common."""
 PAUSE_SECONDS = 10.0
@@ -107,7 +107,7 @@ class ParallelApply:
         """Return when the SQL thread is to go on alone: for how many seconds at least."""
         gate, tracker = self._feed.gate, self._tracker
         behind_at = trio.current_time()
-        progress: deque[int] = deque(maxlen=TRIAL_LOOKS)
+        progress: deque[int] = deque(maxlen=TRIAL_POLLS)
         while self._threads.parallel and trio.current_time() < behind_at + CURRENT_SECONDS:
             sent, applied = self._sent, tracker.applied_sequence
             with trio.move_on_after(BEHIND_SECONDS):
@@ -119,7 +119,7 @@ class ParallelApply:
             if tracker.applied_sequence > applied:
                 # Times without any are left out: a large transaction or a lock holds up the SQL thread too.
                 progress.append(tracker.applied_sequence - applied)
-                if len(progress) == TRIAL_LOOKS and fmean(progress) < self._serial_speed * BEHIND_SECONDS:
+                if len(progress) == TRIAL_POLLS and fmean(progress) < self._serial_speed * BEHIND_SECONDS:
                     return PAUSE_SECONDS
             elif await self._are_stuck():
                 break

@@ -22,7 +22,7 @@ from wolfscale.replication.errors import Diverged
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.first_database import create_missing
 from wolfscale.replication.lifecycle.promotion import become_primary, drain
-from wolfscale.replication.lifecycle.sequence_marks import GivenValues
+from wolfscale.replication.lifecycle.sequence_marks import SequenceMarks
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.client_sessions import OpenTransaction
 from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
@@ -36,7 +36,7 @@ from wolfscale.replication.recovery.settler import Settler, primary_position
 
 BURST_SECONDS = 0.25
 """Between two groups of a burst that are settled at once; those in between share the next round."""
-LOOK_SECONDS = 0.25
+POLL_SECONDS = 0.25
 
 
 class EnabledEvents:
@@ -68,7 +68,7 @@ class EnabledEvents:
             await self._changes.wait_until(lambda: self._some_run_once)
             with contextlib.suppress(ServerError, ConnectionLost):
                 await self.record()
-            await trio.sleep(LOOK_SECONDS)
+            await trio.sleep(POLL_SECONDS)
 
     async def finish(self) -> None:
         """Write it down a last time: no event begins any more.
@@ -99,7 +99,7 @@ class PrimaryRole:
         self.settler = Settler(context.database, context.records, context.intent_mark, reader)
         self._read_visible = primary_position(context.database, self._acknowledged)
         self._context = context
-        self._given_values = GivenValues(context.database, context.intents)
+        self._sequence_marks = SequenceMarks(context.database, context.intents)
         self._enabled_events = EnabledEvents(context.database.events)
         self.term = term
         self._capture: Capture | None = None
@@ -157,8 +157,8 @@ class PrimaryRole:
         nursery.start_soon(context.intents.sweep)
         nursery.start_soon(self._enabled_events.run)
         await context.emptied_tables.empty_everywhere()
-        await self._given_values.catch_up()
-        nursery.start_soon(self._given_values.run, lambda: capture.acknowledged, capture.changes)
+        await self._sequence_marks.catch_up()
+        nursery.start_soon(self._sequence_marks.run, lambda: capture.acknowledged, capture.changes)
 
     async def create_missing(self) -> None:
         """Create the application's database and first account that the configuration names.
@@ -212,7 +212,7 @@ class PrimaryRole:
     async def _finish_own_writes(self) -> None:
         assert self._progress is not None
         await self._progress.finish()
-        await self._given_values.finish()
+        await self._sequence_marks.finish()
         await self._enabled_events.finish()
 
     async def end(self, position: Position) -> None:
@@ -248,7 +248,7 @@ class PrimaryRole:
         That takes as long as the statement itself and holds up the disk, so a schema file shares it.
         """
         if statement is not None:
-            self._given_values.note_definition(statement.sql)
+            self._sequence_marks.note_definition(statement.sql)
         if gtid.sequence <= self._settled_sequence:
             return
         await trio.sleep_until(self._settled_at + BURST_SECONDS)

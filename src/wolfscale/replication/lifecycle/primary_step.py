@@ -10,12 +10,12 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.fencing import fence
-from wolfscale.replication.lifecycle.leadership_transfer import HandOver
+from wolfscale.replication.lifecycle.leadership_transfer import LeadershipTransfer
 from wolfscale.replication.lifecycle.obstacles import ending_obstacles
 from wolfscale.replication.lifecycle.primary import PrimaryRole
 from wolfscale.replication.lifecycle.promotion import end_transactions
 from wolfscale.replication.lifecycle.replica import Replica, watch_process
-from wolfscale.replication.lifecycle.replica_health import watch_answers
+from wolfscale.replication.lifecycle.replica_health import watch_responses
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.log.positions import newest_group
@@ -40,7 +40,7 @@ class PrimaryStep:
         versions: VersionRules,
         replica: Replica,
         settings: SettingsKeeper,
-        hand_over: HandOver,
+        hand_over: LeadershipTransfer,
         wait_chosen: Callable[[], Awaitable[None]],
         count_uploads: Callable[[], Awaitable[int]],
     ) -> None:
@@ -133,7 +133,7 @@ class PrimaryStep:
                 condition.tenure = role.term
                 condition.become(DatabaseState.PROMOTING)
             async with trio.open_nursery() as watching:
-                watching.start_soon(watch_answers, context.database)
+                watching.start_soon(watch_responses, context.database)
                 with context.database.waits.on(
                     "its first commit waits for a majority, or for a session's lock"
                 ):

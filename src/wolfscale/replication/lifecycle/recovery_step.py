@@ -10,7 +10,7 @@ from wolfscale.mariadb_versions import series_of
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.replica import Replica, watch_process
-from wolfscale.replication.lifecycle.replica_health import watch_answers
+from wolfscale.replication.lifecycle.replica_health import watch_responses
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.boot import create_data, recover, settle_recovery
 from wolfscale.replication.recovery.decision import CloneNeeded, LogBehind, Position, Recovery, decide
@@ -20,7 +20,7 @@ from wolfscale.replication.recovery.system_tables import tables_version, upgrade
 
 log = logs.logger("wolfscale.replication.lifecycle")
 
-QUORUM_ANSWER_SECONDS = 2.0
+QUORUM_RESPONSE_SECONDS = 2.0
 RETRY_SECONDS = 1.0
 
 
@@ -87,7 +87,7 @@ class RecoveryStep:
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(watch_process, database)
-                nursery.start_soon(watch_answers, database)
+                nursery.start_soon(watch_responses, database)
                 while isinstance(outcome, LogBehind):
                     self._condition.become(DatabaseState.RECOVERING, outcome.detail)
                     outcome = self._compare(recovery, complete=await self._wait_for_more_log())
@@ -118,7 +118,7 @@ class RecoveryStep:
         """Wait until the log grows, or the leader confirms that this node has all of it."""
         cluster = self._context.cluster
         log_before = cluster.log.commit_index
-        with trio.move_on_after(QUORUM_ANSWER_SECONDS):
+        with trio.move_on_after(QUORUM_RESPONSE_SECONDS):
             if await cluster.has_whole_log():
                 return True
         with trio.move_on_after(RETRY_SECONDS):

@@ -9,12 +9,12 @@ import trio
 from wolfscale import logs
 from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
-from wolfscale.net.timers import next_beat, sleep_a_beat
+from wolfscale.net.timers import next_aligned, sleep_aligned
 from wolfscale.replication.errors import DatabaseUnavailable, Superseded
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.parallel_apply import ParallelApply
-from wolfscale.replication.lifecycle.replica_health import watch_answers, watch_replica
+from wolfscale.replication.lifecycle.replica_health import watch_replica, watch_responses
 from wolfscale.replication.lifecycle.row_searches import RowSearches
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
 from wolfscale.replication.log.positions import CommittedSequence
@@ -132,7 +132,7 @@ class ReplicaRole:
             nursery.start_soon(self._emptied_tables.find)
             nursery.start_soon(self._row_searches.run)
             nursery.start_soon(watch_process, self._database)
-            nursery.start_soon(watch_answers, self._database)
+            nursery.start_soon(watch_responses, self._database)
             if watch:
                 nursery.start_soon(watch_replica, self._database, self.tracker)
                 nursery.start_soon(self._watch_lineage)
@@ -145,7 +145,7 @@ class ReplicaRole:
         try:
             while True:
                 applied = self.tracker.applied_sequence
-                await sleep_a_beat(LOCKS_SECONDS)
+                await sleep_aligned(LOCKS_SECONDS)
                 holders = None
                 if self.tracker.applied_sequence == applied < self._committed.value:
                     applier = await self._database.replica.applier_connection_id()
@@ -164,7 +164,7 @@ class ReplicaRole:
 
     async def _watch_lineage(self) -> None:
         while newest_lineage(self._cluster.peers()) <= self._records.current.lineage:
-            await sleep_a_beat(RETRY_SECONDS)
+            await sleep_aligned(RETRY_SECONDS)
         raise Superseded
 
     async def _ask_for_vote(self) -> None:
@@ -201,7 +201,7 @@ async def watch_process(database: Database) -> None:
     """
     missed = 0
     while missed < SOCKET_MISSES:
-        with trio.move_on_at(next_beat(SOCKET_SECONDS)):
+        with trio.move_on_at(next_aligned(SOCKET_SECONDS)):
             await database.wait_exit()
             raise DatabaseUnavailable("its process ended by itself or was killed; the node starts it again")
         # No disk is waited for: the path of a socket that is listened on stays in the kernel's memory.

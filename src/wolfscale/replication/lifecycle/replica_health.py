@@ -11,7 +11,7 @@ from wolfscale import logs
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.net.timers import sleep_a_beat
+from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lost_rows import pass_lost_rows
 from wolfscale.replication.mariadb.applied import AppliedTracker
@@ -102,15 +102,15 @@ async def watch_replica(database: Database, tracker: AppliedTracker) -> None:
             else:
                 raise ReplicaBroken(errno, message)
             applied = tracker.applied_sequence
-            await sleep_a_beat(pause)
+            await sleep_aligned(pause)
             # One that goes on applying is well, and need not be asked.
             while not errno and applied < tracker.applied_sequence:
                 applied = tracker.applied_sequence
-                await sleep_a_beat(CHECK_SECONDS)
+                await sleep_aligned(CHECK_SECONDS)
             pause = min(2 * pause, CHECK_SECONDS)
 
 
-async def watch_answers(database: Database) -> None:
+async def watch_responses(database: Database) -> None:
     """Run while the server answers.
 
     It is asked on a connection that is open already: a new one may wait for a lock with an account statement,
@@ -130,15 +130,15 @@ async def watch_answers(database: Database) -> None:
                         waits, missed = True, 0
                         await connection.ping()
                         waits = False
-                        await sleep_a_beat(ASK_SECONDS)
+                        await sleep_aligned(ASK_SECONDS)
             waits = False
-            await sleep_a_beat(ASK_SECONDS)
+            await sleep_aligned(ASK_SECONDS)
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(ask)
         while missed < MISSES:
             # One after the other: what passes while this process stands still says nothing about the server.
-            await sleep_a_beat(ASK_SECONDS)
+            await sleep_aligned(ASK_SECONDS)
             missed += waits
         raise DatabaseUnavailable(
             f"it has not answered for {MISSES * ASK_SECONDS:.0f} s; the node kills it and starts it again"

@@ -17,15 +17,15 @@ import trio
 from wolfscale import logs
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import identifier, literal
-from wolfscale.net.timers import sleep_a_beat
+from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.feed.barriers import FeedBarriers
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.lock_waits import lock_holders, used_tables
 
 log = logs.logger("wolfscale.replication.row_searches")
 
-LOOK_SECONDS = 1.0
-PATIENCE_SECONDS = 5.0
+POLL_SECONDS = 1.0
+TIMEOUT_SECONDS = 5.0
 """A transaction that has searched rows for so long gets an index."""
 INDEX: Final = "wolfscale_row_search"
 
@@ -34,7 +34,7 @@ _INDEXED_ROWS_A_SECOND: Final = 200_000
 _LOCK_SECONDS: Final = 5
 """How long clients' transactions may keep the table from getting or losing its index."""
 _END_SECONDS: Final = 10.0
-_MOST_COLUMNS: Final = 16
+_MAX_COLUMNS: Final = 16
 _PREFIX: Final = 40
 """Sixteen times as many characters are less than the 3,072 bytes that an index may have."""
 _WHOLE: Final = frozenset(
@@ -82,7 +82,7 @@ class RowSearches:
     async def _watch(self) -> None:
         before, since = "", trio.current_time()
         while True:
-            await sleep_a_beat(LOOK_SECONDS if self._indexed_after is None else LOOK_SECONDS / 10)
+            await sleep_aligned(POLL_SECONDS if self._indexed_after is None else POLL_SECONDS / 10)
             if self._indexed_after is None and not self._is_behind():
                 before = ""
                 continue
@@ -92,7 +92,7 @@ class RowSearches:
             if position != before or not await self._database.replica.row_changer_ids():
                 before, since = position, trio.current_time()
                 continue
-            impatient = trio.current_time() - since - PATIENCE_SECONDS
+            impatient = trio.current_time() - since - TIMEOUT_SECONDS
             if impatient >= 0 and impatient >= await self._index_seconds():
                 if tables := await self._tables_without_key():
                     await self._begin_anew(tables, position)
@@ -131,7 +131,7 @@ class RowSearches:
 
     async def _begin_anew(self, tables: Sequence[tuple[str, str]], position: str) -> None:
         """Have the transaction after a position applied from its beginning, with indexes."""
-        self._barriers.hold_definitions()
+        self._barriers.hold_ddl()
         self._indexed_after = position
         await self._database.replica.stop()
         try:
@@ -151,7 +151,7 @@ class RowSearches:
         )
         parts = [part for row in columns.rows if (part := _index_part(row))]
         try:
-            await self._alter(schema, name, f"ADD INDEX {INDEX} ({', '.join(parts[:_MOST_COLUMNS])})")
+            await self._alter(schema, name, f"ADD INDEX {INDEX} ({', '.join(parts[:_MAX_COLUMNS])})")
         except ServerError as error:
             self._refused.add((schema, name))
             log.warning("the table gets no index", table=f"{schema}.{name}", reason=str(error))
@@ -169,7 +169,7 @@ class RowSearches:
             for schema, name in tables.rows:
                 await self._alter(schema or "", name or "", f"DROP INDEX IF EXISTS {INDEX}")
         self._indexed_after = None
-        self._barriers.release_definitions()
+        self._barriers.release_ddl()
 
     async def _alter(self, schema: str, name: str, change: str) -> None:
         """Change a table without a trace in the binlog, past clients' transactions that have read it."""

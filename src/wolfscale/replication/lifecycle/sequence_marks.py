@@ -26,7 +26,7 @@ from wolfscale.replication.recovery.open_intents import OpenIntents
 
 log = logs.logger("wolfscale.replication.sequences")
 
-LOOK_SECONDS = 0.25
+POLL_SECONDS = 0.25
 PAUSE = 20
 """Times that a look has taken, where that is longer."""
 LOCK_WAIT_SECONDS = 1
@@ -70,7 +70,7 @@ class SequenceState:
         return min(max(following - self.step, self.least), self.greatest)
 
 
-class GivenValues:
+class SequenceMarks:
     """Writes down how far the sequences of a primary are, and sets those of a new one; of one tenure."""
 
     def __init__(self, database: Database, intents: OpenIntents) -> None:
@@ -125,7 +125,7 @@ class GivenValues:
             started, seen = trio.current_time(), written()
             if not self._over:
                 await self._record()
-            await trio.sleep(max(LOOK_SECONDS, PAUSE * (trio.current_time() - started)))
+            await trio.sleep(max(POLL_SECONDS, PAUSE * (trio.current_time() - started)))
 
     async def finish(self) -> None:
         """Write it down a last time: nobody else writes any more."""

@@ -3,12 +3,12 @@
 import contextlib
 
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.net.timers import sleep_a_beat
+from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.lifecycle.condition import SERVING, Condition
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 
-LOOK_SECONDS = 1.0
+POLL_SECONDS = 1.0
 
 
 class SettingsKeeper:
@@ -33,7 +33,7 @@ class SettingsKeeper:
         """Look for changed settings after more was applied, in case the primary's node could not say so."""
         seen: tuple[object, ...] = ()
         while True:
-            await sleep_a_beat(LOOK_SECONDS)
+            await sleep_aligned(POLL_SECONDS)
             now = self._condition.applied_sequence, self._versions.known()
             if now == seen or self._condition.reported_state not in SERVING:
                 continue

@@ -44,7 +44,7 @@ _HEAD = struct.Struct("<BBBBIIQIQ")
 _HEAD_BYTES = _HEAD.size
 _read_key = struct.Struct("<BB10xQ").unpack_from
 """Of a head: version, flags, and the GTID's sequence."""
-_LONGEST_NAME = 255
+_MAX_NAME = 255
 _COPIED_BYTES = 4096
 """A view of a shorter body would cost more than its copy."""
 
@@ -144,7 +144,7 @@ def encode_fragment(fragment: Fragment) -> bytes:
 @functools.lru_cache(maxsize=16)
 def _encode_file(name: str) -> bytes:
     file = name.encode(errors="surrogateescape")
-    if len(file) > _LONGEST_NAME:
+    if len(file) > _MAX_NAME:
         raise ValueError(f"the binlog file name {name!r} is too long")
     return file
 
@@ -155,7 +155,7 @@ def _encode_format(binlog_format: BinlogFormat) -> bytes:
     lengths = binlog_format.post_header_lengths
     if lengths == POST_HEADER_LENGTHS:
         lengths = b""
-    if len(version) > _LONGEST_NAME or len(lengths) > _LONGEST_NAME:
+    if len(version) > _MAX_NAME or len(lengths) > _MAX_NAME:
         raise ValueError(f"the binlog format of server version {binlog_format.server_version!r} is too long")
     return b"".join((bytes((len(version),)), version, bytes((len(lengths),)), lengths))
 

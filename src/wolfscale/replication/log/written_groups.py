@@ -7,7 +7,7 @@ from wolfscale.mysql.binlog.rows import WrittenGroup
 from wolfscale.replication.log.group_reader import GroupReader
 from wolfscale.replication.log.interface import ReplicatedLog
 
-LONGEST_EVENTS = 256 * 1024
+MAX_EVENTS = 256 * 1024
 """Rows of a longer group are not looked at: that takes a moment each."""
 
 
@@ -55,7 +55,7 @@ async def groups_written(
                 return None
             if writer == thread_id and not is_uncommitted_alter(next(reader.bodies(group))):
                 bodies = group.bodies or ()
-                short = sum(map(len, bodies)) <= LONGEST_EVENTS
+                short = sum(map(len, bodies)) <= MAX_EVENTS
                 found.append(
                     WrittenGroup(
                         sequence=group.gtid.sequence,

@@ -24,7 +24,7 @@ from wolfscale.replication.mariadb.service import check_unit
 from wolfscale.replication.mariadb.settings import SETTINGS, Applies, check_version, missing_include
 from wolfscale.replication.server_errors import AccountRefused, SettingsRefused, TakeOverRefused
 
-ANSWER_SECONDS = 5.0
+RESPONSE_SECONDS = 5.0
 _ONLY_AT_START = frozenset({"wsrep_on"})
 """Variables that can be set while a server runs, too late: Galera has found its cluster by then."""
 
@@ -257,7 +257,7 @@ async def _check_running(candidate: Candidate, running: RunningServer) -> None:
     socket_path = running.sockets[0] if running.sockets else candidate.socket_path
     connection: Connection | None = None
     try:
-        with trio.move_on_after(ANSWER_SECONDS):
+        with trio.move_on_after(RESPONSE_SECONDS):
             connection = await open_connection(socket_path, candidate.account, proxy_header=b"")
     except ServerError as error:
         raise access_denied(socket_path, candidate.account, error) from error

@@ -10,7 +10,7 @@ from wolfscale.changes import Changes
 TURN_SECONDS = 0.1
 """From one turn to the next while nobody waits: each costs this process and the server as much as applying a
 small transaction."""
-LONGEST_TURN_SECONDS = 0.25
+MAX_TURN_SECONDS = 0.25
 """Likewise while commits keep coming."""
 FEW_ENTRIES, TURN_ENTRIES = 10, 300
 """Of the log, in such a turn. With more, the status would show a busy replica as behind."""
@@ -72,7 +72,7 @@ class Pace:
                 await self._demand.wait()
         now, index = trio.current_time(), self._commit_index()
         gathered, seconds = index - self._index, TURN_SECONDS
-        if gathered >= FEW_ENTRIES and now - self._at < 2 * LONGEST_TURN_SECONDS:
+        if gathered >= FEW_ENTRIES and now - self._at < 2 * MAX_TURN_SECONDS:
             enough_seconds = (now - self._at) * TURN_ENTRIES / gathered
-            seconds = min(max(enough_seconds, TURN_SECONDS), LONGEST_TURN_SECONDS)
+            seconds = min(max(enough_seconds, TURN_SECONDS), MAX_TURN_SECONDS)
         self._index, self._at, self._next_at = index, now, now + seconds

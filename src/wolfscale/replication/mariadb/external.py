@@ -61,11 +61,11 @@ from wolfscale.replication.server_errors import (
 log = logs.logger("wolfscale.replication.external")
 
 START_SECONDS = 600.0
-ANSWER_SECONDS = 2.0
+RESPONSE_SECONDS = 2.0
 """How long a server may take to greet; one that waits for a PROXY header never does."""
 ABSENT_SECONDS = 10.0
 """How long after the start command no server may be seen before it counts as failed."""
-LOOK_SECONDS = 1.0
+GRACE_SECONDS = 1.0
 """How long a server may not be found at its socket before it is looked for elsewhere."""
 RETRY_SECONDS = 1.0
 BOOT_FILE = "wolfscale-boot.cnf"
@@ -330,7 +330,7 @@ class ExternalServer:
             why = "it does not greet"
             try:
                 # Whether the server knows the PROXY protocol is only told by how it answers.
-                with trio.move_on_after(ANSWER_SECONDS):
+                with trio.move_on_after(RESPONSE_SECONDS):
                     return await open_connection(self.socket_path, self.account, proxy_header=header)
             except ConnectionLost as error:
                 why = str(error)
@@ -341,7 +341,7 @@ class ExternalServer:
             wait.say(f"the MariaDB server does not let the node in at {self.socket_path} ({why})")
             if await trio.to_thread.run_sync(servers_on, self.data_directory):
                 seen = trio.current_time()
-                if seen > started + LOOK_SECONDS:
+                if seen > started + GRACE_SECONDS:
                     await trio.to_thread.run_sync(self._check_socket)
             elif trio.current_time() > seen + ABSENT_SECONDS:
                 raise await self._start_failed(

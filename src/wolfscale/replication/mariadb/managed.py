@@ -29,7 +29,7 @@ from wolfscale.replication.mariadb.data_directory import (
 )
 from wolfscale.replication.mariadb.data_owner import claim_data
 from wolfscale.replication.mariadb.process import (
-    LONGEST_SOCKET_PATH,
+    MAX_SOCKET_PATH,
     Account,
     LogTail,
     fits_socket_path,
@@ -410,7 +410,7 @@ class ManagedServer:
             _make_socket_directory(socket.parent, self.owner)
         if not fits_socket_path(self.socket_path):
             raise DataDirectoryUnusable(
-                f"the socket path {self.socket_path} is longer than {LONGEST_SOCKET_PATH} bytes: use a "
+                f"the socket path {self.socket_path} is longer than {MAX_SOCKET_PATH} bytes: use a "
                 "shorter `[node] data_dir` or TMPDIR"
             )
 

@@ -18,7 +18,7 @@ from wolfscale.replication.mariadb.settings import Boot
 from wolfscale.replication.mariadb.waits import Waits
 from wolfscale.replication.server_errors import AccountRefused, ServerHindered, ServerStartFailed
 
-LONGEST_SOCKET_PATH = 107
+MAX_SOCKET_PATH = 107
 """`sun_path` of a unix socket address holds 108 bytes with its final NUL (unix(7))."""
 
 PROXY_HEADER = b"PROXY UNKNOWN\r\n"
@@ -293,4 +293,4 @@ def excerpt(log: str) -> str:
 
 def fits_socket_path(path: str) -> bool:
     """Whether a path can be a unix socket's address."""
-    return len(os.fsencode(path)) <= LONGEST_SOCKET_PATH
+    return len(os.fsencode(path)) <= MAX_SOCKET_PATH

@@ -1,4 +1,4 @@
-"""The MariaDB servers that run on this machine, as the kernel knows them: no log-in is needed.
+"""The MariaDB servers that run on this machine, as the kernel knows them: no login is needed.
 
 What only the same user sees (proc(5)) is missing where the node is neither root nor the server's user.
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from wolfscale.replication.mariadb.process import excerpt
 from wolfscale.replication.server_errors import ServerFilesRefused
 
-ANSWER_SECONDS = 60.0
+RESPONSE_SECONDS = 60.0
 _TABLE = re.compile(r"^-{20,} -+\n(.*?)\n\n", re.DOTALL | re.MULTILINE)
 _FILES = re.compile(r"^Default options are read from the following files.*\n(.*)$", re.MULTILINE)
 _WORDS = {"TRUE": "ON", "FALSE": "OFF", "(No default value)": ""}
@@ -94,7 +94,7 @@ def _ask(program: Path, *arguments: str) -> subprocess.CompletedProcess[bytes]:
         return subprocess.run(
             [str(program), *arguments],
             capture_output=True,
-            timeout=ANSWER_SECONDS,
+            timeout=RESPONSE_SECONDS,
             cwd="/",
             check=False,
             stdin=subprocess.DEVNULL,

@@ -244,7 +244,7 @@ SETTINGS: tuple[Setting, ...] = (
 )
 """Everything but what changes at each boot (`boot_arguments`) and with the configuration."""
 
-LOG_IN_PLUGINS = ("auth_ed25519",)
+LOGIN_PLUGINS = ("auth_ed25519",)
 """Of those that come with MariaDB's server; one that is missing after all costs a line in its error log."""
 
 LOCKS_PLUGIN = "metadata_lock_info"
@@ -325,7 +325,7 @@ def boot_settings(boot: Boot) -> tuple[tuple[str, str | None], ...]:
     )
 
 
-_DEFAULT_POOL_MB, _MOST_LOG_MB = 128, 1024
+_DEFAULT_POOL_MB, _MAX_LOG_MB = 128, 1024
 """InnoDB's log takes 96 MiB by default, which an ALTER TABLE can fill in a second. A copy that is made of the
 server meanwhile fails then: mariadb-backup must read each change before it is overwritten."""
 
@@ -352,10 +352,10 @@ def managed_arguments(options: ServerOptions) -> list[str]:
     arguments = [setting.argument for setting in settings]
     arguments.append(f"--innodb-buffer-pool-size={options.buffer_pool_mb}M")
     if options.buffer_pool_mb > _DEFAULT_POOL_MB:
-        arguments.append(f"--innodb-log-file-size={min(options.buffer_pool_mb, _MOST_LOG_MB)}M")
+        arguments.append(f"--innodb-log-file-size={min(options.buffer_pool_mb, _MAX_LOG_MB)}M")
     arguments.append(f"--max-connections={options.max_connections}")
     # Accounts are the same on every node, so what they log in by must be there on every node.
-    arguments += [f"--plugin-load-add={library}" for library in LOG_IN_PLUGINS]
+    arguments += [f"--plugin-load-add={library}" for library in LOGIN_PLUGINS]
     if options.port is None:
         arguments.append("--skip-networking")
     else:

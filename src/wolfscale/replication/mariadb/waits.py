@@ -7,13 +7,13 @@ from contextlib import contextmanager
 import trio
 
 from wolfscale import logs
-from wolfscale.net.timers import sleep_a_beat
+from wolfscale.net.timers import sleep_aligned
 
 log = logs.logger("wolfscale.replication.waits")
 
 SHOWN_AFTER_SECONDS = 3.0
 """What is over sooner is worth nobody's attention."""
-LOOK_SECONDS = 1.0
+POLL_SECONDS = 1.0
 CHANGED_SECONDS, SAME_SECONDS = 10.0, 60.0
 """How long after a line of the log there may be another one, with another text and with the same."""
 
@@ -90,7 +90,7 @@ class Waits:
             if wait is not None:
                 await wait.look()
                 self._write(wait)
-            await sleep_a_beat(LOOK_SECONDS)
+            await sleep_aligned(POLL_SECONDS)
 
     def _long(self) -> Wait | None:
         shown = self._clock() - SHOWN_AFTER_SECONDS

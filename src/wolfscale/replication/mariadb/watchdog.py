@@ -20,7 +20,7 @@ from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection, Result
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.net.timers import sleep_a_beat
+from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.capture.capture import Capture
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.filesystem import write_unnamed_file
@@ -32,7 +32,7 @@ log = logs.logger("wolfscale.replication.progress")
 
 POLL_SECONDS = 0.1
 MARKER_RETRY_SECONDS = 0.5
-LOOKS_PER_MARKER = 5
+POLLS_PER_MARKER = 5
 """After so many looks in a row at a silent server, one in so many writes a marker row in any case."""
 DISK_SECONDS = 30.0
 """A disk that a backup is written to may keep others waiting for seconds."""
@@ -71,7 +71,7 @@ class Progress:
         self._seconds = seconds
         self._held_up = held_up
         self._asked: Connection | None = None
-        """Open beforehand: a log-in may have to wait for the same lock as the marker row."""
+        """Open beforehand: a login may have to wait for the same lock as the marker row."""
         self._changes = Changes()
         self._marks = False
         self._over = False
@@ -108,14 +108,14 @@ class Progress:
         capture = self._capture
         while True:
             seen = self._captured(), self._written_mebibytes()
-            await sleep_a_beat(self._seconds)
+            await sleep_aligned(self._seconds)
             moved = seen != (self._captured(), self._written_mebibytes())
             waits_for_quorum = capture.captured != capture.acknowledged
             if moved or waits_for_quorum or self._over:
                 self._silent_looks = 0
                 continue
             self._silent_looks += 1
-            may_rest = self._silent_looks > LOOKS_PER_MARKER and self._silent_looks % LOOKS_PER_MARKER
+            may_rest = self._silent_looks > POLLS_PER_MARKER and self._silent_looks % POLLS_PER_MARKER
             if not (may_rest and await self._is_unused()) and not self._over:
                 return
 
@@ -171,7 +171,7 @@ class Progress:
     async def _watch_disk(self) -> None:
         """See that a server that may not commit could: a backup that reads from a dead disk never ends."""
         while True:
-            await sleep_a_beat(self._seconds)
+            await sleep_aligned(self._seconds)
             if self._held_up.lasts:
                 with trio.move_on_after(DISK_SECONDS) as limit:
                     await write_unnamed_file(self._database.data_directory)

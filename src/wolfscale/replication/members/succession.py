@@ -18,7 +18,7 @@ from wolfscale.replication.members.ranking import (
 )
 from wolfscale.replication.members.steps import DatabaseState
 
-PATIENCE_SECONDS = 1.0
+TIMEOUT_SECONDS = 1.0
 """A new leader that is not ready after this time gives way to a current member, whatever it has estimated."""
 
 _COMING_UP = frozenset(
@@ -89,17 +89,17 @@ class Succession:
         self._term = 0
         self._elected_at = self._committed_at = math.inf
         self._tried: set[str] = set()
-        self._patience = PATIENCE_SECONDS
+        self._patience = TIMEOUT_SECONDS
 
     def choose(self, outlook: Outlook) -> Choice:
         """Return what to do now; the caller carries it out."""
         if outlook.takes_writes:
-            self._patience = PATIENCE_SECONDS
+            self._patience = TIMEOUT_SECONDS
         if not outlook.is_leader:
             return Choice(campaigns_late=_is_outranked(outlook.own, outlook.peers))
         self._note_term(outlook)
         if outlook.is_bound:
-            # After a switch-over that nobody took, its server is promoted again and needs its time again.
+            # After a switchover that nobody took, its server is promoted again and needs its time again.
             self._committed_at = math.inf
         if outlook.is_bound or outlook.is_transferring:
             return Choice()

@@ -5,7 +5,7 @@ MariaDB may still be executing: so an intent counts as open until the server no 
 """
 
 from wolfscale.mysql.errors import ServerError
-from wolfscale.net.timers import sleep_a_beat
+from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
 
@@ -77,7 +77,7 @@ class OpenIntents:
             ServerError, ConnectionLost: the server refused or is gone.
         """
         while True:
-            await sleep_a_beat(SWEEP_SECONDS)
+            await sleep_aligned(SWEEP_SECONDS)
             if not self._open:
                 continue
             known = await self._database.sessions.ids()

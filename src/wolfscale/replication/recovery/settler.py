@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable
 import trio
 
 from wolfscale.mysql.binlog.gtid import Gtid
-from wolfscale.net.timers import sleep_a_beat
+from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.errors import WritebackLost
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition, order
 from wolfscale.replication.mariadb.database import Database
@@ -69,7 +69,7 @@ class Settler:
         """
         while True:
             await self.settle()
-            await sleep_a_beat(ROUND_SECONDS)
+            await sleep_aligned(ROUND_SECONDS)
 
     async def settle(self) -> None:
         """Take one round: settle what was read a round earlier. Does nothing where nothing has moved.

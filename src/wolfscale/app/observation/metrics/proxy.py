@@ -13,7 +13,7 @@ _CLASSIFIED = counter(
 COUNTERS: dict[str, tuple[Metric, tuple[str, ...]]] = {
     "sessions_total": (counter("proxy_sessions_accepted", "Clients that were accepted."), ()),
     "sessions_failed": (counter("proxy_sessions_failed", "Sessions that a bug of WolfScale ended."), ()),
-    "log_ins_failed": (counter("proxy_log_ins_failed", "Log-ins that were refused or broken off."), ()),
+    "log_ins_failed": (counter("proxy_log_ins_failed", "Logins that were refused or broken off."), ()),
     "refused_connections": (
         counter("proxy_connections_refused", "Clients refused because too many were connected."),
         (),

@@ -106,7 +106,7 @@ def peer_samples(status: NodeStatus) -> Samples:
     for link in status.links:
         if link.peer in names:
             yield Sample(PEER_DROPPED, link.dropped, (names[link.peer],))
-    port = status.reception
+    port = status.acceptor
     yield Sample(STREAMS, port.open_streams)
     yield Sample(TURNED_AWAY, port.wrong_secret, ("wrong secret",))
     yield Sample(TURNED_AWAY, port.failed_handshakes, ("failed handshake",))

@@ -15,7 +15,7 @@ from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.errors import ConnectionKilled, ControlLost, ProxyError, QueryInterrupted
 from wolfscale.proxy.execution.runner import Runner
-from wolfscale.proxy.rewrites.dynamic_sql import answer, error_in, value_question
+from wolfscale.proxy.rewrites.dynamic_sql import answer, error_in, value_query
 from wolfscale.proxy.session.ids import FIRST_ID, with_session_id
 from wolfscale.proxy.sql.kill_statement import Kill, parse_kill
 
@@ -124,13 +124,13 @@ class Killing:
             return await self._backends.node.kill(call)
         except ControlLost as error:
             raise ProxyError(
-                Errno.UNKNOWN_ERROR, "HY000", f"KILL was perhaps not carried out ({error}): try again"
+                Errno.UNKNOWN_ERROR, "HY000", f"KILL was perhaps not executed ({error}): try again"
             ) from error
 
     async def _evaluate(self, expression: bytes) -> int:
         # KILL takes no subqueries and no stored functions either.
         try:
-            rows = await self._runner.ask_leader(value_question(expression))
+            rows = await self._runner.ask_leader(value_query(expression))
         except ServerError as error:
             raise error_in("KILL", error) from error
         return _number([(answer(rows),)])
@@ -139,7 +139,7 @@ class Killing:
         try:
             running = (await self._backends.node.processes()).running(query_id)
         except ControlLost as error:
-            raise ProxyError(Errno.UNKNOWN_ERROR, "HY000", f"KILL was not carried out ({error})") from error
+            raise ProxyError(Errno.UNKNOWN_ERROR, "HY000", f"KILL was not executed ({error})") from error
         if not running:
             raise ProxyError(Errno.NO_SUCH_QUERY, "HY000", f"Unknown query id: {query_id}")
         if len(running) > 1:

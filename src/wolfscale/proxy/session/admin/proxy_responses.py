@@ -46,7 +46,7 @@ _KINDS = {
 }
 
 
-class ProxyAnswers:
+class ProxyResponses:
     """Answers one session's statements to the proxy."""
 
     def __init__(

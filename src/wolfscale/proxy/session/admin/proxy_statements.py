@@ -24,7 +24,7 @@ from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, starts_with, 
 from wolfscale.proxy.sql.set_statement import Scope, parse_assignments
 
 VARIABLE = "WOLFSCALE_CONSISTENCY"
-_LONGEST_BYTES = 1 << 16
+_MAX_BYTES = 1 << 16
 _MENTION = re.compile(rb"wolfscale[ _\s](?!id)|(?:slave|replica)\s+hosts")
 _HINT = re.compile(r"/\*\s*wolfscale_consistency\s*=\s*'?(\w*)'?\s*\*/", re.IGNORECASE)
 _SCOPE_WORDS = ("SESSION", "LOCAL", "GLOBAL")
@@ -96,7 +96,7 @@ ProxyStatement = Question | Choose | Hint
 
 def may_address_proxy(sql: bytes) -> bool:
     """Whether a text may be addressed to the proxy; if not, nothing here has to look at it."""
-    if len(sql) > _LONGEST_BYTES:
+    if len(sql) > _MAX_BYTES:
         return False
     lower = sql.lower()
     # The pattern is tried at each byte, which takes twenty times as long as these.
