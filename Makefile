@@ -7,8 +7,10 @@ PYTHON ?= $(firstword $(wildcard /usr/bin/python3) python3)
 # Every node that a test starts would compile all of the source again.
 unexport PYTHONDONTWRITEBYTECODE
 SLOW := slow or mariadb or browser or cluster or faults
+# tests/conftest.py puts the files in their order.
+PYTEST := $(BIN)/pytest -q -n 3 --dist loadfile --no-loadscope-reorder --durations=10 --ignore=tests/compat
 
-.PHONY: help setup packages browser-packages container-packages test-packages older-mariadb fmt lint types imports check test test-fast test-slow image-test compat chaos chaos-network debian12 debian13 lowest fuzz fuzz-api bench demo tour screenshots reference clean
+.PHONY: help setup packages browser-packages container-packages test-packages older-mariadb fmt lint types imports check test test-all test-fast durations image-test compat chaos chaos-network debian12 debian13 lowest fuzz fuzz-api bench demo tour screenshots reference clean
 
 help: ## Show this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -53,17 +55,19 @@ test-fast: .venv/installed
 test-packages: older-mariadb
 	@docker/install-packages chromium docker-compose e2fsprogs nftables sysbench systemd
 
-# tests/conftest.py puts them in their order.
-test-slow: setup test-packages ## Only the tests that take servers, clusters, disks, a browser or processes
-	@$(BIN)/pytest -q -n 3 --dist loadfile --no-loadscope-reorder -m "$(SLOW)" --ignore=tests/compat
-
 check: export WOLFSCALE_HYPOTHESIS ?= brief
 check: lint types imports test-fast ## The gate for each commit: format, lint, types, imports, fast tests with fewer examples
 
-# Packages come while the source is checked, and fast tests fill the time in which the last slow ones end.
-test: setup ## Everything: the gate with all examples, a browser, real MariaDB servers, whole clusters
-	@$(MAKE) --no-print-directory -j 2 test-packages types lint imports
-	@$(BIN)/pytest -q -n 3 --dist loadfile --no-loadscope-reorder -m "$(SLOW) or not (image or compat)" --ignore=tests/compat
+test: setup ## The gate with all examples, and each promise on real servers and clusters; under 10 minutes
+	@docker/install-packages e2fsprogs nftables
+	@$(MAKE) --no-print-directory -j 2 types lint imports
+	@$(PYTEST) -m "essential or not ($(SLOW) or image or compat)"
+
+test-all: setup test-packages ## The tests that `make test` leaves out: more servers, clusters, disks, a browser
+	@$(PYTEST) -m "($(SLOW)) and not essential"
+
+durations: setup test-packages ## Run the tests of both targets, and keep their times in tests/durations.json
+	@$(PYTEST) -m "$(SLOW) or not (image or compat)" --store-durations
 
 image-test: setup container-packages ## Build the container image and try the compose file (podman, debootstrap; minutes)
 	@docker/install-packages podman buildah runc conmon netavark aardvark-dns iptables nftables debootstrap

@@ -3,6 +3,7 @@
 import functools
 import gc
 import inspect
+import json
 import os
 import sys
 from collections import Counter
@@ -16,6 +17,8 @@ import trio
 import trio.testing
 from xdist.scheduler import LoadFileScheduling
 
+from tests.essential import ESSENTIAL
+from tests.support.paths import ROOT
 from tests.support.requirements import why_unmet
 
 LIMIT_SECONDS = 3000.0 if os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos" else 600.0
@@ -53,7 +56,7 @@ def _ssl_context(connection: object, settings: object) -> Any:
 _connections._create_ssl_ctx = _ssl_context
 
 
-MAX_FIRST = ("faults", "cluster", "browser", "mariadb", "slow")
+SLOWEST_FIRST = ("faults", "cluster", "browser", "mariadb", "slow")
 """Kinds of tests by how long their files take."""
 
 
@@ -88,17 +91,48 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> LoadFileS
     return FileScheduling(config, log) if config.getoption("dist") == "loadfile" else None
 
 
+DURATIONS = ROOT / "tests" / "durations.json"
+"""This file has the seconds of each test file that takes two or more. `make durations` renews it."""
+_measured: Counter[str] = Counter()
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--store-durations", action="store_true", help="update tests/durations.json")
+
+
+def pytest_runtest_logreport(report: pytest.TestReport) -> None:
+    _measured[report.nodeid.partition("::")[0]] += report.duration
+
+
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    if session.config.getoption("store_durations") and not hasattr(session.config, "workerinput"):
+        kept = {file: round(seconds) for file, seconds in _measured.most_common() if seconds >= 2}
+        DURATIONS.write_text(json.dumps(kept, indent=0) + "\n")
+
+
+@pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Order files so that no long one is begun last, while other processes have nothing left to do."""
+    """Mark the essential tests, and order the files so that no long one is begun last.
+
+    The files of a directory stay together, since they share servers.
+    """
     ranks: dict[object, int] = {}
     for item in items:
+        if item.nodeid.startswith(ESSENTIAL):
+            item.add_marker("essential")
         rank = next(
-            (rank for rank, mark in enumerate(MAX_FIRST) if item.get_closest_marker(mark)),
-            len(MAX_FIRST),
+            (rank for rank, mark in enumerate(SLOWEST_FIRST) if item.get_closest_marker(mark)),
+            len(SLOWEST_FIRST),
         )
         ranks[item.path] = min(rank, ranks.get(item.path, rank))
-    sizes = Counter(item.path for item in items)
-    items.sort(key=lambda item: (ranks[item.path], -sizes[item.path]))
+    seconds = {ROOT / file: value for file, value in json.loads(DURATIONS.read_text()).items()}
+    items.sort(
+        key=lambda item: (
+            ranks[item.path],
+            item.path.parts[: len(ROOT.parts) + 2],
+            -seconds.get(item.path, 0),
+        )
+    )
 
 
 def pytest_collection_finish() -> None:

@@ -1,0 +1,48 @@
+"""`make test` runs the fast tests and these, which cover each promise on real servers at least once.
+
+An entry is a file, or the beginning of a test's id. `make test-all` runs all other tests.
+"""
+
+PROMISES = {
+    "A newcomer installs it and takes the tour": ["cluster/test_tour.py"],
+    "All servers hold the same data": [
+        "cluster/test_data.py",
+        "replication/capture/test_capture_mariadb.py",
+        "replication/feed/test_feed_mariadb.py",
+    ],
+    "No acknowledged commit is lost": [
+        "faults/test_held_commits.py",
+        "faults/test_power_cuts.py::test_power_cuts_of_leader_and_follower",
+        "network/test_network_faults.py::test_cluster_with_a_network_fault_keeps_its_history_and_serves_again[3-leader_isolated]",
+    ],
+    "A client learns what became of its commit": [
+        "cluster/test_lost_commits.py",
+        "proxy/failover/test_failover.py",
+    ],
+    "A failover takes seconds, and a switchover loses nothing": [
+        "cluster/test_quick_failover.py",
+        "cluster/test_switch_over.py",
+    ],
+    "The proxy behaves like MariaDB": [
+        "proxy/session/test_same_packets.py",
+        "proxy/session/test_session.py",
+        "proxy/execution/test_prepared.py",
+    ],
+    "Reads see what their level promises": [
+        "cluster/test_own_writes.py",
+        "proxy/execution/test_consistency_levels.py",
+        "proxy/execution/test_read_only_transactions.py",
+    ],
+    "Nothing leaks between accounts": [
+        "proxy/login/test_accounts.py",
+        "proxy/login/test_client_tls.py",
+        "proxy/session/test_session_isolation.py",
+    ],
+    "A new node clones the data and joins": [
+        "cluster/test_members.py::test_new_node_joins_a_cluster_with_data"
+    ],
+    "A backup becomes a new cluster": ["cluster/test_backup.py::test_backup_under_writers"],
+    "HTTP reads and writes": ["api/test_writing_mariadb.py", "cluster/test_http_writes.py"],
+    "Outside replicas follow the log": ["cluster/test_outside_replicas.py"],
+}
+ESSENTIAL = tuple(f"tests/{entry}" for entries in PROMISES.values() for entry in entries)
