@@ -79,7 +79,7 @@ compat: setup ## Drivers and other people's test suites, through a proxy and fro
 debian12: ## The tour and the tests that need servers on Debian 12 (ARGS="tests/proxy -k kill": only these tests)
 debian13: ## The same on Debian 13
 debian12 debian13:
-	@docker/on-debian $(@:debian%=%) $(if $(ARGS),$(BIN)/pytest -q $(ARGS),make tour test-slow)
+	@docker/on-debian $(@:debian%=%) $(if $(ARGS),$(BIN)/pytest -q $(ARGS),make tour test test-all)
 
 # Test tools are those of every day, but for import-linter, which needs a newer rich. Old libraries may warn of newer
 # ones, and an old typer words its help differently.
