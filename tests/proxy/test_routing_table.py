@@ -13,10 +13,17 @@ from wolfscale.proxy.sql.lexer import LexerMode
 from wolfscale.proxy.state.facts import RoutingFacts
 
 DOCS = ROOT / "docs"
-PAGES = ("routing.md", "refused.md")
-_ROW = re.compile(
-    r"^\| `(.+)` \| (this node|leader|previous|both|refused) \|( yes)? \| (.+) \|$", re.MULTILINE
+ROUTED = (DOCS / "routing.md").read_text(encoding="utf-8")
+REFUSED = (
+    (DOCS / "refused.md")
+    .read_text(encoding="utf-8")
+    .partition("\n## Refused for every account\n")[2]
+    .partition("\n## ")[0]
 )
+_ROUTED_ROW = re.compile(
+    r"^\| `(.+)` \| (this node|leader|previous|both) \|( yes)? \| (.+) \|$", re.MULTILINE
+)
+_REFUSED_ROW = re.compile(r"^\| `([^`]+)` \| (.+) \|$", re.MULTILINE)
 _WORDS = {
     Target.LOCAL: "this node",
     Target.LEADER: "leader",
@@ -24,9 +31,11 @@ _WORDS = {
     Target.EITHER: "both",
 }
 ROWS = [
-    (match[1].replace("\\|", "|"), match[2], bool(match[3]), match[4])
-    for page in PAGES
-    for match in _ROW.finditer((DOCS / page).read_text(encoding="utf-8"))
+    *(
+        (sql.replace("\\|", "|"), where, bool(yes), why)
+        for sql, where, yes, why in _ROUTED_ROW.findall(ROUTED)
+    ),
+    *((sql.replace("\\|", "|"), "refused", False, why) for sql, why in _REFUSED_ROW.findall(REFUSED)),
 ]
 PLAIN_READS = [sql for sql, where, _, _ in ROWS if where == "this node"]
 
@@ -37,6 +46,7 @@ def classifier() -> Classifier:
 
 def test_the_table_is_read() -> None:
     assert len(ROWS) > 130
+    assert len(ROWS) == (ROUTED + REFUSED).count("\n| `")
     assert {where for _, where, _, _ in ROWS} == {*_WORDS.values(), "refused"}
 
 
