@@ -58,8 +58,14 @@ async def test_member_that_is_elected_in_the_middle_of_its_clone_hands_over(
     await cluster.terminate(cloning)
     shutil.rmtree(cluster.node(cloning).data_dir / "mysql")
     async with holding(cluster, leader, "BACKUP STAGE START"):
-        await cluster.terminate(current)
-        cluster.launch(cloning)
+        # The leader must keep a majority throughout, and nobody may give the clone.
+        async with holding(cluster, current, "BACKUP STAGE START"):
+            cluster.launch(cloning)
+            await cluster.wait_for(
+                lambda statuses: (status := statuses[cloning]) is not None and status.leader is not None,
+                "the cloning member to follow the leader",
+            )
+            cluster.kill(current, Part.BOTH)
         await cluster.wait_row_count(leader, WAITING.format("backup"), 1)
         # Only the cloning member has this, so it must win.
         await cluster.on_writable(["INSERT INTO demo.large VALUES (1)"])

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 import trio
 
+from tests.support.paths import ROOT
 from wolfscale.demo import ClusterPlan, DemoCluster, Part
 from wolfscale.demo import cluster as cluster_module
 from wolfscale.demo.conditions import serving
@@ -18,16 +19,21 @@ from wolfscale.demo.processes import is_alive, start_node_process, wait_ended
 
 pytestmark = pytest.mark.slow
 
-FAKE = Path(__file__).with_name("fake_node.py")
-
 
 def start_fake(config: Path, log: Path, *, bootstrap: bool) -> subprocess.Popen[bytes]:
     with log.open("ab") as output:
         return subprocess.Popen(
-            [sys.executable, str(FAKE), str(config), *(["--bootstrap"] if bootstrap else [])],
+            [
+                sys.executable,
+                "-m",
+                "tests.demo.fake_node",
+                str(config),
+                *(["--bootstrap"] if bootstrap else []),
+            ],
             stdout=output,
             stderr=output,
             process_group=0,
+            cwd=ROOT,
         )
 
 

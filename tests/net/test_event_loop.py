@@ -15,7 +15,7 @@ from wolfscale.net.reactor import EVENTS, EventLoop
 from wolfscale.node.storage import disk_thread
 from wolfscale.node.storage.disk_thread import DiskThread
 from wolfscale.proxy.cluster.view import Views
-from wolfscale.proxy.relay.relay import Engine
+from wolfscale.proxy.relay.relay import Relay
 
 TIMEOUT_SECONDS = 60
 
@@ -84,7 +84,7 @@ async def test_descriptor_that_another_handler_has_taken_out_is_not_served() -> 
 
 @pytest.mark.parametrize("proxy", [False, True], ids=["node", "proxy"])
 async def test_other_tasks_get_their_turn_soon_while_descriptors_keep_being_ready(proxy: bool) -> None:
-    loop, engine, served = EventLoop(), Engine(Views()), list[None]()
+    loop, engine, served = EventLoop(), Relay(Views()), list[None]()
     pairs = [pair() for _ in range(EVENTS)]
 
     def handler(_descriptor: int = 0) -> None:

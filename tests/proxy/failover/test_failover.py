@@ -271,16 +271,16 @@ async def test_first_write_of_a_transaction_that_a_demoted_leader_refuses_runs_o
     servers: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A proxy that has not heard of the end yet sends it to a leader that is read-only already."""
-    decline = Responses._decline
+    decline = Responses._is_declined
     declined = 0
 
-    def count(*arguments: Any) -> Any:
+    async def count(*arguments: Any, **options: Any) -> bool:
         nonlocal declined
-        reason = decline(*arguments)
-        declined += reason is not None
-        return reason
+        is_declined = await decline(*arguments, **options)
+        declined += is_declined
+        return is_declined
 
-    monkeypatch.setattr(Responses, "_decline", count)
+    monkeypatch.setattr(Responses, "_is_declined", count)
     servers.primary.execute(
         f"CREATE OR REPLACE USER plain@'%' IDENTIFIED BY '{PASSWORD}'", "GRANT ALL ON demo.* TO plain@'%'"
     )

@@ -65,7 +65,7 @@ async def test_answer_that_nobody_knows_is_not_made_up(
         await client.query("DELETE FROM n WHERE id = 0")
         error = parse_error((await leader.die(client, bytes((Command.QUERY,)) + sql.encode()))[0])
         assert (error.errno, error.sqlstate) == (1180, "HY000")
-        assert "carried out and committed" in error.message
+        assert "executed and committed" in error.message
 
 
 @pytest.mark.parametrize(
@@ -138,7 +138,7 @@ async def test_found_rows_are_told_where_there_can_be_one_only(
         await client.query("DELETE FROM n WHERE id = 0")
         (answer,) = await leader.die(client, bytes((Command.QUERY,)) + sql.encode())
         if rows is None:
-            assert "carried out and committed" in parse_error(answer).message
+            assert "executed and committed" in parse_error(answer).message
         else:
             assert told([answer], client) == (rows, 0, 2)
 

@@ -43,14 +43,20 @@ def _known_for_long(monkeypatch: pytest.MonkeyPatch, servers: Pair) -> Iterator[
 def taken_over(monkeypatch: pytest.MonkeyPatch) -> list[bool]:
     """Of each login whether it was on another session's connection."""
     found: list[bool] = []
-    take_over = login._Login.take_over
+    log_in_pooled, admit = login._log_in_pooled, login._admit
+    pooled = []
 
-    async def noted(self: login._Login) -> login.LoggedIn | None:
-        logged_in = await take_over(self)
-        found.append(logged_in is not None)
-        return logged_in
+    async def note_pooled(*arguments: Any) -> Any:
+        result = await log_in_pooled(*arguments)
+        pooled.extend(result[:1] if result else ())
+        return result
 
-    monkeypatch.setattr(login._Login, "take_over", noted)
+    async def note_admitted(client: Any, handshake: Any, connection: Any, *more: Any, **options: Any) -> Any:
+        found.append(connection in pooled)
+        return await admit(client, handshake, connection, *more, **options)
+
+    monkeypatch.setattr(login, "_log_in_pooled", note_pooled)
+    monkeypatch.setattr(login, "_admit", note_admitted)
     return found
 
 

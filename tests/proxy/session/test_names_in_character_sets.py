@@ -27,7 +27,7 @@ def _names(servers: Pair) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("charset", ["latin1", "cp850", "utf8mb4"])
-@pytest.mark.parametrize("at_log_in", [True, False], ids=["at login", "by USE"])
+@pytest.mark.parametrize("at_login", [True, False], ids=["at login", "by USE"])
 async def test_schema_is_the_default_on_both_servers(servers: Pair, charset: str, at_login: bool) -> None:
     async with cluster(servers) as proxy:
 
