@@ -1,1 +1,1 @@
-"""Who has the database now: replica, promotion, primary, and the way back."""
+"""The lifecycle takes a node's MariaDB through recovery, cloning, replication, promotion and demotion."""

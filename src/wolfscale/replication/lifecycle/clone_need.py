@@ -1,4 +1,4 @@
-"""This member's data is of no use, or in doubt: why, the copy of a peer's, and what to do without one."""
+"""A member whose data is unusable or in doubt records the reason, and clones a peer if it can."""
 
 import trio
 
@@ -15,19 +15,18 @@ from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason
 log = logs.logger("wolfscale.replication.cloning")
 
 TIMEOUT_SECONDS = 10.0
-"""How long a leader without a donor waits for voters that it has not heard from."""
+"""A leader without a donor waits this long for voters that have not reported their status."""
 START_AGAIN_SECONDS = 20.0
-"""How long a server that does not start is left alone while nobody can give a copy; then it is tried again,
-since it may be no fault of the data."""
+"""Without a donor, a server that did not start is retried after this time; its data may not be at fault."""
 SHOW_SECONDS = 0.5
 
 
 class Cloning:
-    """One member's need of a clone.
+    """The member tracks here whether it needs a clone, and runs the clone.
 
     Attributes:
-        needed: why; None: the data is good.
-        progress: of the copy that is under way.
+        needed: the reason why a clone is needed; None while the data is good.
+        progress: the progress of the running clone.
     """
 
     def __init__(self, context: DatabaseContext) -> None:
@@ -37,36 +36,36 @@ class Cloning:
         self._needed_since = 0.0
 
     def need(self, needed: CloneNeeded) -> None:
-        """Only a clone helps."""
+        """Record and log that the data must be replaced by a clone."""
         self.needed = needed
         self._needed_since = trio.current_time()
         if needed.reason is CloneReason.NO_DATA:
             log.info("this MariaDB's data must be cloned", reason=str(needed))
         else:
-            # What was there is lost, or of no use: worth a look at what happened to it.
+            # Existing data is lost or unusable, so an operator should find out what happened to it.
             log.warning("this MariaDB's data must be cloned", reason=str(needed))
 
     def end(self) -> None:
-        """The data is good again."""
+        """Record that the data is good again and needs no clone."""
         self.needed = None
 
     @property
     def may_start_again(self) -> bool:
-        """Whether it is time to try a server again that did not start."""
+        """Return whether it is time to retry a server that did not start."""
         unusable = self.needed is not None and self.needed.reason is CloneReason.UNUSABLE
         return unusable and trio.current_time() > self._needed_since + START_AGAIN_SECONDS
 
     @property
     def worth(self) -> Worth:
-        """What the data is worth when nobody has better."""
+        """Return how usable this member's data is as a last resort."""
         return Worth.of(self.needed, self._context.records.current)
 
     async def copy(self, giver: Peer) -> None:
-        """Replace the data by a peer's.
+        """Replace this member's data with a clone from a peer.
 
         Raises:
-            WolfScaleError: the copy failed; the data is still of no use.
-            OSError: likewise.
+            WolfScaleError: the clone failed; the data is still unusable.
+            OSError: the clone failed on an I/O error; the data is still unusable.
         """
         context, state = self._context, CloneState()
         log.info("cloning", donor=giver.name, reason=str(self.needed))
@@ -74,13 +73,13 @@ class Cloning:
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._show_progress, giver.name, state)
-                # A copy leaves an imported file out until InnoDB has made a checkpoint.
+                # A clone omits an imported tablespace until InnoDB has made a checkpoint.
                 imported = TABLESPACE_MISSING in str(self.needed)
                 stream = await context.cluster.open_clone(giver, checkpoint=imported)
                 await receive_clone(context.database, context.records, stream, state)
-                # An old version does not say, and has what its leader has.
-                told = giver.notice.lineage
-                lineage = newest_lineage(context.cluster.peers()) if told is None else told
+                # An old version does not report its lineage, which is then that of its leader.
+                reported = giver.notice.lineage
+                lineage = newest_lineage(context.cluster.peers()) if reported is None else reported
                 await context.records.update(lineage=lineage)
                 nursery.cancel_scope.cancel()
         finally:
@@ -99,9 +98,9 @@ class Cloning:
             await trio.sleep(SHOW_SECONDS)
 
     def last_resort(self) -> LastResort:
-        """What to do while nobody can give a clone."""
+        """Decide what this member does while no peer can be its donor."""
         cluster = self._context.cluster
-        # Before its own first entry is committed a leader does not know all that may be half done.
+        # Until its first entry is committed, a leader does not know every group that may be half applied.
         if self.needed is None or not cluster.is_leader or not cluster.term_start_committed:
             return LastResort.WAIT
         return judge(

@@ -1,4 +1,4 @@
-"""The step that replaces data that is of no use, or goes on with it where nobody has better."""
+"""The clone step replaces unusable data, or continues with it if no member has better data."""
 
 import functools
 from collections.abc import Awaitable, Callable
@@ -25,7 +25,7 @@ RETRY_SECONDS = 1.0
 
 
 class CloneStep:
-    """Copies a peer's data; see `last_resort` for what happens when nobody can give it."""
+    """The clone step clones a peer's data; `last_resort` describes what happens without a donor."""
 
     def __init__(
         self,
@@ -38,16 +38,16 @@ class CloneStep:
         settings: SettingsKeeper,
         pause: Callable[[float], Awaitable[None]],
     ) -> None:
-        """Prepare; nothing runs yet.
+        """Set up the clone step without running it.
 
         Args:
-            context: the database's.
-            condition: likewise.
-            need: why a copy is needed.
-            versions: knows whose data this server can open.
-            replica: has the server apply what its own data lacks.
-            settings: the server's global variables.
-            pause: waits for so many seconds, or until another step is due.
+            context: the database's shared context.
+            condition: the database's current state.
+            need: the reason for the clone, and the means to run it.
+            versions: the rules for which donors' data this server can open.
+            replica: makes the server apply the groups that its own data lacks.
+            settings: the keeper of the server's global variables.
+            pause: waits for a number of seconds, or until another step is due.
         """
         self._context = context
         self._condition = condition
@@ -58,10 +58,10 @@ class CloneStep:
         self._pause = pause
 
     async def run(self) -> None:
-        """Replace the data by a peer's; wait while nobody can give it.
+        """Replace the data with a clone from a peer, or wait while there is no donor.
 
         Raises:
-            WolfScaleError, OSError: the copy failed, or the server refuses, or is gone.
+            WolfScaleError, OSError: the clone failed, or the server returned an error or is gone.
         """
         condition, need = self._condition, self._need
         donor = self._versions.donor()
@@ -78,7 +78,7 @@ class CloneStep:
         condition.become(DatabaseState.STOPPED)
 
     async def _do_without_donor(self) -> None:
-        """Wait for somebody to clone from, or find that nobody's data is any better."""
+        """Wait for a donor, transfer leadership to a member with better data, or replay the log here."""
         condition, need, cluster = self._condition, self._need, self._context.cluster
         needed = need.needed
         match need.last_resort():
@@ -95,7 +95,7 @@ class CloneStep:
                 await self._replay_unless_needless(needed)
 
     async def _replay_unless_needless(self, needed: CloneNeeded) -> None:
-        """Replay doubtful data, and give that up if a member that was away is elected with good data."""
+        """Replay the log on doubtful data, but abort if a returning member with good data is elected."""
         cluster, condition = self._context.cluster, self._condition
 
         async def end_at_another_primary() -> None:
@@ -114,7 +114,7 @@ class CloneStep:
             condition.replaying = False
 
     async def _replay_doubtful(self, needed: CloneNeeded) -> None:
-        """Go on with this member's data, whatever is wrong with it, and give it all that was acknowledged."""
+        """Continue with this member's doubtful data, and apply every acknowledged group to it."""
         context, condition = self._context, self._condition
         cluster, database, records = context.cluster, context.database, context.records
         log.warning(
@@ -128,7 +128,7 @@ class CloneStep:
         recovery = await recover(database, records, number=cluster.number)
         context.settings.on_start()
         context.emptied_tables.on_start()
-        # Killed from here on, it is in doubt again.
+        # If the server is killed from here on, its data is in doubt again.
         await records.update(taken=True)
         start = standpoint(latest(needed.position, recovery.replicated), cluster.log)
         await settle_recovery(database, records, start)

@@ -1,4 +1,4 @@
-"""The condition of the MariaDB beside the node: what it is doing, why, and what peers learn of it."""
+"""The node tracks its MariaDB's state, the reason for that state and its lag, and reports them to peers."""
 
 import functools
 import time
@@ -22,12 +22,13 @@ SERVING = frozenset({DatabaseState.REPLICA, DatabaseState.PRIMARY})
 
 
 class ReplicaLag:
-    """The lag of the MariaDB beside the node.
+    """The node measures here how far its MariaDB lags behind the committed log.
 
     Args:
-        context: the database's.
-        committed: the newest group of this node's log.
-        applied_sequence: tells how far the server is; None while it is no replica.
+        context: the database's shared context.
+        committed: the newest committed group of this node's log.
+        applied_sequence: returns the server's applied GTID sequence number, or None while it is not a
+            replica.
     """
 
     def __init__(
@@ -46,16 +47,16 @@ class ReplicaLag:
             self._backlog.note_committed(trio.current_time() - away, settled.sequence)
 
     def measure(self) -> None:
-        """Take a sample; one is due about every second."""
+        """Sample the committed and applied positions; call this about once a second."""
         cluster, now = self._context.cluster, trio.current_time()
-        # The log of a member that was away is behind too. One that hears nobody learns of no commit.
-        told = [peer.notice.committed_sequence for peer in cluster.peers()]
-        if told or cluster.is_leader:
-            self._backlog.note_committed(now, max([self._committed.value, *told]))
+        # A member that was down has an outdated log too. A member without peers learns of no commit.
+        reported = [peer.notice.committed_sequence for peer in cluster.peers()]
+        if reported or cluster.is_leader:
+            self._backlog.note_committed(now, max([self._committed.value, *reported]))
         self._backlog.note_applied(now, self._applied(), locked=self._context.held_up.lasts)
 
     def seconds(self) -> tuple[float | None, float | None]:
-        """Return the lag, and the time that the server needs to catch up; None while it is no replica."""
+        """Return the lag and the estimated time to catch up, both None unless the server is a replica."""
         applied, now = self._applied(), trio.current_time()
         if applied is None:
             return None, None
@@ -76,22 +77,22 @@ class ReplicaLag:
 
 
 class Condition:
-    """Changed by the lifecycle's steps, read by everybody.
+    """The condition is the database's current state, which the lifecycle's steps change and any task reads.
 
     Attributes:
-        changes: notified when the state, writability or what is applied moves.
-        state: what the running step has set; others see `reported_state`.
-        reason: why the server does not serve; others see `reported_reason`.
-        failure: why the last step came to nothing, until the server serves again.
-        failed_starts: how many starts in a row have failed for what may be the data's fault.
-        failed_recoveries: how many recoveries in a row have failed.
-        tenure: the term of which this MariaDB is the primary; None: it is none.
-        writable_term: the term in which it takes writes; 0: it takes none.
-        ending: it takes them for a moment yet, so that open transactions can end, but no new ones.
-        tracker: knows what the replica has applied; None before the first time as a replica.
-        committed: the GTID sequence of the newest group that this node knows to be committed.
-        retiring: this member is about to stop.
-        replaying: it leads, and goes on with doubtful data since nobody has better.
+        changes: notified when the state, writability or applied position changes.
+        state: the state that the running step has set; others see `reported_state`.
+        reason: the reason why the server is not serving; others see `reported_reason`.
+        failure: the reason why the last step failed, kept until the server serves again.
+        failed_starts: the number of consecutive failed starts that the data may have caused.
+        failed_recoveries: the number of consecutive failed recoveries.
+        tenure: the term in which this MariaDB is primary; None if it is not primary.
+        writable_term: the term in which the server accepts writes; 0 if it accepts none.
+        ending: whether the server still lets open transactions finish, but accepts no new ones.
+        tracker: follows the replica's applied position; None until the server first becomes a replica.
+        committed: the GTID sequence number of the newest group that this node knows to be committed.
+        retiring: whether this member is about to stop.
+        replaying: whether this member leads and replays the log on doubtful data as a last resort.
         lag: measures how far the replica is behind.
     """
 
@@ -118,7 +119,7 @@ class Condition:
         self._clone_need = clone_need
 
     def become(self, state: DatabaseState, reason: str = "") -> None:
-        """Enter a state, and let everybody know when it is another one."""
+        """Set the database's state, and publish it if the state or the reason has changed."""
         if state in SERVING:
             self.failure = ""
         if (state, reason) != (self.state, self.reason):
@@ -126,49 +127,49 @@ class Condition:
             self.publish()
 
     def serve_unconfirmed(self, sequence: int | None) -> None:
-        """Let clients read, while recovery waits for the log, data at this GTID sequence; None: no longer."""
+        """Allow reads at this GTID sequence number while recovery waits for the log; None ends them."""
         if sequence != self._unconfirmed_sequence:
             self._unconfirmed_sequence = sequence
             self.publish()
 
     def need_clone(self, needed: CloneNeeded) -> None:
-        """Only a copy of a peer's data helps."""
+        """Record that the data must be replaced by a clone, and enter the matching state."""
         self._clone_need.need(needed)
         self.become(DatabaseState.CLONE_NEEDED, str(needed))
 
     def publish(self) -> None:
-        """Send the notice to the peers, and wake who waits for changes."""
+        """Send this member's status to the peers, and wake the tasks that wait for changes."""
         self._context.cluster.publish(self.notice())
         self.changes.notify()
 
     @property
     def reported_state(self) -> DatabaseState:
-        """The state for others: a replica that must not apply what is next in the log is none."""
+        """Return the published state, in which a replica too old for the log counts as recovering."""
         outdated = self.state is DatabaseState.REPLICA and self._versions.outdated
         return DatabaseState.RECOVERING if outdated else self.state
 
     @property
     def reported_reason(self) -> str:
-        """Why it is not serving; empty when it is."""
+        """Return the reason why the server is not serving, or an empty string if it is."""
         needed = self._versions.needs_version(self.state)
         return self._versions.why(needed) if needed else self.reason
 
     @property
     def writable(self) -> bool:
-        """Whether this MariaDB takes writes: caught up, capturing, and primary of the current term."""
+        """Return whether this MariaDB is the primary of the current term and accepts writes."""
         cluster, term = self._context.cluster, self.writable_term
         return term != 0 and term == cluster.term and cluster.is_leader
 
     @property
     def serving(self) -> bool:
-        """Whether clients may use this MariaDB, if only for reads."""
+        """Return whether clients may use this MariaDB, if only for reads."""
         if self._unconfirmed_sequence is not None:
             return True
         return self.reported_state in {*SERVING, DatabaseState.PROMOTING}
 
     @property
     def applied_sequence(self) -> int:
-        """The GTID sequence that this MariaDB has applied; a primary has what was committed."""
+        """Return the applied GTID sequence number, which on a primary is the committed one."""
         if self.state is DatabaseState.PRIMARY:
             return self.committed.value
         if self._unconfirmed_sequence is not None:
@@ -178,11 +179,11 @@ class Condition:
         return self.tracker.applied_sequence if self.tracker else 0
 
     def notice(self) -> MemberNotice:
-        """What this member reports of its database to its peers."""
+        """Build the database status that this member reports to its peers."""
         context = self._context
         cluster, database, record = context.cluster, context.database, context.records.current
         process_id = database.process_id
-        # The process may be gone a moment before its role has noticed.
+        # The process may be gone a moment before the role's tasks notice.
         gone = process_id == 0 and self.serving
         worth = self._clone_need.worth
         lag_seconds, catch_up_seconds = self.lag.seconds()
@@ -211,7 +212,7 @@ class Condition:
         )
 
     def _explanation(self) -> str:
-        """Why the server does not serve, or what it waits for, with what went wrong at the last attempt."""
+        """Return why the server is not serving or what it waits for, with the last attempt's error."""
         reason = self.reported_reason or self._context.database.waits.text
         if not self.failure or self.failure in reason:
             return reason

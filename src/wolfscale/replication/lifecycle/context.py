@@ -1,4 +1,4 @@
-"""What the steps and the roles of a database's lifecycle have in common."""
+"""The steps and roles of a database's lifecycle share one context."""
 
 from dataclasses import dataclass
 
@@ -21,25 +21,25 @@ from wolfscale.replication.recovery.open_intents import OpenIntents
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DatabaseContext:
-    """One member's database and what it is embedded in.
+    """The context holds one member's database and the components that work with it.
 
     Attributes:
         cluster: the node and its peers.
-        database: the server.
-        records: the node's durable record of it.
-        feed: what the server replicates from.
-        feed_login: the account that the feed asks for.
-        barriers: what the feed waits for.
-        intent_mark: the one on the disk.
-        intents: which sessions they stand for.
-        definitions: has such statements wait for the followers.
-        emptied_tables: those whose rows were lost when the server was started.
+        database: the MariaDB server.
+        records: the node's durable record of the server's data.
+        feed: the node's binlog server, from which MariaDB replicates.
+        feed_login: the account with which MariaDB logs in to the feed.
+        barriers: the conditions that the feed waits for before it sends certain groups.
+        intent_mark: the DDL-in-progress marker on disk.
+        intents: the sessions for which that marker is set.
+        definitions: the throttle that makes DDL wait for the followers.
+        emptied_tables: the MEMORY tables whose rows were lost when the server started.
         settings: global variables that clients have set for the cluster.
-        application: what the primary creates when it does not exist.
-        statistics: what is counted.
-        applied_demand: renewed by who waits until the server has applied something.
-        held_up: whose lock keeps the server from writing.
-        probe_seconds: silence after which a primary must prove that it makes progress, and the time it has.
+        application: the database and account that the primary creates if they do not exist.
+        statistics: the lifecycle's counters.
+        applied_demand: the demand that tasks renew when they wait for the server to apply a group.
+        held_up: the session whose lock keeps the server from writing.
+        probe_seconds: the idle time after which a primary must show progress, and the timeout for doing so.
         max_lag_seconds: the best follower's backlog above which a primary's commits are slowed.
     """
 

@@ -1,8 +1,8 @@
-"""Holds definitions up while no follower keeps up with them.
+"""The leader delays DDL statements while no follower keeps up with them.
 
-A follower applies them one after the other, with syncs around them, so that many clients at once are faster
-on the leader. But a leader that dies is replaced only when its successor has applied all: without a bound,
-half a minute of DDL would cost as long without a leader.
+A follower applies DDL serially, with syncs around it, so many concurrent clients run DDL faster on the
+leader. But a dead leader is replaced only when its successor has applied everything: without a limit, half a
+minute of DDL would cost as long without a leader.
 """
 
 from collections import deque
@@ -14,30 +14,31 @@ from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.steps import DatabaseState
 
 MAX_WAITING = 50
-"""So many may wait for the follower that is the furthest: one or two seconds of its work."""
+"""The most advanced follower may lag by this many DDL groups, which is one or two seconds of its work."""
 MAX_SECONDS = 3.0
-"""No statement waits for longer: what a follower applies may be one that takes hours."""
+"""No DDL statement is delayed longer than this, because a follower may be applying one that takes hours."""
 POLL_SECONDS = 0.02
 
 
 class DdlThrottle:
-    """Belongs to the leader's node; any task may wait for its turn.
+    """The leader's node throttles DDL to the speed of its fastest follower; any task may use the throttle.
 
     Args:
-        peers: the other members.
+        peers: returns the other members.
     """
 
     def __init__(self, peers: Callable[[], Sequence[Peer]]) -> None:
         self._peers = peers
-        # Log indexes of the newest such groups, without those that a follower is known to have settled.
+        # These are the log indexes of the newest non-transactional groups that no follower is known to have
+        # settled.
         self._unsettled: deque[int] = deque(maxlen=MAX_WAITING)
 
     def note(self, index: int) -> None:
-        """Note that a group was committed that is no plain transaction."""
+        """Note that a non-transactional group was committed at this log index."""
         self._unsettled.append(index)
 
     async def turn(self) -> None:
-        """Return when a statement that may make another one may begin."""
+        """Wait until a statement that may write another non-transactional group can begin."""
         with trio.move_on_after(MAX_SECONDS):
             while self._waiting() >= MAX_WAITING:
                 await trio.sleep(POLL_SECONDS)

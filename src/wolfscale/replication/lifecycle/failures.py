@@ -1,4 +1,4 @@
-"""Answers the errors that end a step of a database's lifecycle."""
+"""The failure handler deals with the errors that end a step of a database's lifecycle."""
 
 import contextlib
 from collections.abc import Iterator
@@ -27,18 +27,18 @@ log = logs.logger("wolfscale.replication.lifecycle")
 
 REPEATED_FAILURE_SECONDS = 10.0
 STARTS_BEFORE_CLONE = 3
-"""A server that does not start so many times in a row has data that only a copy mends."""
+"""After this many consecutive failed starts, the server's data is replaced by a clone."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Failure:
-    """Why a step came to nothing.
+    """A failure summarizes the errors that ended a step of the lifecycle.
 
     Attributes:
-        reason: in words.
-        writeback_lost: the disk has lost what was written.
-        replica_broken: the data turned out to differ from the cluster's.
-        start_failed: the server did not start, and its data may be why.
+        reason: the errors' messages.
+        writeback_lost: the error, if the disk has lost writes.
+        replica_broken: the error, if the data turned out to differ from the cluster's.
+        start_failed: whether the server did not start, possibly because of its data.
     """
 
     reason: str
@@ -48,7 +48,7 @@ class Failure:
 
     @classmethod
     def of(cls, group: BaseExceptionGroup[BaseException], data_directory: Path) -> Self:
-        """What these errors come to, on a server whose data is there."""
+        """Summarize a group of errors from the server that uses this data directory."""
         errors = list(_leaves(group))
         reasons = (
             describe_fault(error, data_directory) if isinstance(error, OSError) else str(error)
@@ -75,7 +75,7 @@ def _leaves(group: BaseExceptionGroup[BaseException]) -> Iterator[BaseException]
 
 
 class FailureHandler:
-    """Starts over from a killed server, and from a clone where the data turned out to differ."""
+    """After a failed step, the handler kills the server, and requests a clone if its data has diverged."""
 
     def __init__(self, context: DatabaseContext, condition: Condition, versions: VersionRules) -> None:
         self._context = context
@@ -85,11 +85,11 @@ class FailureHandler:
         self._repetition = logs.Repetition()
 
     async def handle(self, step: Step, group: BaseExceptionGroup[BaseException]) -> bool:
-        """End the server, and find out whether its data is still good.
+        """Kill the server after a failed step, and decide whether its data is still good.
 
         Returns:
-            Whether steps fail again and again: a single fault is answered at once, one that comes back is
-            given time.
+            True if steps are failing repeatedly. The caller retries at once after a single failure, and
+            pauses after a repeated one.
         """
         context, condition = self._context, self._condition
         failure = Failure.of(group, context.database.data_directory)
@@ -101,7 +101,8 @@ class FailureHandler:
         context.statistics.clones_failed += step is Step.CLONE
         await fence(context, condition, failure.reason)
         if failure.writeback_lost is not None:
-            # Recovery asks for a clone then. What cannot be written now is written with the next change.
+            # This makes recovery request a clone. If the record cannot be written now, its next update writes
+            # it.
             with contextlib.suppress(OSError):
                 await context.records.update(intent=str(failure.writeback_lost))
         if failure.replica_broken is not None:
@@ -119,12 +120,14 @@ class FailureHandler:
         return repeated
 
     async def _give_up_data(self, difference: str) -> None:
-        """The data differs from the cluster's."""
+        """Record that the data differs from the cluster's, and request a clone."""
         records = self._context.records
-        # Otherwise it would serve again after a copy that failed, and be copied by others in their turn.
+        # Without the record, the server would serve again after a failed clone, and could become a donor
+        # itself.
         with contextlib.suppress(OSError):
             await records.update(differs=difference)
-        # Close to where it stands, for others to compare; it says so itself when it is started.
+        # This approximate position lets peers compare their data; the server reports the exact one when
+        # started.
         position = parse_position(records.current.settled.gtid)
         self._condition.need_clone(
             CloneNeeded(
@@ -137,11 +140,11 @@ class FailureHandler:
         )
 
     def _is_useless(self) -> bool:
-        """Whether the server has failed to start so often that a copy is to replace its data."""
+        """Return whether the server has failed to start so often that a clone should replace its data."""
         condition = self._condition
         if condition.failed_starts >= STARTS_BEFORE_CLONE and self._versions.donor() is not None:
             return True
-        # Others who need a copy must not wait for this one for ever, whatever keeps it from starting.
+        # Peers that need a clone must not wait forever for this server, whatever keeps it from starting.
         return condition.failed_recoveries >= STARTS_BEFORE_CLONE and are_stranded(
             self._context.cluster.peers()
         )

@@ -1,4 +1,4 @@
-"""Ends a server by force."""
+"""Fencing kills a MariaDB server, so that it cannot commit anything more."""
 
 import trio
 
@@ -11,7 +11,7 @@ log = logs.logger("wolfscale.replication.lifecycle")
 
 
 async def fence(context: DatabaseContext, condition: Condition, reason: str) -> None:
-    """Kill the server, whatever it is doing: what waited for an acknowledgement is undone by recovery."""
+    """Kill the server whatever it is doing; recovery undoes the commits that waited for an ACK."""
     term, started = condition.tenure, trio.current_time()
     await context.database.kill()
     condition.tenure = None

@@ -1,4 +1,4 @@
-"""What a cluster makes for the application that will use it: a database, and an account to begin with."""
+"""The primary creates the application's database and first account; this module builds the statements."""
 
 from dataclasses import dataclass, field
 
@@ -15,13 +15,13 @@ log = logs.logger("wolfscale.replication.application")
 # A grant on one schema beats a grant on a pattern, whatever it allows (MariaDB's acl_get takes the most
 # specific row of mysql.db alone). So these rows take the pattern's rights away where they apply.
 SHIELDED = ("mysql", "wolfscale", "sys")
-"""Schemas of the servers and the cluster, in which no client's account has rights to change anything."""
+"""These are MariaDB's and the cluster's own schemas, in which no client account may change anything."""
 _ADMINISTRATOR_RIGHTS = (
     "CREATE USER",
     "PROCESS",
     "RELOAD",
     "SHOW DATABASES",
-    "CONNECTION ADMIN",  # KILL of others' statements
+    "CONNECTION ADMIN",  # KILL of other users' statements
     "BINLOG MONITOR",  # `mariadb-dump --master-data`, `mariadb-backup`
     "REPLICA MONITOR",
 )
@@ -35,15 +35,15 @@ _REPLICA_RIGHTS = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Application:
-    """What the configuration wants to be there.
+    """The configuration names a database and an account that the primary creates for the application.
 
     Attributes:
-        database: created by a primary when it does not exist.
-        user: an account with all rights on that database, for clients from any address; created by a primary
-            while the cluster has no account but its own, so that it is never made again once it was dropped
-            or given another password beside others.
-        password: the account's.
-        cluster_accounts: names of accounts that the cluster itself has beside the node's.
+        database: the database, which a primary creates if it does not exist.
+        user: an account with all privileges on that database, for clients from any address. A primary creates
+            it only while the cluster has no accounts but its own, so once other accounts exist it can be
+            dropped or given another password for good.
+        password: the account's password.
+        cluster_accounts: the names of the cluster's own accounts other than the node's.
     """
 
     database: str | None = None
@@ -53,9 +53,10 @@ class Application:
 
 
 async def create_missing(database: Database, intents: OpenIntents, application: Application) -> None:
-    """Create on the primary what is not there yet; leaves no trace when everything is.
+    """Create the application's database and account on the primary; write nothing if both exist.
 
-    What the server refuses (a name that it does not like) is said in the log: the cluster serves without.
+    If the server refuses a statement (an invalid name, say), the error is logged and the cluster serves
+    anyway.
 
     Raises:
         ConnectionLost: the server is gone.
@@ -89,27 +90,28 @@ async def create_missing(database: Database, intents: OpenIntents, application: 
 
 
 def password_hash(password: str) -> str:
-    """A password as mysql_native_password stores it, so that it stands in no statement and no log."""
+    """Hash a password as mysql_native_password does, so that no statement or log contains it."""
     return stored_hash(double_sha1(sha1_of_password(password)))
 
 
 def database_statement(database: str) -> str:
-    """The statement that creates a database; harmless when it is there."""
+    """Return the statement that creates a database unless it exists."""
     return f"CREATE DATABASE IF NOT EXISTS {identifier(database)}"
 
 
 def owner_statement(user: str, native_hash: str, database: str) -> str:
-    """The statement that creates an account with all rights on one database: one, so that it is whole."""
-    # In a GRANT the name is a pattern: without these a database my_app would open myXapp too.
+    """Return a single, and so atomic, statement that creates an account with all privileges on a database."""
+    # In a GRANT the name is a pattern: without escaping, a grant on my_app would cover myXapp too.
     pattern = database.replace("\\", "\\\\").replace("_", "\\_").replace("%", "\\%")
     return f"GRANT ALL PRIVILEGES ON {identifier(pattern)}.* TO {_account(user)} {_identified(native_hash)}"
 
 
 def administrator_statements(user: str, native_hash: str) -> list[str]:
-    """The statements that create an account with all rights outside the system schemas.
+    """Return the statements that create an account with all privileges outside the system schemas.
 
-    It may make databases and accounts and hand its rights on, so it could give another account what it has
-    not itself, rights inside the system schemas: it is for whoever owns the cluster. It can dump them all.
+    The account may create databases and accounts and grant its privileges, so it could give another account
+    privileges inside the system schemas, which it lacks itself. It is meant for the cluster's owner, and can
+    dump all schemas.
     """
     account = _account(user)
     return [
@@ -118,21 +120,22 @@ def administrator_statements(user: str, native_hash: str) -> list[str]:
             f"GRANT SELECT, SHOW VIEW, EVENT, LOCK TABLES ON {identifier(schema)}.* TO {account}"
             for schema in SHIELDED
         ),
-        f"GRANT EXECUTE ON sys.* TO {account}",  # the schema's views call its functions as their reader
+        f"GRANT EXECUTE ON sys.* TO {account}",  # the schema's views call its functions as the invoker
         f"GRANT ALL PRIVILEGES ON `%`.* TO {account} WITH GRANT OPTION",
     ]
 
 
 def replica_statement(user: str, native_hash: str) -> str:
-    """The statement that creates an account for a server that copies all data and then follows the log.
+    """Return the statement that creates an account for an outside replica to dump all data and replicate.
 
-    No administrator could make it, who cannot hand on what is needed in the system schemas.
+    An administrator cannot create this account, since it cannot grant the privileges needed in the system
+    schemas.
     """
     return f"GRANT {', '.join(_REPLICA_RIGHTS)} ON *.* TO {_account(user)} {_identified(native_hash)}"
 
 
 def password_statement(user: str, native_hash: str) -> str:
-    """The statement that gives an account another password."""
+    """Return the statement that changes an account's password."""
     return f"ALTER USER {_account(user)} {_identified(native_hash)}"
 
 

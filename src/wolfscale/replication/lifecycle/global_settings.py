@@ -1,14 +1,14 @@
-"""Global variables that clients have set for the whole cluster (SET GLOBAL), kept as rows.
+"""The cluster replicates the variables that clients set with SET GLOBAL by storing them as rows.
 
-MariaDB does not replicate SET GLOBAL. The rows of `wolfscale.global_settings` do: they are written on the
-primary as any row, so that a majority holds them before the client hears OK, every clone brings them, and a
-server that was away finds them when it has caught up. Each node gives its server what the rows say: at its
-start, before its promotion is announced, when the primary's node says that something has changed, and, in
-case that word is lost, within a second of having applied more. A kind of log entry of its own would need all
-of that once more, and a position of its own in each server's data.
+MariaDB does not replicate SET GLOBAL, but it does replicate the rows of `wolfscale.global_settings`. They are
+written on the primary like any row, so a majority holds them before the client gets its OK, every clone
+includes them, and a server that was down has them once it has caught up. Each node applies the rows to its
+server at startup, before its promotion is announced, when the primary's node reports a change, and, in case
+that report is lost, within a second of having applied more groups. A separate type of log entry would need
+all of that again, and a position of its own in each server's data.
 
-What a server was configured with is kept from its start, so that a setting that is taken back is again what
-it will be at the next start.
+The node remembers the values that the server started with, so that a setting which is reset returns to the
+value that it will have at the next start.
 """
 
 from collections.abc import Mapping, Sequence
@@ -31,9 +31,9 @@ from wolfscale.replication.recovery.open_intents import OpenIntents
 log = logs.logger("wolfscale.replication.global_settings")
 
 _NUMBERS = frozenset({"BOOLEAN", "INT", "INT UNSIGNED", "BIGINT", "BIGINT UNSIGNED", "DOUBLE"})
-"""Types of variables whose values are no quoted text (information_schema.SYSTEM_VARIABLES)."""
+"""Variables of these types (information_schema.SYSTEM_VARIABLES) take unquoted values."""
 _NO_VALUE = frozenset({"", "DEFAULT"})
-"""What information_schema shows of a variable that has no value. Some of them cannot be set to that text."""
+"""information_schema shows these strings for an unset variable; some variables reject them in a SET."""
 _NO_SUCH_TABLE = frozenset({Errno.NO_SUCH_TABLE, Errno.BAD_DB_ERROR})
 _ALL = (
     "SELECT LOWER(variable_name), global_value, variable_type FROM information_schema.system_variables "
@@ -48,11 +48,11 @@ _ISOLATION_ORIGIN = (
 
 @dataclass(frozen=True, slots=True)
 class Value:
-    """A variable's value.
+    """A global variable's value is kept as a string, with a flag that says whether SQL must quote it.
 
     Attributes:
-        text: as SHOW GLOBAL VARIABLES shows it.
-        quoted: whether it is written in quotes.
+        text: the value as SHOW GLOBAL VARIABLES shows it.
+        quoted: whether the value is written in quotes.
     """
 
     text: str | None
@@ -60,22 +60,23 @@ class Value:
 
     @property
     def sql(self) -> str:
-        """As it stands behind the sign of a SET."""
+        """Return the value as it is written on the right-hand side of a SET."""
         return literal(self.text) if self.quoted or self.text is None else self.text
 
 
 class GlobalSettings:
-    """The settings of one node's server. Any task may use it; what it does, it does one after the other.
+    """The node stores the cluster's global variables and applies them to its own server.
 
-    Its operations raise `ServerError` and `ConnectionLost` as those of `Database` do.
+    Any task may call the methods, which run one at a time. They raise `ServerError` and `ConnectionLost` as
+    those of `Database` do.
     """
 
     def __init__(self, database: Database, intents: OpenIntents) -> None:
-        """Begin with a server of which nothing is known.
+        """Start without any knowledge of the server's variables.
 
         Args:
             database: the server.
-            intents: says that the table is made, where the cluster's data are older than it.
+            intents: sets the intent mark while the table is created, in a cluster whose data predates it.
         """
         self._database = database
         self._intents = intents
@@ -86,11 +87,11 @@ class GlobalSettings:
         self._isolation_is_open = False
 
     def on_start(self) -> None:
-        """The server has been started: it has its configured values."""
+        """Note that the server has restarted, and so has its configured values again."""
         self._started = True
 
     async def apply(self) -> None:
-        """Give the server what the rows say. What it refuses is said in the log, once."""
+        """Set the server's global variables from the stored rows, and log each refused value once."""
         async with self._lock:
             if self._started:
                 self._configured = await self._values()
@@ -108,14 +109,14 @@ class GlobalSettings:
                     self._applied[name] = value
 
     async def follow_versions(self, versions: Sequence[str], *, complete: bool) -> None:
-        """Have the default isolation be the same on all servers: that of the oldest version among them.
+        """Set `innodb_snapshot_isolation` to the default of the oldest MariaDB version in the cluster.
 
-        A session that goes on with another leader would otherwise see other errors, or lose updates. Where an
-        option, or a client's SET GLOBAL, has chosen, that holds.
+        A session that continues on another leader would otherwise see different errors, or lose updates. A
+        value chosen by an option or by a client's SET GLOBAL takes precedence.
 
         Args:
-            versions: those of the cluster's servers, as far as they are known.
-            complete: whether these are all; else only an older one among them changes anything.
+            versions: the versions of the cluster's servers, as far as they are known.
+            complete: whether all versions are known; if not, only an older version changes anything.
         """
         known = [version for version in map(parse_version, versions) if version is not None]
         if not known or self._started or not self._isolation_is_open:
@@ -130,14 +131,14 @@ class GlobalSettings:
             self._configured[SNAPSHOT_ISOLATION] = wanted
 
     async def record(self, names: Sequence[str], defaults: Sequence[str], user: str) -> None:
-        """Keep for the cluster what the primary's variables are now; only on the primary.
+        """Store the primary's current values of these variables for the whole cluster.
 
-        Returns when a majority holds it.
+        The method runs only on the primary, and returns when a majority holds the rows.
 
         Args:
-            names: variables that a client has set.
-            defaults: those that shall be as configured again.
-            user: who has set them.
+            names: the variables that a client has set.
+            defaults: the variables to reset to their configured values.
+            user: the user who set them.
         """
         async with self._lock:
             for name in defaults:
@@ -157,7 +158,7 @@ class GlobalSettings:
                 self._applied.pop(name, None)
 
     async def listed(self) -> list[dict[str, str]]:
-        """The settings as rows of text, in order of their names."""
+        """Return the stored global settings as rows of strings, ordered by name."""
         try:
             result = await self._database.query(
                 f"SELECT name, value, set_by, changed_at FROM {SCHEMA}.global_settings ORDER BY name"
@@ -191,7 +192,7 @@ class GlobalSettings:
         return {name or "": Value(text, (kind or "") not in _NUMBERS) for name, text, kind in rows}
 
     async def _set(self, name: str, value: Value | None) -> None:
-        """Set a variable to a value; None: to MariaDB's own default."""
+        """Set a global variable to a value, or to MariaDB's own default if the value is None."""
         sql = "DEFAULT" if value is None else value.sql
         try:
             await self._database.query(f"SET GLOBAL {identifier(name)} = {sql}")
@@ -219,7 +220,7 @@ class GlobalSettings:
 
 
 def _gone(present: Mapping[str, Value], defaults: Sequence[str]) -> list[str]:
-    """The names whose rows hold no more: what was taken back, and other names of the same variables."""
+    """Return the names whose rows are obsolete: variables that were reset, and aliases of changed ones."""
     taken_back = {name.lower() for name in defaults}
     others = {other for name in (*present, *taken_back) for other in other_names(name)}
     return sorted((taken_back | others) - present.keys())

@@ -1,11 +1,12 @@
-"""What happens when no member's data is beyond doubt: everything lost power during a DDL, say.
+"""The cluster falls back on the best doubtful data if no member's data can be trusted.
 
-Then there is nobody to clone from. The leader, once it has heard that nobody is better off, lets the member
-whose data is best to go on with apply what the log has behind it, where an error that says "already done"
-counts as done. The others clone from it: never a hand, and never two servers that differ.
+This happens when all machines lose power during DDL, for example, and leaves no donor for a clone. Once the
+leader knows that no member has good data, the member with the best data replays the rest of the log, and
+treats an error that means "already done" as success. The others clone from that member. No operator is
+needed, and no two servers end up different.
 
-Whatever was acknowledged is in the log, or in the data of every member that the log was shortened for. So any
-data will do from whose position on the log is whole; what is the best is what least has to be guessed about.
+Every acknowledged group is in the log, or in the data of every member for which the log was truncated. Any
+data will therefore do if the log is complete from its position on; the best data needs the least guessing.
 """
 
 import re
@@ -59,26 +60,26 @@ ALREADY_DONE = frozenset(
 
 
 class LastResort(Enum):
-    """What a leader with doubtful data does when nobody can give it a copy."""
+    """A leader with doubtful data and no donor takes one of these actions."""
 
     WAIT = "wait"
-    """Somebody may still turn out to be better off."""
+    """The leader waits, because another member may still turn out to have better data."""
     YIELD = "yield"
-    """Another member's doubtful data is better to go on with: it shall lead."""
+    """The leader transfers leadership to a member whose doubtful data is better."""
     REPLAY = "replay"
-    """Nobody's is: go on with what is here."""
+    """The leader replays the log on its own data, because no member has better data."""
 
 
 class Worth(NamedTuple):
-    """What a member's data is worth beside others'; more is better, the first field first.
+    """Members' doubtful data is compared by this tuple, field by field; higher is better.
 
-    A replica's data is better than a primary's however late that stands: the log gives a replica everything
-    again, and nothing takes out of a primary's what the log does not name.
+    A replica's data is better than a primary's, however advanced the primary is: the log can give a replica
+    everything again, but nothing can remove from a primary the changes that the log does not record.
 
     Attributes:
-        doubt: what is wrong with it.
-        salvage: what it could do if it is hopeless; an old version's is not known.
-        sequence: GTID sequence where it stands at the latest.
+        doubt: the grade of what is wrong with the data.
+        salvage: the further grade of hopeless data; unknown for a member of an old version.
+        sequence: the highest GTID sequence number that the data may have reached.
     """
 
     doubt: Doubt
@@ -87,7 +88,7 @@ class Worth(NamedTuple):
 
     @classmethod
     def of(cls, needed: CloneNeeded | None, record: NodeRecord) -> Self:
-        """What data is worth that must be cloned, by the reason and the node's record of it."""
+        """Grade data that needs a clone, from the reason for the clone and the node's record."""
         if needed is None:
             return cls(Doubt.HOPELESS)
         sequence = needed.position.sequence if needed.position else 0
@@ -106,23 +107,23 @@ class Worth(NamedTuple):
 
     @property
     def usable(self) -> bool:
-        """Whether it can be gone on with at all."""
+        """Return whether the cluster can continue from this data at all."""
         return self.doubt > Doubt.HOPELESS or self.salvage > Salvage.NOTHING
 
 
 def judge(own: Worth, peers: Sequence[Peer], voters_elsewhere: int, *, patient: bool) -> LastResort:
-    """Decide; pure.
+    """Decide whether a leader with doubtful data waits, transfers leadership or replays the log.
 
     Args:
-        own: what this member's data is worth.
-        peers: the members heard from.
-        voters_elsewhere: how many other voters there are, heard from or not.
-        patient: whether silent voters are still waited for.
+        own: the grade of this member's data.
+        peers: the members with a recent status.
+        voters_elsewhere: the number of other voters, reachable or not.
+        patient: whether the leader still waits for silent voters.
     """
     voters = [peer for peer in peers if peer.votes]
     best = best_placed(peers)
     other = worth(best) if best is not None else Worth(Doubt.HOPELESS)
-    # One who is silent may have good data: it is worth more than what is known to differ from the log.
+    # A silent voter may have good data, which is better than data that is known to differ from the log.
     patient = patient or max(own, other).doubt is Doubt.HOPELESS
     if patient and len(voters) < voters_elsewhere:
         return LastResort.WAIT
@@ -134,21 +135,21 @@ def judge(own: Worth, peers: Sequence[Peer], voters_elsewhere: int, *, patient: 
 
 
 def best_placed(peers: Sequence[Peer]) -> Peer | None:
-    """The voter whose data is best to go on with; None when nobody's is. Pure."""
+    """Return the voter with the best doubtful data, or None if no voter's data is usable."""
     able = [peer for peer in peers if peer.votes and worth(peer).usable]
     return max(able, key=worth, default=None)
 
 
 def worth(peer: Peer) -> Worth:
-    """What a peer says that its data is worth."""
+    """Return the grade that a peer reports for its data."""
     return Worth(peer.notice.doubt, peer.notice.salvage, peer.notice.applied_sequence)
 
 
 def standpoint(position: Gtid | None, replicated_log: ReplicatedLog) -> Position:
-    """Return the group of the log behind which doubtful data is to be given the rest.
+    """Return the group of the log after which the replay on doubtful data starts.
 
-    Data that is ahead of the log has all of it. What it has instead of a group of the log is taken to be its
-    last one alone.
+    Data that is ahead of the log has all of the log. If the data's last group differs from the log's, only
+    that one group is assumed to differ.
     """
     newest = newest_group(replicated_log, replicated_log.commit_index)
     if position is None or newest is None:
@@ -170,25 +171,27 @@ async def replay_tolerantly(
     place: Callable[[Gtid], Awaitable[None]],
     force: bool = False,
 ) -> None:
-    """Let a replica's threads apply the log up to a sequence, past what is done already.
+    """Let a replica apply the log up to a GTID sequence number, skipping groups that are already done.
 
-    Only a group that is no plain transaction can be half done: a plain one that fails is a difference. What
-    a CREATE left behind may be no whole table or sequence, so it is dropped and made again.
+    Only a non-transactional group can be half applied; a transactional group that fails means that the data
+    differs. An interrupted CREATE may leave an incomplete table or sequence, so the object is dropped and
+    created again.
 
     Args:
-        database: the server; its replica threads run.
+        database: the server, whose replica threads are running.
         replicated_log: the node's log.
-        until: GTID sequence at which doubt ends.
+        until: the GTID sequence number at which the doubtful range ends.
         place: sets the server's position.
-        force: go on past differences, too: what cannot be applied is named in the node's log.
+        force: whether to skip differences too; each group that cannot be applied is reported in the node's
+            log.
 
     Raises:
-        ReplicaBroken: an error that does not mean "already done".
-        ServerError, ConnectionLost: the server refused or is gone.
+        ReplicaBroken: the replica met an error that does not mean "already done".
+        ServerError, ConnectionLost: the server returned an error or is gone.
     """
     if force:
         await database.replica.stop()
-        # A row that is there is overwritten, one that is missing is not missed.
+        # In this mode an existing row is overwritten, and a missing row is ignored.
         await database.query("SET GLOBAL slave_exec_mode='IDEMPOTENT'")
         await database.replica.restart()
     while True:
@@ -235,10 +238,10 @@ _CREATED = re.compile(
 
 
 def created_object(message: str) -> tuple[str, str] | None:
-    """Return schema and name of what the statement in a replica's error would have created. Pure.
+    """Return the schema and name of the table or sequence whose CREATE a replica's error quotes.
 
     Args:
-        message: `Last_SQL_Error`.
+        message: the replica's `Last_SQL_Error`.
     """
     found = _CREATED.search(message)
     if found is None:
@@ -252,7 +255,7 @@ def created_object(message: str) -> tuple[str, str] | None:
 
 
 def _group(replicated_log: ReplicatedLog, sequence: int) -> tuple[Fragment, int] | None:
-    """The last fragment of a committed group, and its index."""
+    """Return the last fragment of a committed group and its log index, or None if the log lacks it."""
     index = replicated_log.find_sequence(sequence)
     if index is None or not replicated_log.first_index <= index <= replicated_log.commit_index:
         return None

@@ -1,7 +1,7 @@
-"""Tells the peers of this member's database, and has the member lead that can take writes soonest.
+"""A task publishes this member's status, and steers leadership to the member that is writable soonest.
 
-This runs beside the lifecycle's steps, so that a leader hands over in the middle of a clone, a recovery or an
-ALTER, and none of these is interrupted for it.
+The task runs beside the lifecycle's steps, so a leader can transfer leadership in the middle of a clone, a
+recovery or an ALTER without interrupting it.
 """
 
 import trio
@@ -18,11 +18,11 @@ log = logs.logger("wolfscale.replication.lifecycle")
 
 PUBLISH_SECONDS = 1.0
 URGENT_SECONDS = 0.1
-"""The time between two notices while nobody takes writes."""
+"""A member publishes its status this often while no member accepts writes."""
 
 
 class LeaderChoice:
-    """Carries out what `Succession` decides. One task calls `run`."""
+    """The node executes the leadership decisions of `Succession` here. One task calls `run`."""
 
     def __init__(
         self,
@@ -38,7 +38,7 @@ class LeaderChoice:
         self._succession = Succession()
 
     async def run(self) -> None:
-        """Publish notices and choose until cancelled."""
+        """Publish this member's status and reconsider who should lead, until cancelled."""
         while True:
             outlook = self._publish()
             self._choose(outlook)
@@ -48,15 +48,15 @@ class LeaderChoice:
             await self._wait(next_aligned(URGENT_SECONDS if is_urgent else PUBLISH_SECONDS))
 
     async def wait_chosen(self) -> None:
-        """Return once this leader, which has applied everything, is the one to take writes.
+        """Wait until this leader, which has applied everything, is chosen to accept writes.
 
-        The caller begins the promotion before its next checkpoint.
+        The caller must begin the promotion before its next trio checkpoint.
         """
         while not self._choose(self._publish(is_ready=True)):
             await self._wait(next_aligned(URGENT_SECONDS))
 
     def _choose(self, outlook: Outlook) -> bool:
-        """Do what is due about the leadership, and return whether this member may promote its server."""
+        """Execute the leadership decision, and return whether this member may promote its server."""
         cluster = self._context.cluster
         choice = self._succession.choose(outlook)
         cluster.campaign_late(choice.campaigns_late)
@@ -71,7 +71,7 @@ class LeaderChoice:
         return choice.may_promote
 
     def _publish(self, *, is_ready: bool = False) -> Outlook:
-        """Tell the peers how this member stands now, and return how all do."""
+        """Publish this member's current status, and return a snapshot of the whole cluster."""
         cluster, condition = self._context.cluster, self._condition
         condition.lag.measure()
         cluster.publish(condition.notice())

@@ -1,4 +1,4 @@
-"""Hands the leadership to another member, as planned."""
+"""A planned leadership transfer moves the leadership to another member."""
 
 import trio
 
@@ -15,11 +15,11 @@ CATCH_UP_SECONDS = 3.0
 
 
 class LeadershipTransfer:
-    """A change of leadership that somebody asked for.
+    """The node tracks and executes a requested leadership transfer, such as a switchover.
 
     Attributes:
-        planned: a primary is being drained, or was, for another member to lead; false again when that
-            has failed, too.
+        planned: whether the primary is being drained, or has been drained, so that another member can lead;
+            false again once the transfer has succeeded or failed.
     """
 
     def __init__(self, cluster: Cluster, changes: Changes) -> None:
@@ -29,19 +29,19 @@ class LeadershipTransfer:
         self._heir: str | None = None
 
     def plan(self, heir: str | None) -> None:
-        """Have the primary drained and the leadership given away.
+        """Request that the primary be drained and the leadership transferred.
 
         Args:
-            heir: the id of the member that is to lead; None: the one that is placed best.
+            heir: the id of the member that should lead; None for the best-placed member.
         """
         self._heir = heir
         self.planned = True
         self._changes.notify()
 
     async def wait_caught_up(self, sequence: int) -> None:
-        """Wait briefly until a named successor has applied the log up to a GTID sequence.
+        """Wait briefly until a named successor has applied the log up to a GTID sequence number.
 
-        Elected earlier, it would pass the leadership on to a member that happens to be further.
+        If it were elected earlier, it would transfer leadership again to a member that happens to be ahead.
         """
 
         def is_behind() -> bool:
@@ -52,14 +52,14 @@ class LeadershipTransfer:
             await self._cluster.changes.wait_until(lambda: not (self._cluster.is_leader and is_behind()))
 
     async def run(self) -> None:
-        """Ask for a change of leadership, and end the plan whether somebody takes it or not."""
+        """Ask Raft to transfer leadership, and clear the plan whether or not the transfer succeeds."""
         cluster, term, wanted = self._cluster, self._cluster.term, self._heir
         heir = successor(cluster.peers(), wanted)
-        # A wanted heir that went away during the drain is not waited for: nobody can write meanwhile.
-        patience = TRANSFER_SECONDS if heir is not None or wanted is None else 0.0
-        if patience:
+        # Do not wait for a named successor that disappeared during the drain: no client can write meanwhile.
+        timeout = TRANSFER_SECONDS if heir is not None or wanted is None else 0.0
+        if timeout:
             cluster.transfer_leadership(heir.id if heir else None)
-        with trio.move_on_after(patience):
+        with trio.move_on_after(timeout):
             await cluster.changes.wait_until(lambda: not cluster.is_leader)
             self.end()
             return
@@ -67,16 +67,16 @@ class LeadershipTransfer:
         self.end()
 
     async def run_without_server(self) -> None:
-        """Carry out the plan of a leader whose server had to be killed: anybody who can may lead then."""
+        """Execute a planned transfer after the primary had to be killed; any able member may then lead."""
         peers = self._cluster.peers()
         if not self.planned or successor(peers) is None:
-            self.end()  # recovered, it may be all that the cluster has: it must become primary again
+            self.end()  # this server may be the only one left, so it must become primary again after recovery
             return
         if successor(peers, self._heir) is None:
             self._heir = None
         await self.run()
 
     def end(self) -> None:
-        """Forget the plan: it is executed, or has failed."""
+        """Clear the planned leadership transfer, which has succeeded or failed."""
         self.planned, self._heir = False, None
         self._changes.notify()

@@ -1,8 +1,8 @@
-"""The one task that owns the MariaDB beside a node: it takes the steps that `members.steps` decides on.
+"""One task owns the node's MariaDB, and takes the steps that `members.steps` decides on.
 
-One way in, one way out: every server boots through recovery as a replica; a leader's becomes primary by
-`promotion`; a primary whose term ended is killed and recovered, or, when asked in time, drained. Tasks
-that belong to a role live in a nursery that ends with the role.
+Each role has one way in and one way out. Every server boots through recovery as a replica, and `promotion`
+makes the leader's server primary. A primary whose term has ended is killed and recovered; a primary that is
+asked in time is drained instead. The tasks of a role run in a nursery that ends with the role.
 """
 
 import math
@@ -52,7 +52,7 @@ RETRY_SECONDS = 1.0
 
 
 class StepChoice:
-    """Gathers the situation for `next_step`."""
+    """The lifecycle collects the current state here, so that `next_step` can choose its next step."""
 
     def __init__(
         self, cluster: Cluster, condition: Condition, versions: VersionRules, hand_over: LeadershipTransfer
@@ -60,21 +60,21 @@ class StepChoice:
         self._cluster = cluster
         self._condition = condition
         self._versions = versions
-        self._hand_over = hand_over
+        self._transfer = hand_over
 
     def next(self) -> Step:
-        """The step for the present situation."""
+        """Return the lifecycle's step for the current state."""
         return next_step(self._situation())
 
     async def wait_for_another(self) -> None:
-        """Wait while the situation asks for the same step as now."""
+        """Wait until the state calls for a different lifecycle step."""
         current = self.next()
         async with trio.open_nursery() as nursery:
             for changes in (self._cluster.changes, self._condition.changes):
                 nursery.start_soon(self._cancel_at_another, current, changes, nursery.cancel_scope)
 
     async def pause(self, seconds: float) -> None:
-        """Wait a while, or until another step is due."""
+        """Wait for a number of seconds, or until another lifecycle step is due."""
         with trio.move_on_after(seconds):
             await self.wait_for_another()
 
@@ -90,13 +90,13 @@ class StepChoice:
             term=cluster.term,
             term_start_committed=cluster.term_start_committed,
             tenure=condition.tenure,
-            stepping_down=self._hand_over.planned,
+            stepping_down=self._transfer.planned,
             outdated=condition.state is DatabaseState.REPLICA and self._versions.outdated,
         )
 
 
 class Lifecycle:
-    """Runs the database of one member for as long as the node runs.
+    """The lifecycle runs one member's database for as long as the node runs.
 
     One task calls `run`; everything else may be read or called from any task of the same event loop.
     """
@@ -116,21 +116,21 @@ class Lifecycle:
         max_lag_seconds: float = math.inf,
     ) -> None:
         self.statistics = LifecycleStatistics()
-        """What happened since the node's start."""
+        """The statistics count recoveries, promotions and clones since the node started."""
         self.open_intents = OpenIntents(database, intent_mark)
-        """What runs on this primary and is no plain transaction."""
+        """The open intents track the non-transactional statements that are running on this primary."""
         self.definitions = DdlThrottle(cluster.peers)
-        """Has them wait for the followers."""
+        """The throttle makes DDL statements wait for the followers."""
         self.settings = GlobalSettings(database, self.open_intents)
-        """Global variables that clients have set for the cluster."""
+        """The settings are the global variables that clients have set for the cluster."""
         self.feed_barriers = FeedBarriers(database.data_directory)
-        """What the feed has to wait for."""
+        """The feed waits at these barriers before it sends certain groups."""
         self.count_uploads: Callable[[], Awaitable[int]] = no_uploads
-        """How many long commands proxies are passing on to this primary; a planned demotion lets them end."""
+        """The callback counts the long commands that proxies are forwarding; a drain lets them finish."""
         self.feed_demand = feed.demand
-        """To be renewed while somebody may notice how far this MariaDB is."""
+        """Tasks renew this demand while a client may notice how far this MariaDB lags."""
         self.applied_demand = feed.applied_demand
-        """To be renewed by who waits until it has applied something: only then is it asked at once."""
+        """Tasks that wait for the replica renew this demand; only then is its position polled at once."""
         self._cluster = cluster
         self._database = database
         self._context = context = DatabaseContext(
@@ -156,15 +156,15 @@ class Lifecycle:
         clone_need = Cloning(context)
         self._condition = condition = Condition(context, versions, clone_need)
         self.changes = condition.changes
-        """Notified when the state, writability or what is applied moves."""
+        """The notifier fires when the state, writability or applied position changes."""
         self._settings_keeper = settings = SettingsKeeper(self.settings, versions, condition)
-        self._hand_over = LeadershipTransfer(cluster, condition.changes)
-        self._choice = StepChoice(cluster, condition, versions, self._hand_over)
-        self._leader_choice = LeaderChoice(context, condition, versions, self._hand_over)
+        self._transfer = LeadershipTransfer(cluster, condition.changes)
+        self._choice = StepChoice(cluster, condition, versions, self._transfer)
+        self._leader_choice = LeaderChoice(context, condition, versions, self._transfer)
         self._failures = FailureHandler(context, condition, versions)
         self._replica = Replica(context, condition, settings)
         self.applied_changes = self._replica.applied_changes
-        """Notified when this MariaDB has applied more."""
+        """The notifier fires when this MariaDB has applied more groups."""
         self._recovery = RecoveryStep(context, condition, self._replica, founds)
         self._clone = CloneStep(
             context,
@@ -181,30 +181,30 @@ class Lifecycle:
             versions=versions,
             replica=self._replica,
             settings=settings,
-            hand_over=self._hand_over,
+            hand_over=self._transfer,
             wait_chosen=self._leader_choice.wait_chosen,
             count_uploads=self._count_uploads,
         )
 
-    # What others see
+    # State that other components read
 
     @property
     def state(self) -> DatabaseState:
-        """What the database is doing."""
+        """Return the database's state as it is reported to peers."""
         return self._condition.reported_state
 
     @property
     def writable(self) -> bool:
-        """Whether this MariaDB takes writes: caught up, capturing, and primary of the current term."""
+        """Return whether this MariaDB is the primary of the current term and accepts writes."""
         return self._condition.writable
 
     @property
     def ending(self) -> bool:
-        """Whether no transaction shall begin on this primary, which takes statements for a moment yet."""
+        """Return whether this primary accepts no new transactions, while it still runs statements."""
         return self._condition.ending
 
     async def takes_statements_of(self, connection_id: int) -> bool:
-        """Whether a session may begin any statement: a primary that hands over lets open transactions end."""
+        """Return whether a session may run any statement; during a drain, only an open transaction may."""
         if self.writable:
             return True
         demoting = self._condition.state is DatabaseState.DEMOTING
@@ -212,86 +212,86 @@ class Lifecycle:
 
     @property
     def serving(self) -> bool:
-        """Whether clients may use this MariaDB, if only for reads."""
+        """Return whether clients may use this MariaDB, if only for reads."""
         return self._condition.serving
 
     @property
     def committed_sequence(self) -> int:
-        """GTID sequence of the newest group that this node knows to be committed."""
+        """Return the GTID sequence number of the newest group that this node knows to be committed."""
         return self._condition.committed.value
 
     @property
     def applied_sequence(self) -> int:
-        """GTID sequence that this MariaDB has applied; a primary has what was committed."""
+        """Return the applied GTID sequence number, which on a primary is the committed one."""
         return self._condition.applied_sequence
 
     @property
     def server_version(self) -> str:
-        """MariaDB's version; empty when unknown."""
+        """Return MariaDB's version, or an empty string if it is unknown."""
         return self._database.version
 
     @property
     def tenure(self) -> int | None:
-        """The term of which this MariaDB is the primary; None: it is none."""
+        """Return the term in which this MariaDB is primary, or None if it is not primary."""
         return self._condition.tenure
 
     @property
     def stepping_down(self) -> bool:
-        """Whether a planned hand-over is under way; false again when it has failed, too."""
-        return self._hand_over.planned
+        """Return whether a planned leadership transfer has begun and has neither succeeded nor failed."""
+        return self._transfer.planned
 
     async def wait_visible(self, index: int) -> None:
         """Wait until reads on a primary see the log up to a committed index; other servers do not wait."""
         await self._primary.wait_visible(index)
 
     def notice(self) -> MemberNotice:
-        """What this member reports of its database to its peers."""
+        """Build the database status that this member reports to its peers."""
         return self._condition.notice()
 
     def notify_peers(self) -> None:
-        """Report it now, not within the next second."""
+        """Send this member's status to the peers now, instead of within the next second."""
         self._cluster.publish(self.notice())
 
-    # What others ask for
+    # Requests from other components
 
     def retire(self) -> None:
-        """Tell the peers that this member is about to stop, so that nobody hands it the leadership."""
+        """Notify the peers that this member is about to stop, so that none transfers leadership to it."""
         self._condition.retiring = True
         self.notify_peers()
 
     def step_down(self, heir: str | None = None) -> None:
-        """Begin a planned hand-over: drain the primary, become a replica, give leadership away.
+        """Begin a switchover: drain the primary, make it a replica, and transfer leadership.
 
-        When nobody takes it, this member becomes primary again.
+        If no member takes the leadership, this member's server becomes primary again.
 
         Args:
-            heir: the id of the member that is to lead; None: the one that is placed best.
+            heir: the id of the member that should lead; None for the best-placed member.
         """
-        self._hand_over.plan(heir)
+        self._transfer.plan(heir)
 
     async def interrupt(self, connection_id: int, *, connection: bool) -> bool:
         """Interrupt a client's statement, or end its connection; see `ClientSessions.interrupt`."""
         return await self._database.sessions.interrupt(connection_id, connection=connection)
 
     async def threads(self) -> tuple[tuple[str, ...], list[list[str | None]]]:
-        """What runs on the server beside what is the node's own; see `ClientSessions.threads`."""
+        """Return the server's process list without the node's sessions; see `ClientSessions.threads`."""
         return await self._database.sessions.threads()
 
     async def is_applying_blocked(self) -> bool:
-        """Whether a session's lock keeps the server from applying; see `ReplicaThreads.is_blocked`."""
+        """Return whether a session's lock blocks the applier; see `ReplicaThreads.is_blocked`."""
         return await self._database.replica.is_blocked()
 
     async def _count_uploads(self) -> int:
-        # Proxies come up after this object was made.
+        # The callback is looked up late, because the proxies start after this object is created.
         return await self.count_uploads()
 
     # The loop
 
     async def run(self) -> None:
-        """Own the database until cancelled; then it is left as it is, for `stop`.
+        """Run the database's lifecycle until cancelled; the server is then left as it is for `stop`.
 
         Raises:
-            InvariantError: a bug of ours; the node must stop.
+            InvariantError: WolfScale has a bug; the node must stop.
         """
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._leader_choice.run)
@@ -324,10 +324,10 @@ class Lifecycle:
                 await self._choice.wait_for_another()
 
     async def stop(self) -> None:
-        """End the database in good order; `run` must have been cancelled before.
+        """Shut the database down; `run` must already have been cancelled.
 
-        A replica is stopped so that its next start needs no recovery. Anything else is killed, since a
-        shutdown commits what waits for its acknowledgement.
+        A replica is shut down cleanly, so that its next start needs no recovery. Any other server is killed,
+        because a shutdown would commit the transactions that wait for an acknowledgement.
         """
         database, condition = self._database, self._condition
         if condition.tenure is None and condition.state is DatabaseState.REPLICA:

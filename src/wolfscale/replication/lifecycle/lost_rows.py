@@ -1,8 +1,8 @@
-"""Rows of MEMORY tables: a server that starts has lost them, and the log goes on changing them.
+"""A restarted server has lost the rows of its MEMORY tables, while the log goes on changing them.
 
-A copy of another server's data would not bring them back, since it has no rows of such tables either. So a
-replica goes on without them, and a new primary that lacks them empties the tables everywhere. MariaDB logs
-that itself when a table is first opened after the start, but a replica opens them before it is promoted.
+A clone would not bring the rows back, since it does not include them either. A replica therefore continues
+without them, and a new primary that lacks them empties the tables everywhere. MariaDB logs such a deletion
+itself when a table is first opened after the start, but a replica opens the tables before it is promoted.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -23,21 +23,21 @@ from wolfscale.replication.recovery.open_intents import OpenIntents
 log = logs.logger("wolfscale.replication.memory_tables")
 
 _ERRNOS: Final = frozenset({Errno.KEY_NOT_FOUND, Errno.DUP_ENTRY})
-"""A row to be changed is not there; or one is still here that the new primary has lost and made again."""
+"""A replica stops with these errors if it lacks a row, or has one that a new primary lost and reinserted."""
 _WAIT_SECONDS: Final = 1
 _MEMORY_TABLES: Final = "engine = 'MEMORY' AND table_type = 'BASE TABLE'"
-"""As information_schema tells; its own are SYSTEM VIEWs."""
+"""The condition finds MEMORY tables in information_schema, whose own tables are of type SYSTEM VIEW."""
 
 
 class EmptiedTables:
-    """The MEMORY tables that the server's last start has emptied."""
+    """The node tracks the MEMORY tables that the server's last start has emptied."""
 
     def __init__(self, database: Database, intents: OpenIntents) -> None:
-        """Begin with a server of which nothing is known.
+        """Start without any knowledge of the server's MEMORY tables.
 
         Args:
             database: the server.
-            intents: says that a table is emptied.
+            intents: sets the intent mark while a table is truncated.
         """
         self._database = database
         self._intents = intents
@@ -45,24 +45,24 @@ class EmptiedTables:
         self._names: Sequence[tuple[str, str]] | None = None
 
     def on_start(self) -> None:
-        """The server has been started."""
+        """Note that the server has restarted, so that its MEMORY tables must be listed again."""
         self._names = None
 
     async def find(self) -> None:
-        """Learn which they are; early, since that takes a while where there are many tables.
+        """List the server's MEMORY tables; call this early, since it is slow with many tables.
 
         Raises:
-            ServerError, ConnectionLost: the server refused, or is gone.
+            ServerError, ConnectionLost: the server returned an error or is gone.
         """
         async with self._lock:
             if self._names is None:
                 self._names = await self._database.tables(_MEMORY_TABLES)
 
     async def empty_everywhere(self) -> None:
-        """Have the other servers lose their rows too; on a new primary, before clients can write.
+        """Truncate the emptied MEMORY tables on all servers; a new primary does so before clients write.
 
         Raises:
-            ServerError, ConnectionLost: the server refused, or is gone.
+            ServerError, ConnectionLost: the server returned an error or is gone.
             OSError: the intent mark cannot be written.
         """
         await self.find()
@@ -80,18 +80,18 @@ class EmptiedTables:
 async def pass_lost_rows(
     query: Callable[[str], Awaitable[Result]], threads: ReplicaThreads, status: ReplicaStatus
 ) -> bool:
-    """Apply a group that stopped a replica for a MEMORY table's rows: what is there is replaced or left out.
+    """Apply, in idempotent mode, a group that stopped the replica on the rows of a MEMORY table.
 
-    Only this group, since other tables' rows must be as the log has them. A node's feed sends nothing behind
-    it until it is settled, which takes longer than to notice that it is applied.
+    Only this group is applied in that mode, because other tables' rows must match the log. The feed sends
+    nothing after the group until it is settled, which takes longer than noticing that it is applied.
 
     Args:
         query: runs a statement on the server.
-        threads: its replica threads.
-        status: what stopped them.
+        threads: the server's replica threads.
+        status: the threads' status, with the error that stopped them.
 
     Returns:
-        Whether that was it; else nothing was done.
+        True if a MEMORY table caused the error; otherwise nothing was done.
     """
     if status.sql_errno not in _ERRNOS:
         return False

@@ -1,8 +1,8 @@
-"""Ends the sessions whose locks keep a server from becoming primary.
+"""A promotion kills the sessions whose locks keep the server from becoming primary.
 
-On a follower a backup disturbs nobody, and may hold its lock for hours. Chosen to take the cluster's writes,
-the server must apply what is left and write rows of its own: everybody would wait for that backup. It fails
-instead, and can be made again on another follower.
+On a follower a backup disturbs nobody, and may hold its lock for hours. But a server that is chosen as
+primary must apply the rest of the log and write rows of its own, so all clients would wait for that backup.
+The backup fails instead, and can be repeated on another follower.
 """
 
 from collections.abc import AsyncIterator
@@ -19,26 +19,26 @@ from wolfscale.replication.mariadb.lock_waits import LockHolder, lock_holders
 log = logs.logger("wolfscale.replication.obstacles")
 
 POLL_SECONDS = 0.25
-"""Whoever is in the way at two looks in a row is ended."""
+"""The node polls this often for blocking sessions, and kills any that it finds twice in a row."""
 _WAITING_BACKUPS = (
     "SELECT id, user, host FROM information_schema.processlist "
     "WHERE state = 'Waiting for backup lock' AND info REGEXP '^[[:space:]]*(BACKUP|FLUSH)[[:space:]]'"
 )
-"""A backup that waits for another one holds up all DDL, and the change of `gtid_slave_pos`."""
+"""The query finds backups that wait for another backup; they block all DDL and setting `gtid_slave_pos`."""
 _BLOCKING_BACKUPS = (
     "SELECT p.id, p.user, p.host FROM information_schema.metadata_lock_info l "
     "JOIN information_schema.processlist p ON p.id = l.thread_id "
     "WHERE l.lock_mode REGEXP '^MDL_BACKUP_(FTWRL|FLUSH|WAIT)'"
 )
-"""So does one that is past BACKUP STAGE START, the stage in which it copies InnoDB's files."""
+"""The query finds backups past BACKUP STAGE START, in which InnoDB's files are copied; they block DDL too."""
 
 
 @asynccontextmanager
 async def ending_obstacles(database: Database) -> AsyncIterator[None]:
-    """End such sessions while the context lasts.
+    """Kill the sessions whose locks block a promotion, for as long as the context lasts.
 
     Raises:
-        ServerError, ConnectionLost: the server refused a question, or is gone; in a group.
+        ServerError, ConnectionLost: the server refused a query or is gone; raised in an exception group.
     """
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_end_obstacles, database)
@@ -73,7 +73,7 @@ async def _obstacles(database: Database) -> list[LockHolder]:
 
 
 async def _sessions(database: Database, query: str) -> list[LockHolder]:
-    """Return the sessions that a query finds; none where the server lacks the plugin that it asks."""
+    """Return the sessions that a query finds, or none if the server lacks the plugin that the query needs."""
     try:
         rows = (await database.query(query)).rows
     except ServerError as error:

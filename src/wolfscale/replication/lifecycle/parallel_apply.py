@@ -1,11 +1,10 @@
-"""Has a replica that is behind apply plain transactions in parallel, and nothing else.
+"""A lagging replica applies transactional groups in parallel, and all other groups serially.
 
-MariaDB's worker threads begin transactions optimistically and commit them in the order of the log, each with
-its GTID. So the data is always that of one position, after a crash too.
+MariaDB's worker threads begin transactions optimistically and commit them in log order, each with its GTID.
+The data therefore always matches one position, even after a crash.
 
-The SQL thread alone applies whatever is no plain transaction, and whatever the worker threads fail at. It
-also applies everything while it keeps up: it takes less time for a single transaction, and never does one
-twice.
+The SQL thread alone applies non-transactional groups, and any group on which a worker thread fails. It also
+applies everything while it keeps up, because it is faster for a single transaction and never runs one twice.
 """
 
 from collections import deque
@@ -23,28 +22,30 @@ from wolfscale.replication.mariadb.lock_waits import lock_holders
 log = logs.logger("wolfscale.replication.parallel_apply")
 
 BEHIND_SECONDS = 0.5
-"""A replica is behind if it needs longer for what it was sent."""
+"""A replica counts as lagging if it needs longer than this to apply the groups that it was sent."""
 MIN_BACKLOG = 16
-"""Fewer transactions are not worth stopping the threads for."""
+"""A backlog of fewer transactions than this is not worth restarting the replica threads for."""
 CURRENT_SECONDS = 30.0
-"""The worker threads end when the replica has not been behind for so long."""
+"""The worker threads are stopped when the replica has not lagged for this long."""
 TRIAL_POLLS = 4
-"""They also end when they were slower than the SQL thread over so many times `BEHIND_SECONDS`, as they are
-where most transactions have a row in common."""
+"""The worker threads are stopped if they are slower than the SQL thread over this many polls.
+
+A poll takes `BEHIND_SECONDS`. Worker threads are slower when most transactions change the same row.
+"""
 PAUSE_SECONDS = 10.0
-"""Then they are not tried again for so long."""
+"""Worker threads that were slower than the SQL thread are not tried again for this long."""
 
 
 class ParallelApply:
-    """Starts and ends the worker threads of one replica."""
+    """The node starts a replica's parallel worker threads when it lags, and stops them afterwards."""
 
     def __init__(self, database: Database, feed: Feed, tracker: AppliedTracker) -> None:
-        """Prepare; nothing runs yet.
+        """Set up the control of parallel replication without starting it.
 
         Args:
             database: the server.
-            feed: what it replicates from.
-            tracker: knows what it has applied.
+            feed: the binlog server from which the server replicates.
+            tracker: follows the server's applied position.
         """
         self._database = database
         self._threads = database.replica
@@ -52,10 +53,10 @@ class ParallelApply:
         self._tracker = tracker
         self._starts, self._errors = logs.Repetition(), logs.Repetition()
         self._serial_speed = 0.0
-        """Transactions a second of the SQL thread, before the worker threads were started."""
+        """The SQL thread applied this many transactions a second before the worker threads started."""
 
     async def run(self) -> None:
-        """Run until cancelled; the threads then go on as they are.
+        """Switch between serial and parallel apply until cancelled; the threads then stay as they are.
 
         Raises:
             ServerError, ConnectionLost: the server refused a statement, or is gone.
@@ -70,7 +71,7 @@ class ParallelApply:
             if threads.parallel:
                 pause = await self._watch_workers()
                 await threads.switch(0, unless=lambda: not threads.parallel)
-                # They are left if somebody else has stopped the threads.
+                # The worker threads stay configured if something else has stopped the replica threads.
                 await trio.sleep(BEHIND_SECONDS if threads.parallel else pause)
             else:
                 self._serial_speed = await self._wait_behind()
@@ -86,7 +87,7 @@ class ParallelApply:
         return self._sent - self._tracker.applied_sequence >= MIN_BACKLOG and not self._feed.gate.in_use
 
     async def _wait_behind(self) -> float:
-        """Return the transactions a second that the SQL thread applies, when that is not enough."""
+        """Wait until the SQL thread cannot keep up, and return its transactions per second."""
         tracker = self._tracker
         while True:
             await self._feed.changes.wait_until(self._has_backlog)
@@ -94,7 +95,7 @@ class ParallelApply:
             await trio.sleep(BEHIND_SECONDS)
             if tracker.applied_sequence >= sent:
                 continue
-            # From one commit to another. Stopping then rolls back a transaction that has only just begun.
+            # Measure from commit to commit. Stopping then rolls back a transaction that has only just begun.
             await tracker.changes.wait()
             applied, began = tracker.applied_sequence, trio.current_time()
             await trio.sleep(BEHIND_SECONDS)
@@ -104,7 +105,7 @@ class ParallelApply:
                 return (tracker.applied_sequence - applied) / (trio.current_time() - began)
 
     async def _watch_workers(self) -> float:
-        """Return when the SQL thread is to go on alone: for how many seconds at least."""
+        """Wait until the worker threads should stop, and return the seconds before they may start again."""
         gate, tracker = self._feed.gate, self._tracker
         behind_at = trio.current_time()
         progress: deque[int] = deque(maxlen=TRIAL_POLLS)
@@ -117,7 +118,7 @@ class ParallelApply:
                 continue
             behind_at = trio.current_time()
             if tracker.applied_sequence > applied:
-                # Times without any are left out: a large transaction or a lock holds up the SQL thread too.
+                # Skip polls without progress: a large transaction or a lock would delay the SQL thread too.
                 progress.append(tracker.applied_sequence - applied)
                 if len(progress) == TRIAL_POLLS and fmean(progress) < self._serial_speed * BEHIND_SECONDS:
                     return PAUSE_SECONDS
@@ -130,8 +131,8 @@ class ParallelApply:
             if times := self._errors.times(error):
                 log.warning("a worker thread stopped, going on without them", reason=error, times=times)
             return True
-        # MariaDB sees no deadlock where one worker thread waits for a session, the session for a second
-        # worker thread, and that for the commit of the first.
+        # MariaDB detects no deadlock when one worker thread waits for a session, the session for a second
+        # worker thread, and the second for the commit of the first.
         for worker in await self._threads.busy_worker_ids():
             if await lock_holders(self._database.query, worker) is not None:
                 return True

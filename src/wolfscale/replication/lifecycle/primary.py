@@ -1,9 +1,8 @@
-"""The tasks that run while the server is the primary of one term, from promotion to the end of the tenure.
+"""These tasks run while the server is the primary of one term, from promotion to demotion.
 
-Which events are enabled on the primary, kept as rows for the next one.
-
-MariaDB logs what clients say of events, but not that it has run one that runs once: there it is disabled,
-while on the other servers it looks as if it were still to come.
+One of the tasks stores the primary's enabled events as rows for the next primary. MariaDB logs clients'
+statements about events, but not that it has run a one-time event. The event is then disabled on the primary,
+while the other servers still expect it to run.
 """
 
 import contextlib
@@ -35,12 +34,12 @@ from wolfscale.replication.recovery.node_record import Settled
 from wolfscale.replication.recovery.settler import Settler, primary_position
 
 BURST_SECONDS = 0.25
-"""Between two groups of a burst that are settled at once; those in between share the next round."""
+"""A burst of non-transactional groups is settled at most this often; groups in between share a round."""
 POLL_SECONDS = 0.25
 
 
 class EnabledEvents:
-    """Writes down which events of a primary are enabled; of one tenure."""
+    """During one term, the node records in a table which scheduled events are enabled on the primary."""
 
     def __init__(self, events: ScheduledEvents) -> None:
         self._events = events
@@ -50,10 +49,10 @@ class EnabledEvents:
         self._over = False
 
     async def record(self) -> None:
-        """Write it down.
+        """Record which scheduled events are enabled on the primary now.
 
         Raises:
-            ServerError, ConnectionLost: the server refused, or is gone.
+            ServerError, ConnectionLost: the server returned an error or is gone.
         """
         async with self._lock:
             if self._over:
@@ -63,7 +62,7 @@ class EnabledEvents:
             self._changes.notify()
 
     async def run(self) -> None:
-        """Notice, until cancelled, that an event has run which runs once."""
+        """Poll for one-time events that have run, and record them as disabled, until cancelled."""
         while not self._over:
             await self._changes.wait_until(lambda: self._some_run_once)
             with contextlib.suppress(ServerError, ConnectionLost):
@@ -71,9 +70,9 @@ class EnabledEvents:
             await trio.sleep(POLL_SECONDS)
 
     async def finish(self) -> None:
-        """Write it down a last time: no event begins any more.
+        """Record the enabled events a last time, after the event scheduler has stopped.
 
-        Raises: as `record`.
+        Raises: the same errors as `record`.
         """
         await self.record()
         self._over = True
@@ -87,11 +86,11 @@ def best_follower(peers: Iterable[Peer]) -> Follower | None:
 
 
 class PrimaryRole:
-    """One tenure.
+    """The primary role covers one term in which the server is primary, from promotion to demotion.
 
     Attributes:
-        term: of which the server is the primary.
-        settler: makes what was acknowledged durable.
+        term: the term in which the server is primary.
+        settler: makes the acknowledged groups durable.
     """
 
     def __init__(self, context: DatabaseContext, term: int) -> None:
@@ -109,7 +108,7 @@ class PrimaryRole:
         self._settled_at = float("-inf")
 
     async def promote(self, nursery: trio.Nursery) -> None:
-        """Make the caught-up replica the primary; its tasks run in the nursery.
+        """Promote the caught-up replica to primary, and start the primary's tasks in the nursery.
 
         Raises:
             ServerError, ConnectionLost: the server refused a step, or is gone.
@@ -171,27 +170,27 @@ class PrimaryRole:
         await create_missing(context.database, context.intents, context.application)
 
     async def shows(self, sequence: int) -> bool:
-        """Return whether reads on the server see the committed group with this GTID sequence.
+        """Return whether reads on the server see the committed group with this GTID sequence number.
 
         Raises:
-            ServerError, ConnectionLost: the server does not tell, or is gone.
+            ServerError, ConnectionLost: the server refused the query or is gone.
         """
         visible = await self._read_visible()
         return visible is not None and parse_gtid(visible.gtid).sequence >= sequence
 
     def end_flow_control(self) -> None:
-        """Let commits go at full speed, so that they delay no planned hand-over."""
+        """Turn flow control off, so that throttled commits do not delay a switchover."""
         assert self._flow_control is not None
         self._flow_control.end()
 
     async def drain(
         self, count_uploads: Callable[[], Awaitable[int]], overdue: Set[OpenTransaction]
     ) -> Position:
-        """Stop writes and let what is in flight end; returns where the primary stopped.
+        """Stop writes, let running work finish, and return the primary's final position.
 
         Args:
-            count_uploads: how many long commands proxies are passing on to it.
-            overdue: transactions that are not waited for any more.
+            count_uploads: returns the number of long commands that proxies are forwarding to the primary.
+            overdue: the transactions that the drain no longer waits for.
 
         Raises:
             ServerError, ConnectionLost: the server refused a step, or is gone.
@@ -216,10 +215,11 @@ class PrimaryRole:
         await self._enabled_events.finish()
 
     async def end(self, position: Position) -> None:
-        """Make the drained server one that was never primary; the capture's task must have ended.
+        """Remove the primary's state from the drained server; the capture's task must have ended.
 
         Raises:
-            Diverged: somebody wrote after the drain, whom read_only does not stop: kill and recover it.
+            Diverged: an account that read_only does not stop wrote after the drain; the server must be killed
+                and recovered.
             ServerError, ConnectionLost: the server refused a step, or is gone.
             OSError: the disk failed.
         """
@@ -243,9 +243,10 @@ class PrimaryRole:
         return Settled(gtid=str(group.gtid), index=group.index, binlog=end)
 
     async def _after_not_plain(self, gtid: Gtid, statement: Statement | None) -> None:
-        """Settle the group, and let the cluster know which events are enabled: DDL may have changed them.
+        """Settle a non-transactional group, and record the enabled events, which DDL may have changed.
 
-        That takes as long as the statement itself and holds up the disk, so a schema file shares it.
+        Settling takes as long as the statement itself and keeps the disk busy, so a burst of DDL, as from a
+        schema file, shares one round.
         """
         if statement is not None:
             self._sequence_marks.note_definition(statement.sql)

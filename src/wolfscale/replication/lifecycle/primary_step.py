@@ -1,4 +1,4 @@
-"""The step that makes a leader's server the primary, for as long as its term lasts."""
+"""The primary step makes the leader's server primary for as long as its term lasts."""
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -30,7 +30,7 @@ VISIBLE_POLL_SECONDS = 0.002
 
 
 class PrimaryStep:
-    """Promotes the server, and ends its tenure: drained when that is planned, killed otherwise."""
+    """The primary step promotes the server, and later drains it for a switchover or otherwise kills it."""
 
     def __init__(
         self,
@@ -44,24 +44,24 @@ class PrimaryStep:
         wait_chosen: Callable[[], Awaitable[None]],
         count_uploads: Callable[[], Awaitable[int]],
     ) -> None:
-        """Prepare; nothing runs yet.
+        """Set up the primary step without running it.
 
         Args:
-            context: the database's.
-            condition: likewise.
-            versions: knows whether the server must not apply what is next in the log.
+            context: the database's shared context.
+            condition: the database's current state.
+            versions: knows whether the server is too old to apply the next group in the log.
             replica: makes the drained server a replica.
-            settings: the server's global variables.
-            hand_over: whether, and to whom, the leadership is to go.
-            wait_chosen: returns when no other member is to lead in this one's place.
-            count_uploads: how many long commands proxies are passing on to the server.
+            settings: the keeper of the server's global variables.
+            hand_over: the planned leadership transfer, if any, and its target.
+            wait_chosen: returns when no other member should lead in this member's place.
+            count_uploads: returns the number of long commands that proxies are forwarding to the server.
         """
         self._context = context
         self._condition = condition
         self._versions = versions
         self._replica = replica
         self._settings = settings
-        self._hand_over = hand_over
+        self._transfer = hand_over
         self._wait_chosen = wait_chosen
         self._count_uploads = count_uploads
         self._role: PrimaryRole | None = None
@@ -69,7 +69,7 @@ class PrimaryStep:
     async def wait_visible(self, index: int) -> None:
         """Wait until reads on a primary see the log up to a committed index; other servers do not wait.
 
-        MariaDB shows a commit only after it has got the ACK, and a replica may have applied it by then.
+        MariaDB makes a commit visible only after the ACK, and a replica may have applied the commit by then.
         """
         if self._role is None:
             return
@@ -83,10 +83,11 @@ class PrimaryStep:
             await trio.sleep(VISIBLE_POLL_SECONDS)
 
     async def run(self) -> None:
-        """Be the primary of the current term until it ends, a fault, or a planned hand-over.
+        """Run the server as primary until the term ends, an error occurs or a switchover is requested.
 
         Raises:
-            WolfScaleError, OSError: the server refused a step, or is gone; mostly in a group.
+            WolfScaleError, OSError: the server refused a step or is gone; usually raised in an exception
+                group.
         """
         context, condition = self._context, self._condition
         role = PrimaryRole(context, context.cluster.term)
@@ -99,7 +100,7 @@ class PrimaryStep:
                 nursery.start_soon(self._cancel_when_outdated, nursery.cancel_scope)
                 await self._promote(role, nursery)
                 await role.create_missing()
-                await condition.changes.wait_until(lambda: self._hand_over.planned)
+                await condition.changes.wait_until(lambda: self._transfer.planned)
                 role.end_flow_control()
                 stepped_down = trio.current_time()
                 condition.ending = True
@@ -120,7 +121,7 @@ class PrimaryStep:
             await self._become_replica(role, drained, stepped_down)
         elif condition.tenure is not None:
             await fence(context, condition, "it is no working primary any more")
-            await self._hand_over.run_without_server()
+            await self._transfer.run_without_server()
 
     async def _promote(self, role: PrimaryRole, nursery: trio.Nursery) -> None:
         context, condition = self._context, self._condition
@@ -129,7 +130,7 @@ class PrimaryStep:
             async with self._replica.running() as tracker:
                 await self._apply_everything(tracker)
                 await self._wait_chosen()
-                # From here on the leadership is not handed over, since that would cost a recovery.
+                # From here on leadership is not transferred, since that would cost a recovery.
                 condition.tenure = role.term
                 condition.become(DatabaseState.PROMOTING)
             async with trio.open_nursery() as watching:
@@ -150,9 +151,9 @@ class PrimaryStep:
         log.info("MariaDB is primary", term=role.term, seconds=seconds)
 
     async def _apply_everything(self, tracker: AppliedTracker) -> None:
-        """Wait until the replica has applied all that is committed; nothing new can come in this term."""
+        """Wait until the replica has applied every committed group; no new one can arrive in this term."""
         database, committed_log = self._context.database, self._context.cluster.log
-        # A backup may have stopped the thread that applies (`mariadb-backup --safe-slave-backup`).
+        # A backup may have stopped the SQL thread (`mariadb-backup --safe-slave-backup`).
         await database.replica.restart()
         newest = newest_group(committed_log, committed_log.commit_index)
         if newest is not None:
@@ -160,7 +161,7 @@ class PrimaryStep:
                 await tracker.wait_applied(newest[0].sequence)
 
     async def _become_replica(self, role: PrimaryRole, drained: Position, stepped_down: float) -> None:
-        """Make a drained primary a replica again, and hand the leadership over."""
+        """Make a drained primary a replica again, and transfer leadership."""
         await role.end(drained)
         self._condition.tenure = None
         await self._replica.attach()
@@ -168,8 +169,8 @@ class PrimaryStep:
         self._context.statistics.demotions_planned += 1
         log.info("MariaDB is primary no longer, as planned", term=role.term, seconds=seconds)
         async with self._replica.running():
-            await self._hand_over.wait_caught_up(self._condition.committed.value)
-            await self._hand_over.run()
+            await self._transfer.wait_caught_up(self._condition.committed.value)
+            await self._transfer.run()
 
     async def _cancel_at_end_of_term(self, term: int, scope: trio.CancelScope) -> None:
         cluster = self._context.cluster

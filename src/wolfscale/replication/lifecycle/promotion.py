@@ -1,7 +1,6 @@
-"""Makes a caught-up replica the primary of a term, and drains a primary so that it can stop being one.
+"""Promotion makes a caught-up replica the primary of a term, and a drain prepares a primary for demotion.
 
-The order of the steps is the design's ("The life of a node's MariaDB", steps 4 and 5), and each has
-its reason in what MariaDB does; none can be left out or moved.
+MariaDB's behaviour (see MARIADB.md) dictates each step and their order; no step can be left out or moved.
 """
 
 from collections.abc import Awaitable, Callable, Set
@@ -25,20 +24,27 @@ log = logs.logger("wolfscale.replication.promotion")
 
 DRAIN_RETRY_SECONDS = 0.05
 OPEN_TRANSACTIONS_RETRY_SECONDS = 0.125
-"""InnoDB answers from a cache until nobody has asked for 0.1 s (CACHE_MIN_IDLE_TIME_US, trx0i_s.cc): whoever
-asks more often sees transactions that have long ended."""
+"""The drain polls for open transactions no more often than this, or it would see some that ended long ago.
+
+InnoDB responds from a cache until it has not been queried for 0.1 s (CACHE_MIN_IDLE_TIME_US, trx0i_s.cc).
+"""
 OPEN_TRANSACTIONS_SECONDS = 5.0
-"""How long a planned hand-over lets open transactions end by themselves."""
+"""A switchover gives open transactions this long to finish."""
 NAMED_LOCKS_SECONDS = 0.5
-"""How long sessions may then still hold named locks, which end with their connection. Most are held for
-milliseconds, and some for as long as a program runs."""
+"""After open transactions have finished, a switchover waits this long for named locks to be released.
+
+A named lock ends with its connection. Most are held for milliseconds, but some for as long as a program runs.
+"""
 ANNOUNCED_SECONDS = 0.25
-"""How long ago the end must have been announced before open transactions are counted and idle sessions end:
-a proxy that has not heard of it could begin one, or send a statement and never learn what became of it."""
+"""A drain waits this long after its announcement before it counts transactions or kills idle sessions.
+
+A proxy that has not yet received the announcement could begin a transaction, or send a statement and never
+learn its outcome.
+"""
 STATEMENT_SECONDS = 1.0
-"""How long a statement that runs when writes are stopped may still take."""
+"""A statement that is running when writes are stopped has this long to finish."""
 FILE_SECONDS = 5.0
-"""How long the rest of a file may take, which an interrupted LOAD DATA LOCAL reads before it is undone."""
+"""An interrupted LOAD DATA LOCAL has this long to read the rest of its file, which precedes its rollback."""
 
 
 async def become_primary(
@@ -50,18 +56,18 @@ async def become_primary(
     node: str,
     start_capture: Callable[[Gtid | None], Capture],
 ) -> Capture:
-    """Turn a replica that has applied everything before the term into a capturing primary.
+    """Promote a replica that has applied all earlier terms to a primary whose binlog is captured.
 
     Args:
-        database: the server; its replica threads have applied all that the log holds.
-        records: the node's record, which knows of the tenure before the server does.
+        database: the server, whose replica threads have applied the whole log.
+        records: the node's record, to which the term is written before the server changes its role.
         committed_log: the node's log.
-        term: the Raft term; it becomes the server id.
-        node: name of this node, for the marker row.
+        term: the Raft term, which becomes the server id.
+        node: this node's name, for the heartbeat row.
         start_capture: starts the capture task from a position and returns it.
 
     Returns:
-        The capture, connected and acknowledged by the marker row; the server is writable.
+        The capture, which is connected and has acknowledged the heartbeat row; the server is writable.
 
     Raises:
         ServerError: MariaDB refused a step.
@@ -75,8 +81,8 @@ async def become_primary(
     await database.enable_semi_sync()
     capture = start_capture(position)
     connection_id = await capture.wait_registered()
-    # A capture of an earlier tenure counts as a client until its next heartbeat, so this one's thread
-    # must be seen by its id.
+    # A capture of an earlier term counts as a semi-sync client until its next heartbeat, so this capture's
+    # thread must be identified by its connection id.
     while not await database.is_semi_sync_client(connection_id):
         await trio.sleep(DRAIN_RETRY_SECONDS / 10)
     await _end_sessions_past_proxies(database)
@@ -87,22 +93,22 @@ async def become_primary(
 
 
 async def no_uploads() -> int:
-    """There are no proxies."""
+    """Report no uploads in progress, as the default for a primary without proxies."""
     return 0
 
 
 async def no_own_writes() -> None:
-    """The node writes nothing itself."""
+    """Do nothing, as the default for a node that has no writes of its own to finish."""
 
 
 async def end_transactions(database: Database) -> set[OpenTransaction]:
-    """Let the transactions end that are open, and short named locks, while proxies let no new ones begin.
+    """Wait for open transactions and short-lived named locks to end, while proxies begin no new ones.
 
-    All other statements still run: a client may need them on another connection before it can end its
-    transaction on this one.
+    All other statements still run, because a client may need them on another connection before it can finish
+    its transaction.
 
     Returns:
-        Those that have not ended in time.
+        The transactions that have not ended in time.
 
     Raises:
         ServerError: MariaDB refused a query.
@@ -126,25 +132,26 @@ async def drain(
     finish_own_writes: Callable[[], Awaitable[None]] = no_own_writes,
     overdue: Set[OpenTransaction] = frozenset(),
 ) -> Gtid | None:
-    """Stop writes, let what is in flight end, and return the position where the primary stopped.
+    """Stop writes, let running work finish, and return the primary's final position.
 
-    Open transactions, and what proxies cannot send again to another leader, get `OPEN_TRANSACTIONS_SECONDS`,
-    running statements `STATEMENT_SECONDS` after that before they are interrupted. Then sessions are killed,
-    idle ones too, since read_only does not stop an account with all privileges. Never is one killed that
-    waits for its acknowledgement: KILL would commit it without a quorum.
+    Open transactions, and statements that proxies cannot resend to another leader, get
+    `OPEN_TRANSACTIONS_SECONDS`. Running statements then get `STATEMENT_SECONDS` before they are interrupted.
+    Finally sessions are killed, idle ones too, since read_only does not stop an account with all privileges.
+    A session that waits for its acknowledgement is never killed, because KILL would commit its transaction
+    without a quorum.
 
     Args:
         database: the primary.
-        capture: its capture.
-        count_unrepeatable: how many statements proxies cannot send again: long ones that they are passing on,
-            and such as may have committed a part, like procedures.
-        finish_own_writes: has the node write nothing more; what waits for a client's lock goes on by then.
-        overdue: transactions that have had their time.
+        capture: the primary's binlog capture.
+        count_unrepeatable: returns the number of statements that proxies cannot resend: long ones that they
+            are still forwarding, and ones that may have partly committed, such as procedure calls.
+        finish_own_writes: ends the node's own writes; by then no client's lock blocks them any more.
+        overdue: the transactions that the drain no longer waits for.
 
     Raises:
         ServerError: MariaDB refused a step.
     """
-    # Proxies that have heard of the end begin nothing new here, so that open transactions can only get fewer.
+    # Proxies that know of the drain begin nothing new here, so the number of open transactions can only fall.
     await trio.sleep(ANNOUNCED_SECONDS)
     with trio.move_on_after(OPEN_TRANSACTIONS_SECONDS):
         while await database.sessions.open_transactions() - overdue or await count_unrepeatable():
@@ -163,10 +170,10 @@ async def drain(
 
 
 async def _end_statements(database: Database) -> None:
-    """Let running statements end, and interrupt those that take long.
+    """Let running statements finish, and interrupt those that take too long.
 
-    Their clients hear of that, and proxies can run them elsewhere. Of a connection that is ended nobody knows
-    what became of its statement.
+    An interrupted statement returns an error, so a proxy can run it elsewhere. If its connection were killed
+    instead, the statement's outcome would be unknown.
     """
     await _until_idle(database)
     sessions = await _running(database)
@@ -180,18 +187,18 @@ async def _end_statements(database: Database) -> None:
                 await trio.sleep(DRAIN_RETRY_SECONDS)
         while any(session.rolling_back for session in await database.sessions.present()):
             await trio.sleep(DRAIN_RETRY_SECONDS)
-        await trio.sleep(ANNOUNCED_SECONDS)  # proxies ask whether something was committed
+        await trio.sleep(ANNOUNCED_SECONDS)  # proxies check whether something was committed
 
 
 async def _until_idle(database: Database) -> None:
-    """Wait `STATEMENT_SECONDS` at most."""
+    """Wait until no client statement is running, for at most `STATEMENT_SECONDS`."""
     with trio.move_on_after(STATEMENT_SECONDS):
         while await _running(database):
             await trio.sleep(DRAIN_RETRY_SECONDS)
 
 
 async def _running(database: Database) -> list[ClientSession]:
-    """Sessions that execute something, and do not commit."""
+    """Return the client sessions that are executing a statement and are not committing."""
     return [
         session for session in await database.sessions.present() if not (session.idle or session.committing)
     ]
@@ -202,13 +209,14 @@ def _has_acknowledged(capture: Capture, sequence: int) -> bool:
 
 
 async def _stop_writes(database: Database) -> None:
-    """Turn read_only on, past sessions whose locks it would wait for.
+    """Turn read_only on, and kill the sessions whose locks it would wait for.
 
-    A pending read_only can deadlock with a statement that it holds back, hence the short wait for locks and
-    the retry. LOCK TABLES and FLUSH TABLES WITH READ LOCK belong to sessions that have no open transaction.
-    One that is not idle (a dump) is ended after `STATEMENT_SECONDS`; what waits for its lock goes on then.
+    A pending read_only can deadlock with a statement that it blocks, hence the short lock wait and the retry.
+    Sessions that hold LOCK TABLES or FLUSH TABLES WITH READ LOCK have no open transaction. If such a session
+    is not idle (a dump), it is killed after `STATEMENT_SECONDS`, and the statements that wait for its lock
+    continue.
     """
-    patience = trio.current_time() + STATEMENT_SECONDS
+    deadline = trio.current_time() + STATEMENT_SECONDS
     while True:
         try:
             await database.set_read_only(True)
@@ -218,41 +226,41 @@ async def _stop_writes(database: Database) -> None:
                 raise
         log.info("read_only waits behind open transactions or locks: ending their sessions")
         await database.sessions.kill_with_open_transactions()
-        overdue = trio.current_time() > patience
+        overdue = trio.current_time() > deadline
         for session in await database.sessions.present():
             if session.idle or (overdue and not session.committing and not session.waiting):
                 await database.sessions.kill(session.connection_id)
 
 
 async def _end_sessions_past_proxies(database: Database) -> None:
-    """End the sessions that are there now and could write under the server id that they began with.
+    """Kill the direct sessions that could still write under the server id from before the promotion.
 
-    A session copies the server's id when it begins. A proxy opens a new one for writes; whoever comes by the
-    server's own socket may go on with one of before, and what it wrote would be taken for divergence. One
-    that runs a statement for long (a dump) is let be.
+    A session copies the server id when it begins. A proxy opens a new session for writes, but a client on the
+    server's own socket may keep an older one, and its writes would count as divergence. A session that runs a
+    long statement (a dump) is left alone.
     """
     sessions = [session for session in await database.sessions.present() if session.past_proxies]
     await _end_sessions(database, sessions, running_too=False)
 
 
 async def _end_present_sessions(database: Database) -> None:
-    """End the sessions that are there now; proxies open none for writes on a server that says it drains."""
+    """Kill all current client sessions; proxies open no new ones for writes on a draining server."""
     await _end_sessions(database, await database.sessions.present(), running_too=True)
 
 
 async def _end_sessions(database: Database, sessions: list[ClientSession], *, running_too: bool) -> None:
-    """End sessions as soon as they are idle.
+    """Kill each of these sessions as soon as it is idle.
 
     Args:
-        database: theirs.
-        sessions: as they are now.
-        running_too: end those too that still run a statement after `STATEMENT_SECONDS`, but do not commit;
-            otherwise they are left alone then.
+        database: the sessions' server.
+        sessions: the sessions, in their current state.
+        running_too: whether to also kill sessions that still run a statement after `STATEMENT_SECONDS`,
+            unless they are committing; otherwise those are left alone.
     """
     numbers = {session.connection_id for session in sessions}
-    patience = trio.current_time() + STATEMENT_SECONDS
+    deadline = trio.current_time() + STATEMENT_SECONDS
     while sessions:
-        overdue = trio.current_time() > patience
+        overdue = trio.current_time() > deadline
         for session in sessions:
             if session.idle or (running_too and overdue and not session.committing):
                 await database.sessions.kill(session.connection_id)

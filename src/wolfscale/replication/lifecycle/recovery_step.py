@@ -1,4 +1,4 @@
-"""The step that starts a server: recovers its data, and makes it a replica."""
+"""The recovery step starts a server, recovers its data, and makes it a replica."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -25,18 +25,18 @@ RETRY_SECONDS = 1.0
 
 
 class RecoveryStep:
-    """Boots the server as a replica at exactly InnoDB's position, or finds that only a clone helps."""
+    """The recovery step boots the server as a replica at exactly InnoDB's position, or requests a clone."""
 
     def __init__(
         self, context: DatabaseContext, condition: Condition, replica: Replica, founds: Callable[[], bool]
     ) -> None:
-        """Prepare; nothing runs yet.
+        """Set up the recovery step without running it.
 
         Args:
-            context: the database's.
-            condition: likewise.
+            context: the database's shared context.
+            condition: the database's current state.
             replica: makes the recovered server a replica.
-            founds: whether this member founds the cluster, and creates its data.
+            founds: returns whether this member bootstraps the cluster, and so creates its data.
         """
         self._context = context
         self._condition = condition
@@ -45,10 +45,10 @@ class RecoveryStep:
         self._inherited_tenure = context.records.current.tenure
 
     async def run(self) -> None:
-        """Take the step.
+        """Recover the server and start it as a replica, or record that it needs a clone.
 
         Raises:
-            WolfScaleError, OSError: the server does not start, refuses, or is gone.
+            WolfScaleError, OSError: the server does not start, returns an error or is gone.
         """
         context, condition = self._context, self._condition
         database, records = context.database, context.records
@@ -79,7 +79,7 @@ class RecoveryStep:
         await self._replica.attach()
 
     async def _decide(self, recovery: Recovery) -> Position | CloneNeeded:
-        """Compare what recovery has found with the log, as soon as that says enough."""
+        """Compare the recovered position with the log, waiting until enough of the log is committed."""
         database = self._context.database
         outcome = self._compare(recovery, complete=False)
         if not isinstance(outcome, LogBehind):
@@ -115,7 +115,7 @@ class RecoveryStep:
             self._condition.serve_unconfirmed(behind.committed.sequence)
 
     async def _wait_for_more_log(self) -> bool:
-        """Wait until the log grows, or the leader confirms that this node has all of it."""
+        """Wait until the log grows, or return True if the leader confirms that this node has all of it."""
         cluster = self._context.cluster
         log_before = cluster.log.commit_index
         with trio.move_on_after(QUORUM_RESPONSE_SECONDS):

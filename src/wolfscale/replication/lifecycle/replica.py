@@ -1,4 +1,4 @@
-"""The server as a replica: attached to the feed, with the tasks that run meanwhile."""
+"""A replica is attached to the node's binlog server, the feed, and is watched by several tasks."""
 
 import os
 from collections.abc import AsyncIterator
@@ -30,23 +30,23 @@ log = logs.logger("wolfscale.replication.replica_role")
 
 RETRY_SECONDS = 1.0
 SOCKET_SECONDS, SOCKET_MISSES = 1.0, 3
-"""Between two looks whether a server's socket is there, and how often it is missed before it is gone."""
+"""The node checks for the server's socket this often, and treats it as deleted after this many misses."""
 LOCKS_SECONDS = 2.0
-"""A server that has applied nothing for so long, and should have, is asked what it waits for."""
+"""A lagging replica that has applied nothing for this long is checked for lock waits."""
 
 
 class Replica:
-    """Makes the server a replica, each time that it is to be one."""
+    """The lifecycle uses this object each time that it makes the server a replica."""
 
     def __init__(self, context: DatabaseContext, condition: Condition, settings: SettingsKeeper) -> None:
         self.applied_changes = Changes()
-        """Notified when more is applied."""
+        """The notifier fires when the replica has applied more groups."""
         self._context = context
         self._condition = condition
         self._settings = settings
 
     async def attach(self) -> None:
-        """Point the running server at the feed, from its own position, and let clients read from it.
+        """Start replication from the feed at the server's own position, and let clients read from it.
 
         Raises:
             ServerError, ConnectionLost: the server refused a step, or is gone.
@@ -65,7 +65,7 @@ class Replica:
         tracker = AppliedTracker(
             connect=context.database.connect, log=context.cluster.log, demand=context.applied_demand
         )
-        # The ranking goes by the very first notice of a replica, so its position must be known by then.
+        # The ranking uses a replica's very first status, so its position must be known by then.
         tracker.reset(await context.database.position())
         self._condition.tracker = tracker
         await context.database.set_server_id(RESERVED_SERVER_ID + context.cluster.number)
@@ -89,11 +89,11 @@ class Replica:
 
 
 class ReplicaRole:
-    """One server's time as a replica.
+    """The replica role runs the tasks that accompany the server during one period as a replica.
 
     Attributes:
-        tracker: knows what is applied.
-        settler: makes it durable.
+        tracker: follows the applied position.
+        settler: makes the applied groups durable.
     """
 
     def __init__(
@@ -114,14 +114,15 @@ class ReplicaRole:
 
     @asynccontextmanager
     async def running(self, applied: Changes, *, watch: bool) -> AsyncIterator[None]:
-        """Keep the tasks running inside the context.
+        """Keep the replica's background tasks running inside the context.
 
         Args:
-            applied: notified when more is applied.
+            applied: notified when the replica has applied more groups.
             watch: whether an error that stops the replica's threads ends the role.
 
         Raises:
-            ReplicaBroken, Superseded, DatabaseUnavailable, ServerError, ConnectionLost, OSError: in a group.
+            ReplicaBroken, Superseded, DatabaseUnavailable, ServerError, ConnectionLost, OSError: a task
+                failed; raised in an exception group.
         """
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.tracker.run)
@@ -141,7 +142,7 @@ class ReplicaRole:
             nursery.cancel_scope.cancel()
 
     async def _watch_locks(self) -> None:
-        """Know whose lock keeps the server from applying: a backup's, which disturbs nobody and ends."""
+        """Track which session's lock blocks the applier; usually it is a backup's, which is harmless."""
         try:
             while True:
                 applied = self.tracker.applied_sequence
@@ -168,10 +169,10 @@ class ReplicaRole:
         raise Superseded
 
     async def _ask_for_vote(self) -> None:
-        """A learner whose data has caught up asks to become a voter.
+        """Ask the leader to make this learner a voter once its data has caught up.
 
-        While clients write it is always some transactions behind. So it has caught up when it has applied,
-        within a second, what was committed when that began.
+        While clients write, a replica is always some transactions behind. It therefore counts as caught up
+        when it applies, within a second, everything that was committed when that second began.
         """
         refusals = logs.Repetition()
         with self._database.waits.on() as wait:
@@ -191,20 +192,20 @@ class ReplicaRole:
 
 
 async def watch_process(database: Database) -> None:
-    """Wait for the server's process to end, or for its socket to be gone for good.
+    """Raise an error when the server's process ends or its socket file has been deleted.
 
-    Connections that are open go on without the socket, so that the server seems well, while clients cannot
+    Open connections keep working without the socket file, so the server seems healthy, while clients cannot
     log in and the node cannot change the server's role.
 
     Raises:
-        DatabaseUnavailable: one of them has come.
+        DatabaseUnavailable: the process has ended, or the socket file is gone.
     """
     missed = 0
     while missed < SOCKET_MISSES:
         with trio.move_on_at(next_aligned(SOCKET_SECONDS)):
             await database.wait_exit()
             raise DatabaseUnavailable("its process ended by itself or was killed; the node starts it again")
-        # No disk is waited for: the path of a socket that is listened on stays in the kernel's memory.
+        # This does not block on the disk: the path of a listening socket stays in the kernel's memory.
         missed = 0 if os.access(database.socket_path, os.F_OK) else missed + 1
     raise DatabaseUnavailable(
         f"somebody has deleted its socket {database.socket_path}, without which nobody can connect to it; "

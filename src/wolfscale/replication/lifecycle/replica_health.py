@@ -1,6 +1,6 @@
-"""Watches a replica: whether its server answers, and its own threads.
+"""The node checks that a replica's server responds and that its replica threads run.
 
-What stopped those decides between waiting, trying again and a clone.
+The error that stopped a thread decides between waiting, retrying and a clone.
 """
 
 from contextlib import suppress
@@ -25,7 +25,7 @@ SOON_SECONDS = 0.02
 RETRY_SECONDS = 2.0
 ASK_SECONDS = 2.0
 MISSES = 5
-"""A server that has not answered after so many times `ASK_SECONDS` hangs."""
+"""A server that has not responded after this many periods of `ASK_SECONDS` is considered hung."""
 
 PASSING_ERRNOS = frozenset(
     {
@@ -42,15 +42,17 @@ PASSING_ERRNOS = frozenset(
         *(2003, 2013, 2026),
     }
 )
-"""Want of room on a disk, of memory or of open files, lock waits and lost connections: they end without our
-doing. Those below 100 are of files that MariaDB writes for itself (mysys_err.h)."""
+"""These errors are transient: lack of disk space, memory or open files, lock waits and lost connections.
+
+The numbers below 100 concern files that MariaDB writes for itself (mysys_err.h).
+"""
 
 _NO_ROOM_FOR_INDEX = "'Temp file write failure' from InnoDB"
-"""The same under a number that says nothing (1296), where MariaDB copies a table to alter it."""
+"""When ALTER TABLE copies a table, a full disk gives this message under a generic error number (1296)."""
 
 
 TABLESPACE_MISSING = "Got error 194 "
-"""What InnoDB says (`GET_ERRNO`) of a table without its file, which does not come by waiting."""
+"""InnoDB gives this message (`GET_ERRNO`) for a table whose tablespace is missing; retrying cannot help."""
 
 
 class ReplicaBroken(WolfScaleError):
@@ -65,11 +67,11 @@ class ReplicaBroken(WolfScaleError):
 
 
 async def watch_replica(database: Database, tracker: AppliedTracker) -> None:
-    """Run while the replica's threads are well, and restart them after what passes by itself.
+    """Watch the replica threads, and restart them after transient errors.
 
     Raises:
-        ReplicaBroken: an error that only a clone mends.
-        DatabaseUnavailable: the server does not answer.
+        ReplicaBroken: a thread stopped on an error that only a clone can repair.
+        DatabaseUnavailable: the server does not respond.
     """
     reported = 0
     pause = CHECK_SECONDS
@@ -87,7 +89,7 @@ async def watch_replica(database: Database, tracker: AppliedTracker) -> None:
                     reported = errno
                 wait.say(f"its replica threads stopped and are tried again (error {errno}: {message})")
                 await trio.sleep(RETRY_SECONDS)
-                # With both threads stopped, the relay logs are thrown away and filled again from the feed.
+                # With both threads stopped, the relay logs are discarded and filled again from the feed.
                 await database.replica.stop()
                 await database.replica.restart()
             elif await pass_lost_rows(database.query, database.replica, status):
@@ -97,13 +99,13 @@ async def watch_replica(database: Database, tracker: AppliedTracker) -> None:
                         reason=message,
                         times=times,
                     )
-                # The next one may follow at once.
+                # The next such group may follow at once.
                 pause = SOON_SECONDS
             else:
                 raise ReplicaBroken(errno, message)
             applied = tracker.applied_sequence
             await sleep_aligned(pause)
-            # One that goes on applying is well, and need not be asked.
+            # A replica that keeps applying is healthy, so its status need not be polled.
             while not errno and applied < tracker.applied_sequence:
                 applied = tracker.applied_sequence
                 await sleep_aligned(CHECK_SECONDS)
@@ -111,13 +113,13 @@ async def watch_replica(database: Database, tracker: AppliedTracker) -> None:
 
 
 async def watch_responses(database: Database) -> None:
-    """Run while the server answers.
+    """Ping the server periodically, and raise an error when it stops responding.
 
-    It is asked on a connection that is open already: a new one may wait for a lock with an account statement,
-    and SHOW SLAVE STATUS with the replica's threads.
+    The ping uses an open connection, because a new login may wait for the lock of an account statement, and
+    SHOW SLAVE STATUS may wait with the replica threads.
 
     Raises:
-        DatabaseUnavailable: it hangs.
+        DatabaseUnavailable: the server hangs.
     """
     waits, missed = False, 0
 
@@ -137,7 +139,8 @@ async def watch_responses(database: Database) -> None:
     async with trio.open_nursery() as nursery:
         nursery.start_soon(ask)
         while missed < MISSES:
-            # One after the other: what passes while this process stands still says nothing about the server.
+            # Count separate sleeps, because time that passes while this process is stalled says nothing about
+            # the server.
             await sleep_aligned(ASK_SECONDS)
             missed += waits
         raise DatabaseUnavailable(
@@ -146,11 +149,11 @@ async def watch_responses(database: Database) -> None:
 
 
 def passes(status: ReplicaStatus) -> bool:
-    """Whether the error that stopped a thread says nothing about the data.
+    """Return whether the error that stopped a replica thread is transient, not a sign of divergence.
 
-    What the thread that applies met does, but for what passes by itself and a relay log that it cannot read.
-    The one that receives has only its connection and its files to complain of, or that the feed no longer
-    goes on from its position.
+    An error of the SQL thread means divergence, unless it is transient or the relay log is unreadable. An
+    error of the I/O thread concerns only its connection and its files, unless the feed can no longer continue
+    from the replica's position.
     """
     errno, message = failure(status)
     if TABLESPACE_MISSING in message:
@@ -161,15 +164,16 @@ def passes(status: ReplicaStatus) -> bool:
             or errno == Errno.SLAVE_RELAY_LOG_READ_FAILURE
             or _NO_ROOM_FOR_INDEX in message
         )
-    return errno != Errno.MASTER_FATAL_ERROR_READING_BINLOG  # the feed does not hold its position
+    return errno != Errno.MASTER_FATAL_ERROR_READING_BINLOG  # the feed lacks the replica's position
 
 
 def failure(status: ReplicaStatus) -> tuple[int, str]:
-    """Return the error that stopped a replica thread, (0, "") when none did."""
+    """Return the number and message of the error that stopped a replica thread, or (0, "")."""
     if status.sql_errno:
         return status.sql_errno, status.sql_error
     if status.sql_error and not status.sql_running:
-        # "Query caused different errors on master and slave" has the replica's own: 0 if it had none.
+        # "Query caused different errors on master and slave" carries the replica's own error number, which
+        # may be 0.
         return Errno.UNKNOWN_ERROR, status.sql_error
     if status.io_errno:
         return status.io_errno, status.io_error

@@ -1,11 +1,11 @@
-"""Gives a replica an index while it applies a large change of a table without a key.
+"""The node gives a replica a temporary index while it applies a large change to a table without a key.
 
-MariaDB's replicas find each changed row of such a table by reading the table from its beginning. An UPDATE of
-100,000 rows, which the primary makes in a second, takes them many minutes, ten times the rows 100 times that.
-Until then none of them can become primary. With any index it takes seconds.
+A MariaDB replica finds each changed row of such a table by a table scan. An UPDATE of 100,000 rows, which the
+primary runs in a second, takes a replica many minutes, and ten times the rows take 100 times as long. No
+replica can become primary meanwhile. With any index the UPDATE takes seconds.
 
-The index is this server's own, and nothing that copies a table's definition may see it. So the feed serves no
-definition while it is there.
+The index exists on this server only, and no statement that copies the table's definition may see it. The feed
+therefore sends no DDL while the index exists.
 """
 
 from collections.abc import Callable, Sequence
@@ -26,17 +26,17 @@ log = logs.logger("wolfscale.replication.row_searches")
 
 POLL_SECONDS = 1.0
 TIMEOUT_SECONDS = 5.0
-"""A transaction that has searched rows for so long gets an index."""
+"""The node adds an index once a transaction has scanned for rows for this long."""
 INDEX: Final = "wolfscale_row_search"
 
 _INDEXED_ROWS_A_SECOND: Final = 200_000
-"""A transaction may search for as long as making the index takes, at this speed: it could be done by then."""
+"""An index is assumed to build at this speed; the node waits that much longer in case the scan finishes."""
 _LOCK_SECONDS: Final = 5
-"""How long clients' transactions may keep the table from getting or losing its index."""
+"""Clients' transactions may block adding or dropping the index for this long before they are killed."""
 _END_SECONDS: Final = 10.0
 _MAX_COLUMNS: Final = 16
 _PREFIX: Final = 40
-"""Sixteen times as many characters are less than the 3,072 bytes that an index may have."""
+"""An index has this many characters of a string, so 16 columns stay below its limit of 3,072 bytes."""
 _WHOLE: Final = frozenset(
     {"tinyint", "smallint", "mediumint", "int", "bigint", "decimal", "float", "double", "bit"}
     | {"date", "datetime", "timestamp", "time", "year", "enum", "set", "uuid", "inet4", "inet6"}
@@ -48,15 +48,15 @@ _BY_PREFIX: Final = frozenset(
 
 
 class RowSearches:
-    """Watches what one replica applies."""
+    """The node watches a replica for slow row searches in tables without a key, and adds an index."""
 
     def __init__(self, database: Database, barriers: FeedBarriers, is_behind: Callable[[], bool]) -> None:
-        """Prepare; nothing runs yet.
+        """Set up the watch for slow row searches without starting it.
 
         Args:
             database: the server.
-            barriers: keep definitions back.
-            is_behind: whether the log has something that is not known to be applied.
+            barriers: the feed's barriers, which hold DDL back.
+            is_behind: returns whether the log has a group that is not known to be applied.
         """
         self._database = database
         self._barriers = barriers
@@ -65,17 +65,17 @@ class RowSearches:
         self._refused: set[tuple[str, str]] = set()
 
     async def run(self) -> None:
-        """Run until cancelled.
+        """Add temporary indexes for slow row searches, and drop them afterwards, until cancelled.
 
         Raises:
             ServerError, ConnectionLost: the server refused a statement, or is gone.
         """
-        await self._drop_indexes()  # An earlier role may have ended with one.
+        await self._drop_indexes()  # An earlier role may have left an index behind.
         try:
             await self._watch()
         finally:
             with trio.move_on_after(_END_SECONDS, shield=True), suppress(ServerError, ConnectionLost):
-                # A primary shows its definitions to all. What is still being applied needs the index.
+                # A primary must not expose the index, but a transaction that is still being applied needs it.
                 if self._indexed_after not in {None, str(await self._database.position())}:
                     await self._drop_indexes()
 
@@ -99,21 +99,21 @@ class RowSearches:
                 since = trio.current_time()
 
     async def _index_seconds(self) -> float:
-        """How long making an index for what is applied may take."""
+        """Estimate how long it takes to index the tables that the replica is changing."""
         rows = await self._database.query(
             f"SELECT MAX(table_rows) FROM information_schema.tables WHERE {await self._applied_tables()}"
         )
         return int(rows.value or 0) / _INDEXED_ROWS_A_SECOND
 
     async def _applied_tables(self) -> str:
-        """The condition for the tables that the present transactions have changed so far."""
+        """Return an SQL condition for the tables that the applier's transactions have changed so far."""
         appliers = await self._database.replica.row_changer_ids()
         names = [name for applier in appliers for name in await used_tables(self._database.query, applier)]
         pairs = [f"({literal(schema)}, {literal(name)})" for schema, name in names]
         return f"(table_schema, table_name) IN ({', '.join(pairs)})" if pairs else "FALSE"
 
     async def _tables_without_key(self) -> list[tuple[str, str]]:
-        """The tables whose rows are hard to find; none where stopping would leave half a transaction."""
+        """Return the changed tables that lack a key, or none if the transaction cannot be rolled back."""
         condition = await self._applied_tables()
         tables = await self._database.tables(condition)
         plain = await self._database.tables(
@@ -130,7 +130,7 @@ class RowSearches:
         return [table for table in tables if table not in found]
 
     async def _begin_anew(self, tables: Sequence[tuple[str, str]], position: str) -> None:
-        """Have the transaction after a position applied from its beginning, with indexes."""
+        """Stop the replica, add the indexes, and reapply the transaction that follows `position`."""
         self._barriers.hold_ddl()
         self._indexed_after = position
         await self._database.replica.stop()
@@ -140,7 +140,7 @@ class RowSearches:
                 await self._make_index(schema, name)
         finally:
             with trio.move_on_after(_END_SECONDS, shield=True), suppress(ServerError, ConnectionLost):
-                # The relay logs are thrown away and filled again from the feed, without definitions.
+                # The relay logs are discarded and filled again from the feed, without DDL.
                 await self._database.replica.restart()
 
     async def _make_index(self, schema: str, name: str) -> None:
@@ -157,7 +157,7 @@ class RowSearches:
             log.warning("the table gets no index", table=f"{schema}.{name}", reason=str(error))
 
     async def _drop_indexes(self) -> None:
-        # The general view opens every table.
+        # Check InnoDB's own list first, because information_schema.statistics opens every table.
         found = await self._database.query(
             f"SELECT 1 FROM information_schema.innodb_sys_indexes WHERE name = '{INDEX}' LIMIT 1"
         )
@@ -172,7 +172,7 @@ class RowSearches:
         self._barriers.release_ddl()
 
     async def _alter(self, schema: str, name: str, change: str) -> None:
-        """Change a table without a trace in the binlog, past clients' transactions that have read it."""
+        """Alter a table without writing to the binlog, and kill the client sessions that block it."""
         failure: ServerError | ConnectionLost | None = None
         async with await self._database.connect() as connection, trio.open_nursery() as nursery:
             nursery.start_soon(self._end_readers, connection.connection_id, schema, name)
@@ -196,7 +196,7 @@ class RowSearches:
 
 
 def _index_part(column: Sequence[str | None]) -> str:
-    """What stands for a column in an index; "" for one that cannot be in it. Pure."""
+    """Return a column's part of an index definition, or "" if the column cannot be indexed."""
     name, kind, length = identifier(column[0] or ""), column[1] or "", int(column[2] or 0)
     if kind in _WHOLE:
         return name

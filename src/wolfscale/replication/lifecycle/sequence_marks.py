@@ -1,12 +1,12 @@
-"""How far sequences are, kept as rows, since MariaDB does not always log it.
+"""The primary stores the high-water marks of its sequences as rows, since MariaDB does not always log them.
 
 An INSERT into a table that has an INSERT trigger, or that a foreign key refers to, advances the sequence of a
-`DEFAULT NEXTVAL(s)` without a word in the binary log; so does a CREATE TABLE ... SELECT that fails. On the
-other servers the sequence stays where it was, and the next primary would give the same values again.
+`DEFAULT NEXTVAL(s)` without logging it in the binlog; so does a CREATE TABLE ... SELECT that fails. On the
+other servers the sequence stays where it was, and the next primary would issue the same values again.
 
-So the primary's node writes down how far its sequences are, and the next one's sets those that are behind.
-What was given after the last look is covered by a reserve: a whole cache, and once more what the sequence had
-moved since the look before.
+The primary's node therefore records the values of its sequences, and the next primary's node advances any
+that are behind. A reserve covers the values issued after the last poll: a whole cache, plus the distance that
+the sequence had moved since the poll before.
 """
 
 import contextlib
@@ -28,25 +28,25 @@ log = logs.logger("wolfscale.replication.sequences")
 
 POLL_SECONDS = 0.25
 PAUSE = 20
-"""Times that a look has taken, where that is longer."""
+"""Between two polls of the sequences, the node sleeps at least this many times the last poll's duration."""
 LOCK_WAIT_SECONDS = 1
 AT_ONCE = 100
-"""Sequences in one question: one by one, or all of thousands, takes MariaDB four times as long."""
+"""One query reads this many sequences; reading them singly, or thousands at once, is four times slower."""
 
 Name = tuple[str, str]
-"""A sequence's schema and name."""
+"""A sequence is identified by its schema and its name."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SequenceState:
-    """How far a sequence is on a server.
+    """A sequence's state consists of its next value on one server and its limits.
 
     Attributes:
-        value: the first one that it has not given, nor taken into its cache.
-        step: from one value to the next; negative where it counts down.
-        cache: how many values it takes at once.
-        least: the smallest that it may give.
-        greatest: the greatest.
+        value: the first value that the sequence has neither issued nor cached.
+        step: the increment; negative if the sequence counts down.
+        cache: the number of values that the sequence caches at once.
+        least: the sequence's minimum value.
+        greatest: the sequence's maximum value.
     """
 
     value: int
@@ -56,22 +56,22 @@ class SequenceState:
     greatest: int
 
     def reserved(self, earlier: int) -> int:
-        """Where it may be when the server dies before the next look; at the last it was at `earlier`."""
+        """Estimate the value that the sequence may reach by the next poll, given the last poll's value."""
         moved = self.value - earlier
         return self.value + self.cache * self.step + (moved if moved * self.step > 0 else 0)
 
     def is_behind(self, value: int) -> bool:
-        """Whether it would give values before this one."""
+        """Return whether the sequence would still issue values that come before `value`."""
         return (value - self.value) * self.step > 0
 
     def last_before(self, value: int, reserved: int) -> int:
-        """What it has to have given last to go on at `reserved`, or at `value` if it does not go so far."""
+        """Return the SETVAL argument to resume at `reserved`, or at `value` if that is out of range."""
         following = reserved if self.least <= reserved <= self.greatest else value
         return min(max(following - self.step, self.least), self.greatest)
 
 
 class SequenceMarks:
-    """Writes down how far the sequences of a primary are, and sets those of a new one; of one tenure."""
+    """During one term, the node advances the new primary's sequences and then records their values."""
 
     def __init__(self, database: Database, intents: OpenIntents) -> None:
         self._database = database
@@ -82,12 +82,12 @@ class SequenceMarks:
         self._over = False
 
     def note_definition(self, sql: str) -> None:
-        """A DDL statement was run: there may be other sequences now."""
+        """Note a DDL statement, which may have created or dropped sequences."""
         if "SEQUENCE" in sql.upper():
             self._names = None
 
     async def catch_up(self) -> None:
-        """Set the sequences that are behind what an earlier primary has given; before clients can write.
+        """Advance the sequences past the values that an earlier primary issued, before clients write.
 
         Raises:
             ConnectionLost: the server is gone.
@@ -109,11 +109,11 @@ class SequenceMarks:
                 log.warning("MariaDB refuses to set sequences: they may repeat values", reason=str(error))
 
     async def run(self, written: Callable[[], object], changes: Changes) -> None:
-        """Write down, until cancelled, how far the sequences are.
+        """Record the values of the primary's sequences after each write, until cancelled.
 
         Args:
-            written: something else whenever the server has written more.
-            changes: notified then.
+            written: returns a different value whenever the server has written more.
+            changes: notified when the server has written more.
 
         Raises:
             OSError: the intent mark cannot be written.
@@ -128,7 +128,7 @@ class SequenceMarks:
             await trio.sleep(max(POLL_SECONDS, PAUSE * (trio.current_time() - started)))
 
     async def finish(self) -> None:
-        """Write it down a last time: nobody else writes any more."""
+        """Record the sequences' values a last time, after all other writes have stopped."""
         self._over = True
         await self._record()
 
@@ -141,7 +141,7 @@ class SequenceMarks:
             except (ServerError, ConnectionLost) as error:
                 log.debug("sequences could not be looked at", reason=str(error))
                 if not (isinstance(error, ServerError) and error.errno == Errno.LOCK_WAIT_TIMEOUT):
-                    self._names = None  # one may be gone
+                    self._names = None  # a sequence may have been dropped
 
     async def _write(self, states: Mapping[Name, SequenceState]) -> None:
         changed = {name: state for name, state in states.items() if self._recorded.get(name) != state.value}
@@ -158,7 +158,7 @@ class SequenceMarks:
         except ServerError as error:
             if error.errno != Errno.NO_SUCH_TABLE:
                 raise
-            # The cluster's data are older than it.
+            # The cluster's data predates the table.
             await self._intents.run(SEQUENCE_VALUES)
             await self._database.query(statement)
         self._recorded |= {name: state.value for name, state in changed.items()}
@@ -176,37 +176,37 @@ class SequenceMarks:
         ]
 
     async def _states(self, names: Sequence[Name], *, gone: bool = False) -> dict[Name, SequenceState]:
-        """How far some sequences are.
+        """Return the current state of the named sequences.
 
         Args:
-            names: theirs.
-            gone: some may not exist any more, and are left out.
+            names: the sequences' names.
+            gone: whether to skip sequences that no longer exist.
 
         Raises:
-            ServerError: one does not exist, or is locked.
+            ServerError: a sequence does not exist or is locked.
         """
         states: dict[Name, SequenceState] = {}
         for start in range(0, len(names), AT_ONCE):
             part = names[start : start + AT_ONCE]
             try:
-                states |= await self._ask(part)
+                states |= await self._read_states(part)
             except ServerError:
                 if not gone:
                     raise
                 for name in part:
                     with contextlib.suppress(ServerError):
-                        states |= await self._ask([name])
+                        states |= await self._read_states([name])
         return states
 
-    async def _ask(self, names: Sequence[Name]) -> dict[Name, SequenceState]:
+    async def _read_states(self, names: Sequence[Name]) -> dict[Name, SequenceState]:
         # An increment of 0 stands for the session's auto_increment_increment.
-        questions = " UNION ALL ".join(
+        queries = " UNION ALL ".join(
             f"SELECT {number}, next_not_cached_value, IF(increment = 0, 1, increment), "
             f"GREATEST(cache_size, 1), minimum_value, maximum_value FROM {_quoted(name)}"
             for number, name in enumerate(names)
         )
         result = await self._database.query(
-            f"SET STATEMENT lock_wait_timeout = {LOCK_WAIT_SECONDS} FOR {questions}"
+            f"SET STATEMENT lock_wait_timeout = {LOCK_WAIT_SECONDS} FOR {queries}"
         )
         states = {}
         for row in result.rows:

@@ -1,4 +1,4 @@
-"""Keeps a server's global variables as the cluster wants them."""
+"""The settings keeper keeps a server's global variables in line with the cluster's."""
 
 import contextlib
 
@@ -12,7 +12,7 @@ POLL_SECONDS = 1.0
 
 
 class SettingsKeeper:
-    """Applies what clients have set, and the defaults that depend on the members' versions."""
+    """The keeper applies the global variables that clients have set, and the version-dependent defaults."""
 
     def __init__(self, settings: GlobalSettings, versions: VersionRules, condition: Condition) -> None:
         self._settings = settings
@@ -20,17 +20,17 @@ class SettingsKeeper:
         self._condition = condition
 
     async def apply(self) -> None:
-        """Bring the server's variables up to date.
+        """Bring the server's global variables up to date.
 
         Raises:
-            ServerError, ConnectionLost: the server refused or is gone.
+            ServerError, ConnectionLost: the server returned an error or is gone.
         """
         await self._settings.apply()
         versions, complete = self._versions.known()
         await self._settings.follow_versions(versions, complete=complete)
 
     async def run(self) -> None:
-        """Look for changed settings after more was applied, in case the primary's node could not say so."""
+        """Poll for changed settings as groups are applied, in case the primary's notification was lost."""
         seen: tuple[object, ...] = ()
         while True:
             await sleep_aligned(POLL_SECONDS)

@@ -1,4 +1,4 @@
-"""What a database's lifecycle counts, since the node's start: plain numbers, for whoever shows them."""
+"""The database's lifecycle keeps these counters from the node's start, for status and metrics."""
 
 from dataclasses import dataclass, field
 
@@ -7,22 +7,22 @@ from wolfscale.replication.capture.groups import CaptureStatistics
 
 @dataclass(slots=True, kw_only=True)
 class LifecycleStatistics:
-    """What happened to the MariaDB beside a node.
+    """The statistics count the recoveries, promotions, demotions and clones of a node's MariaDB.
 
     Attributes:
-        recoveries: boots that ended as a replica at a known position.
-        recovery_seconds: what they took together.
-        promotions: times that it became primary.
-        promotion_seconds: what that took together.
-        demotions_planned: times that it was drained and became a replica again.
-        demotions_forced: times that it was killed while it was primary, or about to be.
-        clones: times that its data was replaced by a peer's.
-        clone_bytes: what was received for them.
-        clone_seconds: what they took together.
-        clones_failed: attempts that came to nothing.
-        clones_given: copies that were sent to peers whole.
-        failures: times that its role ended by an error.
-        capture: what was captured, over all tenures.
+        recoveries: the boots that ended as a replica at a known position.
+        recovery_seconds: the total duration of the recoveries.
+        promotions: the times that the server became primary.
+        promotion_seconds: the total duration of the promotions.
+        demotions_planned: the times that the server was drained and became a replica again.
+        demotions_forced: the times that the server was killed while it was primary, or about to be.
+        clones: the times that the server's data was replaced by a clone.
+        clone_bytes: the bytes received for the clones.
+        clone_seconds: the total duration of the clones.
+        clones_failed: the failed attempts to clone a peer.
+        clones_given: the complete clones sent to peers.
+        failures: the times that the server's role ended with an error.
+        capture: the capture's counters, over all terms as primary.
     """
 
     recoveries: int = 0

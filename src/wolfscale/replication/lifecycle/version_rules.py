@@ -1,7 +1,8 @@
-"""What it means for one member that the cluster's servers are of different versions, as during an upgrade.
-A server never follows a newer one. So a leader gives way to a member with an older MariaDB that can lead,
-before it writes anything. Once a newer one has written, since no older one could lead, the older ones wait
-until their packages are upgraded.
+"""These rules apply while the cluster's servers run different MariaDB versions, as during an upgrade.
+
+A server never replicates from a newer one. Before it writes anything, a leader therefore transfers leadership
+to any member with an older MariaDB that can lead. If none could and a newer server has written, the older
+servers wait until their packages are upgraded.
 """
 
 from collections.abc import Callable, Sequence
@@ -19,7 +20,7 @@ log = logs.logger("wolfscale.replication.version_rules")
 
 
 class VersionRules:
-    """Compares this member's server with the others'."""
+    """The version rules compare this member's MariaDB version with those of the other members."""
 
     def __init__(self, cluster: Cluster, database: Database, feed: Feed) -> None:
         self._cluster = cluster
@@ -28,11 +29,11 @@ class VersionRules:
 
     @property
     def outdated(self) -> bool:
-        """Whether a newer server wrote what comes next in the log, so that this one must not apply it."""
+        """Return whether a newer server wrote the next group, so that this server must not apply it."""
         return bool(self._feed.held)
 
     async def watch(self, changed: Callable[[], None]) -> None:
-        """Call when this server has become outdated, or is no longer."""
+        """Call `changed` whenever this server becomes too old for the log, or ceases to be."""
         known = self.outdated
         while True:
             await self._feed.changes.wait()
@@ -43,30 +44,30 @@ class VersionRules:
                 changed()
 
     def known(self) -> tuple[list[str], bool]:
-        """The versions of the servers that could lead, and whether these are all."""
+        """Return the known versions of the members' servers, and whether every voter's is among them."""
         peers = [peer for peer in self._cluster.peers() if peer.notice.server_version]
         versions = [self._database.version, *(peer.notice.server_version for peer in peers)]
         return versions, sum(peer.votes for peer in peers) >= self._cluster.votes_elsewhere
 
     def donor(self) -> Peer | None:
-        """Whose data this server can open."""
+        """Choose a donor whose data this server's version can open, or return None."""
         return donor(self._cluster.peers(), self._database.version)
 
     def needs_version(self, state: DatabaseState) -> str:
-        """The version of MariaDB without which this member cannot go on; empty when its own will do."""
+        """Return the MariaDB version that this member needs to continue, or "" if its own suffices."""
         if state is DatabaseState.CLONE_NEEDED and self.donor() is None:
             return version_for_data(self._cluster.peers(), self._database.version)
         return self._feed.held if state is DatabaseState.REPLICA else ""
 
     def why(self, needed: str) -> str:
-        """The same in words."""
+        """Return the message that asks the operator to upgrade MariaDB to the needed version."""
         return (
             f"MariaDB {series_name(self._database.version)} cannot read what {series_name(needed)} wrote: "
             "upgrade its packages and restart the node"
         )
 
     def able_to_follow(self, peers: Sequence[Peer]) -> Sequence[Peer]:
-        """Return the peers without those whose server is older than the one that has last written."""
+        """Return the peers, except those whose server is older than the one that last wrote to the log."""
         if not any(is_newer(self._database.version, peer.notice.server_version) for peer in peers):
             return peers
         written_by = newest_writer(self._cluster.log)
