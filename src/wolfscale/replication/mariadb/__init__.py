@@ -1,1 +1,1 @@
-"""One MariaDB server: its process, its settings, its operations."""
+"""This package controls one MariaDB server: its process, its settings and the operations on it."""

@@ -1,6 +1,6 @@
-"""Whether a MariaDB server that somebody else runs can become a node's, and what is to be done before.
+"""These checks find what must be fixed before a node can take over an existing MariaDB server.
 
-Everything is asked of the running server and of its files, so that it goes on serving until all is ready.
+The checks only query the running server and read its files, so the server keeps serving until all is ready.
 """
 
 import json
@@ -26,7 +26,7 @@ from wolfscale.replication.server_errors import AccountRefused, SettingsRefused,
 
 RESPONSE_SECONDS = 5.0
 _ONLY_AT_START = frozenset({"wsrep_on"})
-"""Variables that can be set while a server runs, too late: Galera has found its cluster by then."""
+"""These variables are dynamic, but a change at runtime is too late: Galera has joined its cluster by then."""
 
 _CONFIGURED = (
     "completion_type",
@@ -44,7 +44,7 @@ _CONFIGURED = (
     "sql_safe_updates",
     "wait_timeout",
 )
-"""What decides what a client's statements do or return; not what fits the size of a machine."""
+"""These variables affect what a client's statements do or return, and do not depend on the machine's size."""
 _OF_UNKNOWN_ORIGIN = {
     "autocommit": "ON",
     "default_storage_engine": "InnoDB",
@@ -52,7 +52,7 @@ _OF_UNKNOWN_ORIGIN = {
     "transaction_isolation": "REPEATABLE-READ",
     "tx_isolation": "REPEATABLE-READ",
 }
-"""Likewise, with MariaDB's own defaults: of these it does not say that they come from a file."""
+"""These variables affect clients too; MariaDB does not report their origin, so their defaults are listed."""
 _BUILT_IN = ", ".join(f"({literal(name)}, {literal(value)})" for name, value in _OF_UNKNOWN_ORIGIN.items())
 
 KEEP_SETTINGS = (
@@ -63,23 +63,25 @@ KEEP_SETTINGS = (
     f"OR variable_name IN ({', '.join(map(literal, _OF_UNKNOWN_ORIGIN))}) "
     f"AND (LOWER(variable_name), global_value) NOT IN ({_BUILT_IN})"
 )
-"""Makes what sessions of an adopted server begin with the cluster's, as a client's SET GLOBAL would:
-whichever server leads later, applications find what they are used to."""
+"""The statement stores an adopted server's session defaults for the cluster, as a client's SET GLOBAL would.
+
+Applications then find the settings that they are used to, whichever server leads later.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Candidate:
-    """A server as the configuration describes it.
+    """A candidate is an existing server to be taken over, as the configuration describes it.
 
     Attributes:
-        data_directory: where its data is.
-        socket_path: where it listens.
-        port: the TCP port that it was given; None: it was not said.
-        account: the node's account on it.
-        program: its mariadbd.
-        options: what its service gives it.
-        unit: its systemd unit; None: it is started by commands.
-        boot_file: what its option files must include.
+        data_directory: the server's data directory.
+        socket_path: the server's unix socket.
+        port: the configured TCP port; None if none is configured.
+        account: the node's account on the server.
+        program: the server's mariadbd.
+        options: the options that the server's service passes to it.
+        unit: the server's systemd unit; None if it is started by commands.
+        boot_file: the file that the server's option files must include.
     """
 
     data_directory: Path
@@ -94,12 +96,12 @@ class Candidate:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Obstacle:
-    """Something that keeps a server from being taken over.
+    """An obstacle is a problem that keeps the node from taking a server over.
 
     Attributes:
-        what: what it is, and what to do about it where no command does it.
-        commands: lines of shell for root that clear it away; may be none.
-        of_its_data: it matters only where a cluster is to begin with the server's data.
+        what: a description of the problem, with the remedy if no command fixes it.
+        commands: shell commands for root that fix the problem; may be empty.
+        of_its_data: whether the problem matters only if a cluster is bootstrapped from the server's data.
     """
 
     what: str
@@ -108,11 +110,11 @@ class Obstacle:
 
 
 async def obstacles(candidate: Candidate, *, adopts: bool) -> list[Obstacle]:
-    """Return what keeps a server from being taken over; nothing is changed.
+    """Return the problems that keep the node from taking a server over, without changing anything.
 
     Args:
         candidate: the server.
-        adopts: whether its present data becomes the cluster's; else a copy of a peer's replaces it.
+        adopts: whether the server's current data becomes the cluster's; otherwise a clone replaces it.
     """
     return [obstacle async for obstacle in _obstacles(candidate, adopts)]
 
@@ -190,7 +192,7 @@ def _unit_obstacle(unit: str, refused: SettingsRefused) -> Obstacle:
 def _account_obstacle(candidate: Candidate, refused: AccountRefused) -> Obstacle:
     account = candidate.account
     name = f"{literal(account.user)}@'localhost'"
-    # Not the password itself: this is shown on terminals.
+    # Use the hash, not the password itself, because the command is shown on terminals.
     password = stored_hash(double_sha1(sha1_of_password(account.password)))
     return Obstacle(
         what=str(refused),
@@ -207,7 +209,7 @@ def _account_obstacle(candidate: Candidate, refused: AccountRefused) -> Obstacle
 def _at_port(
     servers: Sequence[RunningServer], candidate: Candidate, running: RunningServer | None
 ) -> RunningServer | None:
-    """The server at the configured port, where it is not the one that the rest of the configuration means."""
+    """Return the server at the configured port if it differs from the one on the data directory."""
     if candidate.port is None and (running is not None or (candidate.data_directory / "ibdata1").exists()):
         return None
     port = candidate.port or 3306
@@ -224,7 +226,7 @@ def _elsewhere(candidate: Candidate, meant: RunningServer) -> Obstacle:
 
 
 def _lacking(values: Mapping[str, str]) -> list[tuple[str, str]]:
-    """The lines, each with its reason, that option files lack and that only a start brings into effect."""
+    """Return the lines, with reasons, that the option files lack and that take effect only at startup."""
     return [
         (setting.line, setting.reason)
         for setting in SETTINGS
@@ -236,13 +238,13 @@ def _lacking(values: Mapping[str, str]) -> list[tuple[str, str]]:
 
 
 def _refuses_hashes(values: Mapping[str, str]) -> bool:
-    """Whether it takes no account as the node makes them: with the password's hash, for no log to see."""
+    """Return whether the server refuses password hashes, which the node uses to keep passwords unlogged."""
     checks = any("password" in name and name.endswith("_check") for name in values)
     return checks and values.get("strict_password_validation") == "ON"
 
 
 def found_keys(server: RunningServer) -> dict[str, str | list[str]]:
-    """Return what `[database]` in a configuration says of a running server."""
+    """Return the `[database]` configuration keys that describe a running server."""
     keys: dict[str, str | list[str]] = {"data_dir": str(server.data_directory)}
     if server.sockets:
         keys["socket"] = server.sockets[0]

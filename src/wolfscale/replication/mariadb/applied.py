@@ -1,9 +1,9 @@
-"""Knows how far the local replica has applied, without asking it again and again.
+"""The applied tracker follows the local replica's position without polling it constantly.
 
 `MASTER_GTID_WAIT` returns within a quarter of a millisecond after the replica has applied a group, so it
-serves as a push: the tracker waits with it for a group that the log has committed, and for the next one
-then. While the replica is level nothing is asked at all, and while nobody wants to know, seldom: each answer
-costs the server and this process as much as applying a small transaction.
+serves as a notification: the tracker waits with it for one committed group after another. While the replica
+is up to date the tracker sends no query, and while no task needs the position it sends few, because each
+response costs the server and this process as much as applying a small transaction.
 """
 
 import trio
@@ -22,29 +22,32 @@ from wolfscale.replication.mariadb.demand import Demand, Pace
 log = logs.logger("wolfscale.replication.applied")
 
 STEP_GROUPS = 64
-"""A replica that is behind is followed in steps of so many groups, so that nobody waits for all of them."""
+"""A lagging replica is followed in steps of this many groups, so that no task waits for the whole backlog."""
 
 WAIT_SECONDS = 0.1
-"""How long one wait may take. Then the position is read: somebody may have set it, or wait for a group before
-one that takes long, as DDL does."""
+"""One `MASTER_GTID_WAIT` times out after this long, and the tracker then reads the position.
+
+The position may have been set directly, or a task may be waiting for a group that precedes a slow one, such
+as DDL.
+"""
 
 RETRY_SECONDS = 0.2
 
 
 class AppliedTracker:
-    """Follows one replica. One task runs `run`; the rest may be used from any task.
+    """The tracker follows one replica's applied position. One task calls `run`; any task may use the rest.
 
     Attributes:
         changes: notified when `applied_sequence` has moved.
     """
 
     def __init__(self, connect: Connect, log: ReplicatedLog, demand: Demand | None = None) -> None:
-        """Prepare; nothing is connected.
+        """Set up the tracker without connecting to the replica.
 
         Args:
             connect: opens a connection to the replica.
-            log: the log that it follows.
-            demand: renewed by who waits elsewhere than in `wait_applied`.
+            log: the log that the replica applies.
+            demand: renewed by tasks that wait for the replica without calling `wait_applied`.
         """
         self.changes = Changes()
         self._connect = connect
@@ -55,21 +58,21 @@ class AppliedTracker:
 
     @property
     def applied_sequence(self) -> int:
-        """GTID sequence of the newest group that the replica has applied, as far as known; 0: none."""
+        """Return the GTID sequence number of the newest group known to be applied, or 0 if none is."""
         return self._applied_sequence
 
     def reset(self, position: Gtid | None) -> None:
-        """Set what is known of the replica: after recovery, or a clone, it may be older than before."""
+        """Set the replica's known position, which may move backwards after a recovery or a clone."""
         self._applied_sequence = position.sequence if position is not None else 0
         self.changes.notify()
 
     async def wait_applied(self, sequence: int) -> None:
-        """Wait until the replica has applied the group with this sequence."""
+        """Wait until the replica has applied the group with this GTID sequence number."""
         self._demand.renew()
         await self.changes.wait_until(lambda: self._applied_sequence >= sequence)
 
     async def run(self) -> None:
-        """Follow the replica until cancelled; connects again as often as needed."""
+        """Follow the replica's position until cancelled, reconnecting as often as needed."""
         while True:
             try:
                 connection = await self._connect()
@@ -89,7 +92,7 @@ class AppliedTracker:
             await pace.turn()
             await self._log.changes.wait_until(self.is_behind)
             target = min(self._committed.value, self._applied_sequence + STEP_GROUPS)
-            # Under a name that stays the same, which the client need not read each time.
+            # The alias keeps the column name constant, so that the client need not parse it each time.
             wait = f"MASTER_GTID_WAIT('0-1-{target}', {WAIT_SECONDS})"
             result = await connection.query(f"SELECT {wait} AS waited, @@GLOBAL.gtid_slave_pos")
             self._on_position(result.rows[0][1])
@@ -102,5 +105,5 @@ class AppliedTracker:
             self.changes.notify()
 
     def is_behind(self) -> bool:
-        """Whether the log has committed something that is not known to be applied."""
+        """Return whether the log has committed a group that is not known to be applied."""
         return self._applied_sequence < self._committed.value

@@ -1,4 +1,4 @@
-"""The files in which a server keeps its binlog and its relay log: a place in one, their order, their end."""
+"""These helpers name positions in a server's binlog, and sort and delete its binlog and relay log files."""
 
 from pathlib import Path
 
@@ -15,12 +15,12 @@ REPLICATION_FILES = (
     "relay-log-*.info",
     f"{RELAY_LOG}*",
 )
-"""What a server remembers of the primary that it replicates from."""
+"""A server keeps its replication state and its relay logs in the files that match these patterns."""
 BINLOG_FILES = (f"{BINLOG_PREFIX}*", "tc.log")
 
 
 class BinlogPosition(msgspec.Struct, frozen=True, kw_only=True):
-    """A place in a server's own binlog: file name without directory, and offset in bytes."""
+    """A position in a server's own binlog is a file name without directory and an offset in bytes."""
 
     file: str
     offset: int
@@ -30,7 +30,7 @@ class BinlogPosition(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def order(file: str) -> tuple[str, int]:
-    """Return what binlog files sort by: the base name, then the file's number."""
+    """Return the sort key of a binlog file: its base name, then its number."""
     base, _, number = file.rpartition(".")
     return base, int(number) if number.isdigit() else 0
 
@@ -39,7 +39,7 @@ def delete_files(directory: Path, patterns: tuple[str, ...]) -> None:
     """Delete the files (never directories, which are schemas) whose names match. Blocks.
 
     Raises:
-        OSError: one cannot be deleted.
+        OSError: a file cannot be deleted.
     """
     for pattern in patterns:
         for path in directory.glob(pattern):

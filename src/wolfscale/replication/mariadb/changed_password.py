@@ -1,7 +1,7 @@
-"""A server whose data knows the node's account by a former password.
+"""The node resets its own account's password if the server's data still has a former one.
 
-The password has changed with the configuration or with the cluster's secret. Nobody else could set it, since
-the server runs only with its node.
+The password changes with the configuration or with the cluster's secret. Nobody else could set it, since the
+server runs only together with its node.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -26,21 +26,21 @@ async def start_with_present_password(
     account: Account,
     data_directory: Path,
 ) -> None:
-    """Start a server; if it refuses the node's account, give that its password and start it again.
+    """Start a server; if it refuses the node's account, reset the password and start it again.
 
     Args:
-        start: leaves no server running when it fails.
+        start: starts the server, and leaves none running when it fails.
         edit: runs statements on the data while no server runs on it.
-        account: the node's own.
-        data_directory: the server's.
+        account: the node's own account.
+        data_directory: the server's data directory.
 
-    Raises: what `start` and `edit` raise.
+    Raises: the errors of `start` and `edit`.
     """
     try:
         await start()
     except AccountRefused:
         log.info("giving the node's account on MariaDB its present password", user=account.user)
         await edit(own_account_statements(account.user, password_hash(account)))
-        # What the start has left: every boot begins without a binlog.
+        # Delete the binlog of the failed start, because every boot begins without one.
         await trio.to_thread.run_sync(delete_files, data_directory, BINLOG_FILES)
         await start()

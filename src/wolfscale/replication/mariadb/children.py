@@ -1,6 +1,6 @@
-"""Child processes that never outlive the node, and the processes that an earlier run left behind.
+"""This module spawns child processes that never outlive the node, and kills servers left by an earlier run.
 
-Linux only: the parent-death signal and process descriptors (`pidfd`) do the work.
+It works on Linux only, because it uses the parent-death signal and process descriptors (`pidfd`).
 """
 
 import ctypes
@@ -24,12 +24,12 @@ _libc = ctypes.CDLL(None, use_errno=True)
 _SERVER_NAMES = frozenset({"mariadbd", "mysqld"})
 
 LEFTOVER_EXIT_SECONDS = 60.0
-"""A killed process that a stalled disk holds in the kernel goes when the disk does."""
+"""The node waits this long for a killed server to exit; a stalled disk can hold a process in the kernel."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Owner:
-    """The account that owns the data directory and runs the server."""
+    """The owner is the system account that owns the data directory and runs the server."""
 
     name: str
     uid: int
@@ -37,7 +37,7 @@ class Owner:
 
 
 def server_owner(account: str = "mysql") -> Owner | None:
-    """Return the account that servers run as; None when the node is not root and everything is its own.
+    """Return the system account that runs servers, or None if the node is not root and runs them itself.
 
     Raises:
         KeyError: the node is root and the account does not exist.
@@ -49,7 +49,7 @@ def server_owner(account: str = "mysql") -> Owner | None:
 
 
 def data_owner(data_directory: Path) -> Owner | None:
-    """Return the account that owns a server's data; None when this process can read it as it is."""
+    """Return the system account that owns a server's data, or None if no change of user is needed."""
     if os.geteuid() != 0:
         return None
     status = data_directory.stat()
@@ -64,8 +64,8 @@ def data_owner(data_directory: Path) -> Owner | None:
 
 def _die_with_parent(parent: int) -> Callable[[], None]:
     def prepare() -> None:
-        # After the change of user, which clears the signal. SIGKILL, since SIGTERM would make a primary
-        # commit what waits for its acknowledgement.
+        # This runs after the change of user, which clears the signal. It uses SIGKILL, since SIGTERM would
+        # make a primary commit the transactions that wait for an acknowledgement.
         _libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
         if os.getppid() != parent:
             os._exit(1)
@@ -74,7 +74,7 @@ def _die_with_parent(parent: int) -> Callable[[], None]:
 
 
 class Child:
-    """A child process: dies with the node, is waited for without a thread."""
+    """A child process dies with the node, and can be awaited without a thread."""
 
     def __init__(self, process: subprocess.Popen[bytes]) -> None:
         self._process = process
@@ -85,22 +85,22 @@ class Child:
 
     @property
     def exit_code(self) -> int | None:
-        """The exit code, negative for a signal; None while it runs."""
+        """Return the process's exit code, negative for a signal, or None while it runs."""
         return self._process.poll()
 
     def send_signal(self, number: int) -> None:
-        """Signal the process; nothing happens when it has ended."""
+        """Send a signal to the process, unless it has already ended."""
         self._process.send_signal(number)
 
     def kill_group(self) -> None:
-        """Kill the process and its own children; it must have been spawned with its own group."""
+        """Kill the process and its children; it must have been spawned in its own process group."""
         if self._process.poll() is None:
             os.killpg(self.pid, signal.SIGKILL)
 
     async def wait(self) -> int:
         """Wait until the process has ended and return its exit code; cancelling leaves it running.
 
-        Several tasks may wait: each waits on a descriptor of its own, since one can only have one reader.
+        Several tasks may wait. Each uses its own descriptor, since a descriptor can have only one reader.
         """
         await trio.lowlevel.checkpoint()
         if self._process.poll() is None:
@@ -113,7 +113,7 @@ class Child:
         return self._process.returncode
 
     async def end(self) -> int:
-        """Kill the process if it runs, and wait for it; cannot be cancelled."""
+        """Kill the process if it is running, and wait for its exit, shielded from cancellation."""
         with trio.CancelScope(shield=True):
             self._process.kill()
             code = await self.wait()
@@ -121,7 +121,7 @@ class Child:
         return code
 
     def close(self) -> None:
-        """Give back the descriptors; call it once the process has ended."""
+        """Close the process's descriptor and pipes; call this once the process has ended."""
         if self._descriptor >= 0:
             trio.lowlevel.notify_closing(self._descriptor)
             os.close(self._descriptor)
@@ -143,7 +143,7 @@ def spawn(
     pass_descriptors: Sequence[int] = (),
     variables: Mapping[str, str] | None = None,
 ) -> Child:
-    """Start a child that is killed when the calling thread ends.
+    """Start a child process that is killed when the calling thread ends.
 
     The parent-death signal is tied to the *thread* that forks, so this blocks the event loop's thread for
     a few milliseconds and must not be moved to a worker thread, which ends when it is idle.
@@ -176,14 +176,14 @@ async def run_to_end(
     working_directory: str | None = None,
     variables: Mapping[str, str] | None = None,
 ) -> tuple[int, str]:
-    """Run a program to its end and return exit code and what it printed; cancelling kills it.
+    """Run a program to completion and return its exit code and output; cancelling kills it.
 
     Args:
-        arguments: program and arguments, which every user of the machine can read.
-        owner: the account to run as.
-        stdin: what it reads.
-        working_directory: where it starts.
-        variables: added to its environment, which only its own user can read.
+        arguments: the program and its arguments, which every user of the machine can read.
+        owner: the system account to run as.
+        stdin: the program's standard input.
+        working_directory: the program's working directory.
+        variables: additional environment variables, which only the program's own user can read.
 
     Raises:
         OSError: the program cannot be started.
@@ -212,11 +212,11 @@ async def run_to_end(
 
 
 def servers_on(directory: Path) -> list[int]:
-    """Return the ids of the MariaDB servers that run on a data directory. Blocks briefly.
+    """Return the process ids of the MariaDB servers that run on a data directory. Blocks briefly.
 
-    A server changes into its data directory, so this finds one however it was started, and also one that
-    has not opened its socket yet. Other users' servers are seen by root only. The directory itself is
-    compared, not its path: in a container on this machine the same path is another directory.
+    A server changes into its data directory, so it is found however it was started, even before it has opened
+    its socket. Only root sees other users' servers. Directories are compared by device and inode, not by
+    path, because in a container on this machine the same path names another directory.
     """
     wanted = _identity(directory)
     path = str(directory.resolve())
@@ -228,7 +228,7 @@ def servers_on(directory: Path) -> list[int]:
             if (entry / "comm").read_text().strip() in _SERVER_NAMES and _runs_on(entry, wanted, path):
                 found.append(int(entry.name))
         except OSError:
-            continue  # it ended meanwhile, or is another user's
+            continue  # the process has just ended, or is another user's
     return found
 
 
@@ -236,11 +236,11 @@ def _runs_on(process: Path, wanted: tuple[int, int] | None, path: str) -> bool:
     identity = _identity(process / "cwd")
     if identity is not None and identity == wanted:
         return True
-    # A path proves something only where it means the same to both. Then it tells of a directory that was
-    # removed under its server, and must do where a failing disk does not say what is there.
+    # A path counts only if both processes see the same mounts. It then identifies a directory that was
+    # removed under its server, and must suffice when a failing disk cannot report the inode.
     link = os.readlink(process / "cwd")
-    untold = identity is None or wanted is None
-    return (link == f"{path} (deleted)" or (untold and link == path)) and sees_same_paths(int(process.name))
+    unknown = identity is None or wanted is None
+    return (link == f"{path} (deleted)" or (unknown and link == path)) and sees_same_paths(int(process.name))
 
 
 def _identity(directory: Path) -> tuple[int, int] | None:
@@ -255,11 +255,11 @@ def kill_servers_on(directory: Path) -> list[int]:
     """Kill the MariaDB servers that run on a data directory and wait until they are gone. Blocks.
 
     Returns:
-        Their process ids.
+        The process ids of the killed servers.
 
     Raises:
-        TimeoutError: one did not go.
-        PermissionError: one is another user's.
+        TimeoutError: a server did not exit.
+        PermissionError: a server belongs to another user.
     """
     return [pid for pid in servers_on(directory) if _kill_server(pid, directory)]
 
@@ -270,7 +270,7 @@ def _kill_server(pid: int, directory: Path) -> bool:
     except ProcessLookupError:
         return False
     try:
-        # The id may have been given to another process since it was found; the descriptor cannot be.
+        # The pid may have been reused since it was found; a process descriptor cannot be.
         if pid not in servers_on(directory):
             return False
         signal.pidfd_send_signal(descriptor, signal.SIGKILL)

@@ -1,4 +1,4 @@
-"""The sessions of clients on a server: who has something open, who commits, and how they are ended."""
+"""The node lists its server's client sessions and their open transactions, and kills sessions safely."""
 
 import contextlib
 from collections.abc import Awaitable, Callable
@@ -16,17 +16,19 @@ _NO_SUCH_THREAD = Errno.NO_SUCH_THREAD
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClientSession:
-    """A session that is not the node's own.
+    """A client session is any session on the server that is not the node's own.
 
     Attributes:
-        connection_id: its id.
-        idle: it executes nothing; it may hold an open transaction or locks.
-        committing: it commits, or waits for its acknowledgement: KILL would commit it without a quorum.
-        waiting: it waits for another session's lock.
-        rolling_back: it was interrupted, and undoes what it has done; nothing ends that sooner. Not one that
-            waits for its client, which sends a file or reads slowly.
-        sending: it waits for its client to read a result.
-        past_proxies: it came by the server's own socket; proxies give the address of their client.
+        connection_id: the session's connection id.
+        idle: whether the session executes nothing; it may still hold an open transaction or locks.
+        committing: whether the session is committing or waits for its acknowledgement, so that KILL would
+            commit it without a quorum.
+        waiting: whether the session waits for another session's lock.
+        rolling_back: whether the session was interrupted and is rolling back, which nothing can speed up.
+            False while it waits for a client that is sending a file or reading slowly.
+        sending: whether the session waits for its client to read a result.
+        past_proxies: whether the session came directly through the server's socket; proxies pass their
+            client's address.
     """
 
     connection_id: int
@@ -39,12 +41,12 @@ class ClientSession:
 
 
 class OpenTransaction(NamedTuple):
-    """A transaction of a client; the same one as long as all of this is the same.
+    """A client's open transaction is identified by all three of these fields together.
 
     Attributes:
-        connection_id: its session's.
-        number: InnoDB's; one that only reads has another one's as soon as that has ended.
-        started: when, to the second.
+        connection_id: the id of the transaction's session.
+        number: InnoDB's transaction id; a read-only transaction may reuse that of one which has ended.
+        started: the transaction's start time, to the second.
     """
 
     connection_id: int
@@ -53,7 +55,7 @@ class OpenTransaction(NamedTuple):
 
 
 class ClientSessions:
-    """The sessions on one server that are not the node's own. Raises what its queries raise.
+    """The node inspects and kills the client sessions of one server; query errors propagate.
 
     Args:
         query: runs a statement on the server.
@@ -65,7 +67,7 @@ class ClientSessions:
         self._own_user = own_user
 
     async def open_transactions(self) -> set[OpenTransaction]:
-        """Return the open transactions of sessions other than the node's, but for those that commit."""
+        """Return the open transactions of client sessions, except those that are committing."""
         rows = (
             await self._query(
                 "SELECT p.id, t.trx_id, t.trx_started FROM information_schema.innodb_trx t "
@@ -78,22 +80,22 @@ class ClientSessions:
         return {OpenTransaction(int(row[0] or 0), row[1] or "", row[2] or "") for row in rows}
 
     async def are_idle(self) -> bool:
-        """Whether no session runs anything, but for the node's own."""
+        """Return whether all client sessions are idle."""
         own = f"({literal(self._own_user)}, 'system user', 'event_scheduler')"
         running = f"FROM information_schema.processlist WHERE command <> 'Sleep' AND user NOT IN {own}"
         return not (await self._query(f"SELECT id {running} LIMIT 1")).rows
 
     async def is_in_transaction(self, connection_id: int) -> bool:
-        """Whether a session has one of these."""
+        """Return whether a client session has an open transaction that is not committing."""
         return any(open.connection_id == connection_id for open in await self.open_transactions())
 
     async def kill_with_open_transactions(self) -> None:
-        """End the sessions with open transactions, but none that is committing or waits for its ACK."""
+        """Kill the sessions with open transactions, except those that are committing or wait for an ACK."""
         for transaction in await self.open_transactions():
             await self.kill(transaction.connection_id)
 
     async def present(self) -> list[ClientSession]:
-        """Return the sessions other than the node's own."""
+        """Return the server's current sessions, except the node's own."""
         rows = (await self._query("SHOW PROCESSLIST")).mappings()
         own = {self._own_user, "system user", "event_scheduler"}
         return [
@@ -111,20 +113,20 @@ class ClientSessions:
         ]
 
     async def threads(self) -> tuple[tuple[str, ...], list[list[str | None]]]:
-        """Return information_schema.PROCESSLIST without the node's own: the columns' names, and the rows."""
+        """Return the column names and rows of information_schema.PROCESSLIST, without the node's own."""
         own = f"({literal(self._own_user)}, 'system user')"
         result = await self._query(f"SELECT * FROM information_schema.PROCESSLIST WHERE USER NOT IN {own}")
         return result.columns, [[_readable(value) for value in row] for row in result.rows]
 
     async def interrupt(self, connection_id: int, *, connection: bool) -> bool:
-        """Interrupt what a client's session runs (KILL QUERY), or end the session as well.
+        """Interrupt a client's statement (KILL QUERY), or kill its session as well.
 
         Returns:
-            Whether that was done, or nothing was there to be done; false for a session that commits or waits
-            for its acknowledgement: KILL would commit it without a quorum. Between the look and the KILL a
-            statement may have come to its end and begin to wait; then its commit stands on this server before
-            a majority holds it. It still goes to the log, no client is told OK before the log holds it, and
-            if the leader is lost in that moment, its data are no part of the log and are cloned.
+            True if the KILL was sent or the session is gone. False if the session is committing or waits for
+            its acknowledgement, because KILL would commit it without a quorum. A statement may finish and
+            begin to wait between the check and the KILL; it is then committed on this server before a
+            majority holds it. It still goes to the log, and no client gets an OK before the log holds it. If
+            the leader fails at that moment, its data differs from the log and is replaced by a clone.
         """
         sessions = {session.connection_id: session for session in await self.present()}
         session = sessions.get(connection_id)
@@ -135,11 +137,11 @@ class ClientSessions:
         return True
 
     async def kill(self, connection_id: int) -> None:
-        """End a session (KILL); harmless when it is gone."""
+        """Kill a session (KILL CONNECTION), unless it is already gone."""
         await self._kill("CONNECTION", connection_id)
 
     async def kill_query(self, connection_id: int) -> None:
-        """End what a session runs, not the session (KILL QUERY); harmless when it is gone."""
+        """Interrupt a session's statement (KILL QUERY), unless the session is already gone."""
         await self._kill("QUERY", connection_id)
 
     async def _kill(self, what: str, connection_id: int) -> None:
@@ -155,16 +157,16 @@ class ClientSessions:
         return {int(row[0] or 0) for row in rows}
 
     async def kill_all(self) -> None:
-        """End every client's session but the node's own; nothing may wait for its ACK."""
+        """Kill every client session; no commit may be waiting for its ACK."""
         for session in await self.present():
             await self.kill(session.connection_id)
 
 
 async def make_room(connection: Connection, own_user: str) -> None:
-    """End the client's session that has been idle for longest, so that the node can connect to a full server.
+    """Kill the client session that has been idle longest, so that the node can connect to a full server.
 
     Args:
-        connection: one that the node has already.
+        connection: a connection that the node already has.
         own_user: the user name of the node's account.
     """
     idle = await connection.query(
@@ -173,7 +175,7 @@ async def make_room(connection: Connection, own_user: str) -> None:
         "AND t.trx_id IS NULL ORDER BY p.time_ms DESC LIMIT 1"
     )
     if idle.value is not None:
-        with contextlib.suppress(ServerError):  # it has just gone
+        with contextlib.suppress(ServerError):  # the session has just ended
             await connection.query(f"KILL {idle.value}")
 
 
@@ -186,7 +188,7 @@ def _is_rolling_back(command: str | None, state: str) -> bool:
 
 
 def _readable(value: str | None) -> str | None:
-    """A value that may hold a statement's binary literals, as text that can be passed on."""
+    """Replace the undecodable bytes of a statement's binary literals, so that the value can be sent on."""
     if value is None or value.isascii():
         return value
     return value.encode(errors="surrogateescape").decode(errors="replace")

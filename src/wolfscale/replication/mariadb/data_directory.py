@@ -1,4 +1,4 @@
-"""A fresh data directory for a managed server: MariaDB's own tables, the node's account and its schema."""
+"""The node creates a managed server's data directory, with the system tables, its account and its schema."""
 
 import shutil
 import subprocess
@@ -27,23 +27,23 @@ async def create_data_directory(
     owner: Owner | None,
     account: Account,
 ) -> None:
-    """Make it beside its place, and put it there when it is whole; what stands there is removed first.
+    """Create a data directory beside the target and rename it when complete, removing the old one first.
 
-    The accounts that an installation comes with are dropped but `mariadb.sys`, which owns views. That is a
-    bootstrap of our own behind the installation's, since mariadb-install-db takes no statements before
-    10.8; neither leaves a trace in a binlog.
+    The installation's default accounts are dropped, except `mariadb.sys`, which owns views. This takes a
+    second `--bootstrap` run after the installer's, since mariadb-install-db accepts no statements before
+    10.8. Neither run writes a binlog.
 
     Args:
         target: the data directory.
         installer: mariadb-install-db.
         program: mariadbd.
-        options: for both; they must have no blanks.
-        temporary_directory: likewise, where blanks do no harm.
-        owner: the account that the data belongs to.
-        account: the node's own on the server.
+        options: the options for both programs; they must contain no spaces.
+        temporary_directory: the tmpdir for both programs; it may contain spaces.
+        owner: the system account that owns the data.
+        account: the node's own account on the server.
 
     Raises:
-        DataDirectoryUnusable: it cannot be made.
+        DataDirectoryUnusable: the directory cannot be created.
     """
     unfinished = target.with_name(target.name + ".new")
     statements = [*account_statements(account.user, password_hash(account)), *schema_statements()]
@@ -56,7 +56,8 @@ async def create_data_directory(
             [
                 str(installer),
                 "--no-defaults",
-                # Relative, and the next directory a variable: the installer splits arguments at blanks.
+                # The installer splits arguments at spaces, so this path is relative and tmpdir is passed in
+                # the environment.
                 f"--datadir=./{unfinished.name}",
                 *options,
                 "--auth-root-authentication-method=normal",
@@ -75,7 +76,7 @@ async def create_data_directory(
 
 
 def password_hash(account: Account) -> str:
-    """The password of the node's account as the server stores it."""
+    """Return the password hash of the node's account, as the server stores it."""
     return stored_hash(double_sha1(sha1_of_password(account.password)))
 
 
@@ -88,19 +89,19 @@ async def run_statements(
     owner: Owner | None,
     option_files: Sequence[str] = ("--no-defaults",),
 ) -> None:
-    """Run statements on data that no server runs on; they leave no trace in a binlog.
+    """Run statements in bootstrap mode on a data directory that no server uses, without a binlog.
 
     Args:
         directory: the data directory.
-        statements: each on a line of its own, ended by a semicolon.
+        statements: the statements, each a single line that ends with a semicolon.
         program: mariadbd.
-        options: for it.
-        owner: the account that the data belongs to.
-        option_files: the options that name those to read.
+        options: the options for mariadbd.
+        owner: the system account that owns the data.
+        option_files: the options that select which option files are read.
 
     Raises:
         DataDirectoryUnusable: the server does not start on the data, or refuses a statement.
-        OSError: it cannot be started.
+        OSError: the program cannot be started.
     """
     with tempfile.TemporaryFile() as text:
         text.write("\n".join([*statements, ""]).encode())

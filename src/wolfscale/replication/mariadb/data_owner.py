@@ -1,4 +1,4 @@
-"""Data that belongs to another user than the one who runs the server, as after a copy that root has made."""
+"""The node repairs or reports data files that belong to the wrong user, as after a copy made by root."""
 
 import os
 from pathlib import Path
@@ -11,22 +11,22 @@ from wolfscale.replication.server_errors import DataDirectoryUnusable
 log = logs.logger("wolfscale.replication.mariadb.data_owner")
 
 _OF_ROOT = frozenset({"lost+found", "mariadb_upgrade_info", "mysql_upgrade_info"})
-"""Where the node is root, so is mariadb-upgrade, which writes these."""
+"""These entries may belong to root, since a root node runs mariadb-upgrade, which writes the info files."""
 
 
 def claim_data(directory: Path, owner: Owner | None) -> None:
-    """Give the data to the server's user, or say that somebody must.
+    """Make the server's user the owner of the data, or raise an error that asks the operator to do so.
 
-    A server starts without the tables that it may not open, or fails as it does on damaged data, which a copy
-    of another member's would then replace.
+    Otherwise the server would start without the tables that it may not open, or fail as it does on damaged
+    data, which a clone would then replace.
 
     Args:
-        directory: the data; it need not exist.
-        owner: the server's user if the node is root; None: the server runs as the node does.
+        directory: the data directory, which need not exist.
+        owner: the server's user if the node is root; None if the server runs as the node's user.
 
     Raises:
-        DataDirectoryUnusable: the node may not give it.
-        OSError: the data cannot be looked at.
+        DataDirectoryUnusable: the node may not change the owner.
+        OSError: the data directory cannot be read.
     """
     if not directory.exists():
         return

@@ -1,7 +1,7 @@
-"""The MariaDB beside the node as the rest of replication uses it: small typed operations.
+"""The rest of replication uses the node's MariaDB through these small typed operations.
 
-Each operation runs on a connection of the node's account over the unix socket; a few idle ones are kept.
-How the process is started and killed is the `Server`'s business.
+Each operation runs on a connection of the node's account over the unix socket; a few idle connections are
+pooled. The `Server` is responsible for starting and killing the process.
 """
 
 from collections.abc import AsyncIterator
@@ -34,19 +34,21 @@ log = logs.logger("wolfscale.replication.database")
 
 KEPT_CONNECTIONS = 3
 UNBOUNDED_TIMEOUT_MS = 18446744073709551615
-"""rpl_semi_sync_master_timeout's largest value: a commit waits as long as there is no quorum."""
+"""With this largest value of rpl_semi_sync_master_timeout, a commit waits as long as there is no quorum."""
 
 LOCK_WAIT_SECONDS = 1
-"""A pending read_only can deadlock with a statement that it holds back, until this is over."""
+"""A pending read_only can deadlock with a statement that it blocks, until this lock wait timeout expires."""
 
 FULL_SECONDS = 5.0
-"""How long the node tries to connect to a server that has too many clients. Else a new leader would start its
-server anew, and with it all clients' sessions."""
+"""The node keeps trying for this long to connect to a server that has too many connections.
+
+Otherwise a new leader would restart its server, which would end all clients' sessions.
+"""
 
 _LOCK_RETRY_SECONDS = 0.02
 _FULL_RETRY_SECONDS = 0.01
 _WAITING_FOR_GTID = "Waiting in MASTER_GTID_WAIT"
-"""How the process list says it (MariaDB sql/mysqld.cc, `stage_master_gtid_wait` and its kind)."""
+"""The process list shows this state during a GTID wait (`stage_master_gtid_wait*` in sql/mysqld.cc)."""
 
 _SESSION = (
     "SET SESSION sql_mode='STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', wait_timeout=31536000, "
@@ -57,58 +59,58 @@ _SESSION = (
 
 
 class Database:
-    """One MariaDB server and what the node does with it. Any task may use it, several at a time.
+    """The node runs its operations on one MariaDB server through this object, from any number of tasks.
 
-    Operations raise `ServerError` when the server refuses and `ConnectionLost` when it is not there. A
-    cancelled operation may or may not have happened.
+    Operations raise `ServerError` when the server returns an error and `ConnectionLost` when it is
+    unreachable. A cancelled operation may or may not have taken effect.
     """
 
     def __init__(self, server: Server, *, apply_threads: int = 8) -> None:
         self.server = server
         self.apply_threads = apply_threads
-        """How many threads apply transactions while the server is a replica that is behind."""
+        """A lagging replica applies transactions with this many worker threads."""
         self.version = ""
-        """The server's, or that of the program that is to be started; empty when unknown."""
+        """The version is that of the running server or of its program; it is empty when unknown."""
         self.time_zone = ""
-        """The global one, in words that are the same for the same zone; empty when unknown."""
+        """The global time zone is kept in a form that is equal for equal zones; it is empty when unknown."""
         self.sessions = ClientSessions(self.query, own_user=server.account.user)
-        """What clients have open on it."""
+        """The node inspects and kills the server's client sessions through this object."""
         self.replica = ReplicaThreads(self.query)
-        """What replicates from the feed."""
+        """The replica threads replicate from the node's binlog server, the feed."""
         self.events = ScheduledEvents(self.query, self.connect)
-        """What its event scheduler runs."""
+        """The node controls the server's event scheduler through this object."""
         self.marker_connection_id = 0
-        """The connection by which the newest marker row was sent."""
+        """The newest heartbeat row was written on the connection with this id."""
         self._idle: list[Connection] = []
         self._generation = 0
 
     @property
     def data_directory(self) -> Path:
-        """The server's data directory."""
+        """Return the server's data directory."""
         return self.server.data_directory
 
     @property
     def socket_path(self) -> str:
-        """The server's unix socket."""
+        """Return the path of the server's unix socket."""
         return self.server.socket_path
 
     @property
     def account(self) -> Account:
-        """The node's account."""
+        """Return the node's account on the server."""
         return self.server.account
 
     @property
     def waits(self) -> Waits:
-        """What the server, and whoever uses it, is waiting for."""
+        """Return the registry of what the server and its users are waiting for."""
         return self.server.waits
 
     @property
     def process_id(self) -> int:
-        """The server's process id; 0 when it does not run."""
+        """Return the server's process id, or 0 when it is not running."""
         return self.server.process_id
 
     async def start(self, boot: Boot) -> None:
-        """Start the server as a replica whose threads do not run; see `Server.start`."""
+        """Start the server as a replica with its replica threads stopped; see `Server.start`."""
         await self._drop_idle()
         await self.server.start(boot)
         version = await self.value("SELECT VERSION()") or ""
@@ -121,19 +123,19 @@ class Database:
         self.version = version
 
     async def learn_version(self) -> None:
-        """Learn the version that the next start will have: the packages may have been upgraded.
+        """Read the version of the server's program, since the packages may have been upgraded.
 
         Raises:
-            ServerStartFailed: its program cannot be run.
+            ServerStartFailed: the program cannot be run.
         """
         self.version = await program_version(self.server.program)
 
     async def read_time_zone(self) -> None:
-        """Learn the server's global time zone, which a client may have set."""
+        """Read the server's global time zone, which a client may have changed."""
         self.time_zone = time_zone(*(await self.query(TIME_ZONE)).rows[0])
 
     async def stop(self) -> bool:
-        """Stop the server in good order; see `Server.stop`. Never with commits that wait for an ACK."""
+        """Shut the server down cleanly (see `Server.stop`); no commit may be waiting for an ACK."""
         await self._drop_idle()
         return await self.server.stop()
 
@@ -147,13 +149,13 @@ class Database:
         await self.server.wait_exit()
 
     async def connect(self) -> Connection:
-        """Open a connection of the caller's own, as the node's account.
+        """Open a dedicated connection for the caller, as the node's account.
 
-        Where clients have taken all that the server allows, idle ones make room.
+        If clients have used up max_connections, idle client sessions are killed to free a slot.
 
         Raises:
-            ConnectionLost: the server is not there.
-            ServerError: it refuses.
+            ConnectionLost: the server is unreachable.
+            ServerError: the server refuses the connection.
         """
         give_up = trio.current_time() + FULL_SECONDS
         while True:
@@ -175,7 +177,7 @@ class Database:
         return connection
 
     async def query(self, sql: str) -> Result:
-        """Run one statement."""
+        """Run one statement on a pooled connection and return its result."""
         async with self._connection() as connection:
             return await connection.query(sql)
 
@@ -186,7 +188,7 @@ class Database:
     # ------------------------------------------------------------------ positions
 
     async def position(self) -> Gtid | None:
-        """Return what the replica threads have applied (`gtid_slave_pos`); None: nothing yet.
+        """Return the GTID that the replica threads have applied (`gtid_slave_pos`), or None.
 
         Raises:
             ForeignDomain: there are GTIDs of another domain.
@@ -194,9 +196,9 @@ class Database:
         return parse_position(await self.value("SELECT @@GLOBAL.gtid_slave_pos"))
 
     async def binlog_position(self) -> Gtid | None:
-        """Return the newest group that the server wrote itself since its binlog was made; None: none.
+        """Return the GTID of the newest group that the server wrote to its current binlog, or None.
 
-        It may count groups that wait and are not yet committed in the engine.
+        The group may still be waiting for its ACK, and not yet be committed in the storage engine.
 
         Raises:
             ForeignDomain: there are GTIDs of another domain.
@@ -206,12 +208,12 @@ class Database:
     async def set_position(self, position: Gtid | None) -> None:
         """Set `gtid_slave_pos`; the replica threads must be stopped.
 
-        Also needed where it stays the same: a server whose binlog is empty would otherwise count its own
-        groups from 1 again. A session inside `MASTER_GTID_WAIT` would hold it up for as long as it waits, for
-        ever where it set no limit, so such waits are ended first.
+        Setting it is needed even if the value stays the same, because a server with an empty binlog would
+        otherwise number its own groups from 1 again. A session inside `MASTER_GTID_WAIT` would block the
+        statement for as long as it waits, possibly forever, so such waits are interrupted first.
 
-        A backup that holds back commits is another matter: waiting for it with the server's variables locked
-        would stop it at its own next look at them, and both for ever: it is not waited for but tried again.
+        A backup that blocks commits is handled by retrying instead of waiting. Waiting would keep the
+        server's variables locked, and would deadlock with the backup when that next reads them.
         """
         for row in (await self.query("SHOW PROCESSLIST")).mappings():
             if (row["State"] or "").startswith(_WAITING_FOR_GTID):
@@ -231,17 +233,17 @@ class Database:
                     await trio.sleep(_LOCK_RETRY_SECONDS)
 
     async def binlog_end(self) -> BinlogPosition:
-        """Return where the server's own binlog ends."""
+        """Return the position at which the server's own binlog ends."""
         rows = (await self.query("SHOW MASTER STATUS")).mappings()
         if not rows:
             raise ConnectionLost("the server has no binlog: it was not started by this node")
         return BinlogPosition(file=rows[0]["File"] or "", offset=int(rows[0]["Position"] or 0))
 
     async def engine_position(self) -> BinlogPosition:
-        """Return the end of the last group in the own binlog that is committed in the engine too.
+        """Return the binlog position after the last group that the storage engine has committed.
 
-        `binlog_snapshot_*` is moved under the lock in which the engine commits (MariaDB sql/log.cc,
-        `trx_group_commit_leader`), after the wait for the ACK, so it never counts a waiting group.
+        `binlog_snapshot_*` is advanced under the lock in which the engine commits (MariaDB sql/log.cc,
+        `trx_group_commit_leader`), after the wait for the ACK, so it never includes a waiting group.
         """
         rows = (await self.query("SHOW GLOBAL STATUS LIKE 'binlog_snapshot_%'")).rows
         values = {(name or "").lower(): value or "" for name, value in rows}
@@ -251,7 +253,7 @@ class Database:
         )
 
     async def reset_binlog(self, number: int = 1) -> None:
-        """Delete the own binlog and begin the file of this number; no capture may be attached.
+        """Delete the server's binlog and begin the file with this number; no capture may be attached.
 
         `gtid_slave_pos` is set to itself afterwards.
         """
@@ -260,35 +262,35 @@ class Database:
         await self.set_position(position)
 
     async def purge_binlogs(self, before: BinlogPosition) -> None:
-        """Delete the own binlog files before the one that holds a position."""
+        """Purge the server's binlog files that precede the file of this position."""
         if before.file.startswith(BINLOG_PREFIX):
             await self.query(f"PURGE BINARY LOGS TO {literal(before.file)}")
 
     async def flush_engine_logs(self) -> None:
-        """Have every engine write its log to the file system; writes no GTID."""
+        """Make every storage engine write its log to the file system, without writing a GTID."""
         await self.query("FLUSH LOCAL ENGINE LOGS")
 
     # ------------------------------------------------------------------ primary
 
     async def set_server_id(self, server_id: int) -> None:
-        """Set the server id that the groups of *new* sessions carry; the node's own sessions are renewed."""
+        """Set the server id for the groups of *new* sessions, and drop the node's pooled connections."""
         await self.query(f"SET GLOBAL server_id={server_id}")
-        # A session keeps the id that it began with, and the marker row must carry the new one.
+        # A session keeps the id that it began with, and the heartbeat row must carry the new one.
         await self._drop_idle()
 
     async def enable_semi_sync(self) -> None:
-        """Have every commit wait for an ACK, without bound, also while no capture is connected."""
+        """Make every commit wait for an ACK without a timeout, even while no capture is connected."""
         await self.query("SET GLOBAL rpl_semi_sync_master_wait_point='AFTER_SYNC'")
         await self.query(f"SET GLOBAL rpl_semi_sync_master_timeout={UNBOUNDED_TIMEOUT_MS}")
         await self.query("SET GLOBAL rpl_semi_sync_master_wait_no_slave=1")
         await self.query("SET GLOBAL rpl_semi_sync_master_enabled=1")
 
     async def disable_semi_sync(self) -> None:
-        """Let commits pass; nothing may wait, since whatever does is committed by this."""
+        """Turn semi-sync off; no commit may be waiting, because this would commit it without an ACK."""
         await self.query("SET GLOBAL rpl_semi_sync_master_enabled=0")
 
     async def is_semi_sync_client(self, connection_id: int) -> bool:
-        """Whether a capture's connection is the one semi-synchronous client; others are ended.
+        """Return whether this connection is the only semi-sync client, and kill other binlog dumps.
 
         An earlier capture's thread counts as a client until it notices that its socket is gone.
         """
@@ -302,7 +304,7 @@ class Database:
         return clients == "1"
 
     async def write_marker(self, term: int, node: str) -> None:
-        """Commit the node's own row: waits for capture, quorum and ACK like any client's commit."""
+        """Commit the heartbeat row, which waits for capture, quorum and ACK like any client's commit."""
         async with self._connection() as connection:
             self.marker_connection_id = connection.connection_id
             await connection.query(
@@ -311,14 +313,14 @@ class Database:
             )
 
     async def marker_term(self) -> int:
-        """Return the term of the newest marker row that is committed here; 0: there was none."""
+        """Return the term in the newest heartbeat row committed on this server, or 0 if there is none."""
         return int(await self.value(f"SELECT term FROM {SCHEMA}.term WHERE id = 1") or 0)
 
     async def set_read_only(self, on: bool) -> None:
         """Turn read_only on or off.
 
         Raises:
-            ServerError: 1205 when it waited a second behind running statements: try again.
+            ServerError: error 1205 after waiting a second for running statements; the caller should retry.
         """
         connection = await self.connect()
         try:
@@ -340,7 +342,7 @@ class Database:
     async def native_password_hashes(self, user: str) -> list[str]:
         """Return the stored mysql_native_password hashes of all accounts of a user name.
 
-        An account without a password gives an empty text.
+        An account without a password yields an empty string.
         """
         rows = (
             await self.query(
@@ -351,9 +353,9 @@ class Database:
         return [row[0] or "" for row in rows]
 
     async def accounts(self, user: str) -> list[dict[str, str]]:
-        """Return the accounts that a client of this name may be logged in to: the name's, and anonymous ones.
+        """Return the accounts that a login with this user name could match, including anonymous ones.
 
-        Each with `user`, `host`, and `priv`, MariaDB's own JSON text of it.
+        Each account has the keys `user`, `host` and `priv`, which is MariaDB's own JSON for the account.
         """
         rows = (
             await self.query(
@@ -364,7 +366,7 @@ class Database:
         return [{"user": row[0] or "", "host": row[1] or "", "priv": row[2] or ""} for row in rows]
 
     async def tables(self, condition: str) -> list[tuple[str, str]]:
-        """Return schema and name of those that meet a condition on information_schema.tables."""
+        """Return the schema and name of each table that meets a condition on information_schema.tables."""
         rows = (
             await self.query(
                 f"SELECT table_schema, table_name FROM information_schema.tables WHERE {condition}"
@@ -373,13 +375,13 @@ class Database:
         return [(schema or "", name or "") for schema, name in rows]
 
     async def drop_leftover(self, schema: str, name: str) -> None:
-        """Drop a table or sequence that a crash may have left half made, without a trace in the binlog."""
+        """Drop a table or sequence that a crash may have left half created, without logging the DROP."""
         async with await self.connect() as connection:
             await connection.query("SET SESSION sql_log_bin=0, foreign_key_checks=0")
             await connection.query(f"DROP TABLE IF EXISTS {identifier(schema)}.{identifier(name)}")
 
     async def create_schema(self) -> None:
-        """Create the schema `wolfscale` without a trace in the binlog: for an adopted external server."""
+        """Create the schema `wolfscale` on an adopted external server, without writing to the binlog."""
         connection = await self.connect()
         try:
             await connection.query("SET SESSION sql_log_bin=0")
@@ -410,10 +412,10 @@ class Database:
             await connection.aclose()
 
     async def _drop_idle(self) -> None:
-        """Close the idle connections, and see that those in use are not kept."""
+        """Close the pooled connections, and keep those in use from returning to the pool."""
         self._generation += 1
         idle, self._idle = self._idle, []
         for connection in idle:
             with trio.CancelScope() as scope:
-                scope.cancel()  # so that nobody says good-bye to a server that is gone
+                scope.cancel()  # so that no COM_QUIT is sent to a server that is gone
                 await connection.aclose()

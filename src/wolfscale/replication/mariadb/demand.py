@@ -1,4 +1,4 @@
-"""Who follows a replica closely, and who need not: nobody waits for most of what it applies."""
+"""Work for a replica runs at once while a task waits for it, and in batches otherwise, which is usual."""
 
 import math
 from collections.abc import Callable
@@ -8,25 +8,30 @@ import trio
 from wolfscale.changes import Changes
 
 TURN_SECONDS = 0.1
-"""From one turn to the next while nobody waits: each costs this process and the server as much as applying a
-small transaction."""
+"""A batch runs this often while no task waits for the replica.
+
+Each batch costs this process and the server as much as applying a small transaction.
+"""
 MAX_TURN_SECONDS = 0.25
-"""Likewise while commits keep coming."""
+"""While commits keep coming and no task waits for the replica, batches may be up to this far apart."""
 FEW_ENTRIES, TURN_ENTRIES = 10, 300
-"""Of the log, in such a turn. With more, the status would show a busy replica as behind."""
+"""Batches of at least `FEW_ENTRIES` log entries are spaced out until they hold about `TURN_ENTRIES`.
+
+With larger batches, the status would show a busy replica as lagging.
+"""
 
 DEMAND_SECONDS = 1.0
-"""How long after somebody has waited the next one is expected."""
+"""After a task has waited for the replica, another one is expected for this long."""
 
 
 class Demand:
-    """Whether somebody wants something of a replica at once, or has lately."""
+    """A demand records whether a task needs a replica's progress at once, or did so recently."""
 
     def __init__(self, implied: "Demand | None" = None) -> None:
-        """Begin without any.
+        """Start without any demand.
 
         Args:
-            implied: renewed together with this one.
+            implied: another demand that is renewed together with this one.
         """
         self._implied = implied
         self._changes = Changes()
@@ -34,11 +39,11 @@ class Demand:
 
     @property
     def lasts(self) -> bool:
-        """Whether everything is wanted at once."""
+        """Return whether there is demand, so that the replica's work should not be batched."""
         return trio.current_time() < self._until
 
     def renew(self) -> None:
-        """Somebody wants it now."""
+        """Note that a task needs the replica's progress now."""
         if self._implied is not None:
             self._implied.renew()
         began = not self.lasts
@@ -47,16 +52,16 @@ class Demand:
             self._changes.notify()
 
     async def wait(self) -> None:
-        """Return while there is demand, or when it begins."""
+        """Wait until there is demand for the replica's progress."""
         await self._changes.wait_until(lambda: self.lasts)
 
 
 class Pace:
-    """Turns of some work for a replica: each at once while somebody waits for it, else one in a while.
+    """Work for a replica is timed here: it runs at once on demand, and otherwise in periodic batches.
 
     Args:
-        demand: knows whether somebody does.
-        commit_index: tells the log's.
+        demand: knows whether a task is waiting for the work.
+        commit_index: returns the log's commit index.
     """
 
     def __init__(self, demand: Demand, commit_index: Callable[[], int]) -> None:
@@ -66,7 +71,7 @@ class Pace:
         self._at = self._next_at = -math.inf
 
     async def turn(self) -> None:
-        """Wait until it is time for the next turn; what has gathered by then is done in one."""
+        """Wait until the next batch is due; the caller then handles everything that has accumulated."""
         if not self._demand.lasts and trio.current_time() < self._next_at:
             with trio.move_on_at(self._next_at):
                 await self._demand.wait()

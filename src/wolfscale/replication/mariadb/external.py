@@ -1,8 +1,9 @@
-"""A MariaDB server under its own service on the same machine: started, stopped and killed by commands.
+"""An external MariaDB server has its own service on this machine, and the node controls it by commands.
 
-The node must be the only one that starts it, since a server that boots by itself after a crash commits
-what nobody acknowledged. What changes at each start (the binlog's name above all) goes into a small file
-that the server's configuration includes. Until the node has taken it over (`adoption`) it is left alone.
+Only the node may start the server, since a server that boots by itself after a crash commits transactions
+that were never acknowledged. The settings that change at each start (above all the binlog's name) go into a
+small file that the server's configuration includes. The node leaves the server alone until it has taken it
+over (see `adoption`).
 """
 
 import itertools
@@ -62,19 +63,19 @@ log = logs.logger("wolfscale.replication.external")
 
 START_SECONDS = 600.0
 RESPONSE_SECONDS = 2.0
-"""How long a server may take to greet; one that waits for a PROXY header never does."""
+"""A server has this long to send its greeting; one that waits for a PROXY header never sends it."""
 ABSENT_SECONDS = 10.0
-"""How long after the start command no server may be seen before it counts as failed."""
+"""A start has failed if no server process is seen for this long after the start command."""
 GRACE_SECONDS = 1.0
-"""How long a server may not be found at its socket before it is looked for elsewhere."""
+"""The node looks for the server's socket elsewhere if the configured one does not work after this long."""
 RETRY_SECONDS = 1.0
 BOOT_FILE = "wolfscale-boot.cnf"
-"""In the data directory, where the server's user can read it whatever its service may see."""
+"""The boot file is in the data directory, where the server can read it however its service is sandboxed."""
 RECOVERY_LOG = "wolfscale-recovery.err"
 
 
 class ExternalServer:
-    """A server that has a service of its own: `Server` over commands."""
+    """An external server implements `Server` by running the commands of MariaDB's own service."""
 
     def __init__(
         self,
@@ -91,21 +92,21 @@ class ExternalServer:
         error_log: Path | None = None,
         follow_socket: bool = False,
     ) -> None:
-        """Prepare; nothing is touched.
+        """Store the external server's configuration without touching the server.
 
         Args:
             data_directory: the server's data directory.
-            socket_path: its unix socket.
-            account: the node's account on it; the owner of the server creates it.
-            commands: how it is started, stopped and killed.
-            durability: what MariaDB shall write through at each commit.
-            snapshot_isolation: what `innodb_snapshot_isolation` shall be; None: nobody has chosen.
-            program: its mariadbd; looked for unless given.
-            options: what its service gives it, above all `--defaults-file` where its files are not at the
-                usual places.
-            port: the TCP port by which the configuration knows it; None: it was not said.
-            error_log: its error log; None: the unit's journal.
-            follow_socket: go by where the server is found to listen, should that be elsewhere.
+            socket_path: the server's unix socket.
+            account: the node's account on the server, which the server's owner creates.
+            commands: the commands that start, stop and kill the server.
+            durability: the logs that MariaDB syncs at each commit.
+            snapshot_isolation: the value for `innodb_snapshot_isolation`; None if it is not configured.
+            program: the server's mariadbd; searched for unless given.
+            options: the options that the service passes to the server, above all `--defaults-file` if its
+                files are not in the usual places.
+            port: the TCP port by which the configuration identifies the server; None if none is configured.
+            error_log: the server's error log; None for the unit's journal.
+            follow_socket: whether to use the socket at which the server actually listens, if that differs.
 
         Raises:
             ServerUnsupported: mariadbd is not found.
@@ -127,11 +128,11 @@ class ExternalServer:
 
     @property
     def owner(self) -> Owner | None:
-        """The account that owns the data; None when it is the node's own or the node is not root."""
+        """Return the system account that owns the data, or None if no change of user is needed."""
         return data_owner(self.data_directory)
 
     def data_exists(self) -> bool:
-        """Whether the data directory holds a server's data."""
+        """Return whether the data directory holds a server's data."""
         return (self.data_directory / "ibdata1").exists()
 
     async def start(self, boot: Boot) -> None:
@@ -140,9 +141,9 @@ class ExternalServer:
         The node's account gets the configured password if that has changed.
 
         Raises:
-            ServerStartFailed: the command failed, the server does not answer or refuses the account.
-            SettingsRefused: its configuration, or its unit's, lacks lines; it was stopped again.
-            ServerUnsupported: it is no MariaDB, or too old.
+            ServerStartFailed: the command failed, or the server does not respond or refuses the account.
+            SettingsRefused: the server's or its unit's configuration lacks lines; it was stopped again.
+            ServerUnsupported: the server is not MariaDB, or is too old.
         """
         if self.commands.unit is not None:
             await check_unit(self.commands.unit)
@@ -171,10 +172,10 @@ class ExternalServer:
         log.info("external MariaDB started", pid=self.process_id)
 
     async def start_service(self) -> Connection:
-        """Start the service with its present files, and return a connection once it lets the node in.
+        """Start the service with its current option files, and return a connection once login succeeds.
 
         Raises:
-            ServerStartFailed: the command failed, the server does not answer or refuses the account.
+            ServerStartFailed: the command failed, or the server does not respond or refuses the account.
         """
         tail = LogTail(self.error_log) if self.error_log else None
         newest = tail.last_line if tail else partial(journal, self.commands.unit or "", 1)
@@ -196,7 +197,7 @@ class ExternalServer:
         return connection
 
     async def start_once(self, boot: Boot, argument: str, *, keep_log: bool) -> str:
-        """Start the server's program, with its own configuration, by itself; see `Server.start_once`."""
+        """Run the server's program directly with its own option files; see `Server.start_once`."""
         recovery_log = self.data_directory / RECOVERY_LOG
         owner = self.owner
         arguments = [
@@ -212,7 +213,7 @@ class ExternalServer:
         return await run_once(arguments, owner=owner, log=recovery_log, keep_log=keep_log, waits=self.waits)
 
     async def stop(self) -> bool:
-        """Stop the service; a server that stays is killed."""
+        """Stop the service, and kill the server if it keeps running."""
         running = await trio.to_thread.run_sync(servers_on, self.data_directory)
         try:
             await run_command(self.commands.stop, self.waits)
@@ -229,12 +230,12 @@ class ExternalServer:
         return bool(running) and not left
 
     async def kill(self) -> None:
-        """Kill the service, and any other server on the data directory. Not cancelled.
+        """Kill the service and any other server on the data directory, shielded from cancellation.
 
-        A server that is not taken over yet is left alone.
+        A server that the node has not taken over yet is left alone.
 
         Raises:
-            DataDirectoryUnusable: a server runs there that cannot be killed.
+            DataDirectoryUnusable: a server on the data directory cannot be killed.
         """
         if self._is_somebody_elses:
             await trio.lowlevel.checkpoint()
@@ -267,7 +268,7 @@ class ExternalServer:
             os.close(descriptor)
 
     async def obstacles(self, *, adopts: bool) -> list[Obstacle]:
-        """Return what keeps the server from being taken over; see `mariadb.adoption`."""
+        """Return the problems that keep the node from taking the server over; see `mariadb.adoption`."""
         candidate = Candidate(
             data_directory=self.data_directory,
             socket_path=self.socket_path,
@@ -281,7 +282,7 @@ class ExternalServer:
         return await obstacles(candidate, adopts=adopts)
 
     async def take_over(self, *, adopts: bool) -> None:
-        """Wait until nothing stands in the way, then stop the server; see `Server.take_over`."""
+        """Wait until no obstacle to the takeover remains, then stop the server; see `Server.take_over`."""
         self._is_somebody_elses = True
         with self.waits.on() as wait:
             while found := await self.obstacles(adopts=adopts):
@@ -293,17 +294,18 @@ class ExternalServer:
         self._is_somebody_elses = False
         if await trio.to_thread.run_sync(servers_on, self.data_directory):
             log.info("taking the MariaDB server over", data_directory=self.data_directory)
-            # Killed, it could lose rows of tables that are not InnoDB's.
+            # If it were killed, the server could lose rows of non-InnoDB tables.
             await self.stop()
 
     async def create_data(self, *, restored: bool = False) -> None:
-        """Adopt the server's present data as the cluster's first: forget its replication, add the schema.
+        """Bootstrap the cluster from the server's data: reset its replication state and add the schema.
 
-        Its settings become the cluster's, unless the data was restored, and brought the old cluster's along.
+        The server's settings become the cluster's, unless the data was restored from a backup and so includes
+        the old cluster's settings.
 
         Raises:
-            DataDirectoryUnusable: it has no data.
-            ServerStartFailed, SettingsRefused, ServerUnsupported: as `start`.
+            DataDirectoryUnusable: the server has no data.
+            ServerStartFailed, SettingsRefused, ServerUnsupported: as for `start`.
         """
         if not self.data_exists():
             raise DataDirectoryUnusable(
@@ -311,13 +313,13 @@ class ExternalServer:
                 f"account '{self.account.user}'@'localhost' with all privileges"
             )
         await self.take_over(adopts=True)
-        # One that was a replica may not start when its relay logs get another name.
+        # A former replica may fail to start when its relay logs get another name.
         await trio.to_thread.run_sync(delete_files, self.data_directory, REPLICATION_FILES)
         await self.start(Boot())
         async with await open_connection(self.socket_path, self.account) as connection:
             for statement in ("RESET MASTER", "SET GLOBAL gtid_slave_pos=''"):
                 await connection.query(statement)
-            # Whatever the server's owner has sessions begin with.
+            # Override any session defaults that the server's owner has configured.
             await connection.query("SET SESSION sql_log_bin=0, autocommit=1, completion_type=0, sql_mode=''")
             for statement in (*schema_statements(), *([] if restored else [KEEP_SETTINGS])):
                 await connection.query(statement)
@@ -329,7 +331,7 @@ class ExternalServer:
         for header in itertools.cycle((PROXY_HEADER, b"")):
             why = "it does not greet"
             try:
-                # Whether the server knows the PROXY protocol is only told by how it answers.
+                # Only the server's response shows whether it expects the PROXY protocol.
                 with trio.move_on_after(RESPONSE_SECONDS):
                     return await open_connection(self.socket_path, self.account, proxy_header=header)
             except ConnectionLost as error:
@@ -355,7 +357,7 @@ class ExternalServer:
     async def _start_failed(
         self, what: str, tail: LogTail | None
     ) -> ServerStartFailed | ServerFilesRefused | ServerCommandFailed:
-        """The error for a server that did not start, with what it said itself."""
+        """Return the error for a server that did not start, with an excerpt of its error log."""
         try:
             await trio.to_thread.run_sync(partial(read_server_files, self.program, self.options))
         except ServerFilesRefused as error:
@@ -371,7 +373,7 @@ class ExternalServer:
         return start_failure(f"{what}; its error log ({where}) says:", text)
 
     def _check_socket(self) -> None:
-        """See whether the server listens where it is looked for."""
+        """Check that the server listens at the expected socket; follow it or raise an error otherwise."""
         found = socket_elsewhere(self.data_directory, self.socket_path)
         if found is None:
             return

@@ -1,4 +1,4 @@
-"""Makes whole file systems durable, and replaces directories as safely as a file system can."""
+"""These helpers sync and probe file systems, explain their errors, and chown or remove directory trees."""
 
 import contextlib
 import ctypes
@@ -21,11 +21,11 @@ _ADVICE = {
 
 
 def describe_fault(error: OSError, directory: Path) -> str:
-    """Say what a file operation met, where, and what to do about it.
+    """Return a message that names a file operation's error, its path, and the remedy.
 
     Args:
-        error: what was raised; it may not know of any file.
-        directory: what the operation was about in that case.
+        error: the exception, which may lack a file name.
+        directory: the path to name if the exception has no file name.
     """
     text = str(error) if error.filename else f"{directory}: {error}"
     advice = _ADVICE.get(error.errno or 0)
@@ -33,10 +33,10 @@ def describe_fault(error: OSError, directory: Path) -> str:
 
 
 def sync_file_system_now(path: Path) -> None:
-    """Write everything that the file system under a path still holds in memory to its disk. Blocks.
+    """Sync the whole file system that contains a path to its disk (syncfs). Blocks.
 
     Raises:
-        OSError: it failed; since Linux 5.8 also when an earlier write in the background did.
+        OSError: the sync failed or, since Linux 5.8, an earlier background write did.
     """
     descriptor = os.open(path, os.O_RDONLY)
     try:
@@ -48,19 +48,19 @@ def sync_file_system_now(path: Path) -> None:
 
 
 async def sync_file_system(path: Path) -> None:
-    """Do the same in a thread; cancelling waits for it.
+    """Sync the file system that contains a path, in a thread; cancellation waits for the sync.
 
     Raises:
-        OSError: it failed.
+        OSError: the sync failed.
     """
     await trio.to_thread.run_sync(sync_file_system_now, path)
 
 
 async def write_unnamed_file(directory: Path) -> None:
-    """Have the file system of a directory take a few bytes, which leave no trace.
+    """Probe a directory's file system by writing a few bytes to an unnamed temporary file.
 
-    Returns only when it has, or has refused: a full one answers, one whose disk stalls does not. Cancelled,
-    the thread that waits for it is left behind.
+    The call returns only when the write has succeeded or failed: a full file system responds, but one with a
+    stalled disk does not. On cancellation the waiting thread is abandoned.
     """
 
     def write() -> None:
@@ -75,7 +75,7 @@ async def write_unnamed_file(directory: Path) -> None:
 
 
 def give_tree(path: Path, uid: int, gid: int) -> None:
-    """Make a directory and everything in it belong to an account."""
+    """Change the owner of a directory and of everything in it."""
     os.chown(path, uid, gid)
     for directory, names, files in os.walk(path):
         for name in (*names, *files):
@@ -83,7 +83,7 @@ def give_tree(path: Path, uid: int, gid: int) -> None:
 
 
 def remove_entry(path: Path) -> None:
-    """Remove a file or a directory with all it holds."""
+    """Remove a file, or a directory with all its contents."""
     if path.is_dir() and not path.is_symlink():
         shutil.rmtree(path)
     else:

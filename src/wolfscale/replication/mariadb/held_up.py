@@ -1,4 +1,4 @@
-"""Which session's lock keeps a server from going on, and since when, for whoever shows it."""
+"""The node records which session's lock blocks its server and since when, so that the status can show it."""
 
 from collections.abc import Sequence
 
@@ -12,18 +12,18 @@ log = logs.logger("wolfscale.replication.held_up")
 
 
 class HeldUp:
-    """What the last look at a server's locks has shown. Any task may use it."""
+    """The node keeps the result of its last check for a lock that blocks the server; any task may use it."""
 
     def __init__(self) -> None:
         self._since: float | None = None
         self._holder: LockHolder | None = None
 
     def begin(self, holders: Sequence[LockHolder], *, waited_seconds: float) -> None:
-        """A session is in the way, still or anew.
+        """Note that a session's lock blocks the server, or still does.
 
         Args:
-            holders: who it may be; empty when the server cannot tell.
-            waited_seconds: for how long that was so when it was found first.
+            holders: the sessions that may hold the lock; empty when the server cannot identify them.
+            waited_seconds: the time for which the server had been blocked when this was first detected.
         """
         holder = holders[0] if holders else None
         if self._since is not None and holder == self._holder:
@@ -41,7 +41,7 @@ class HeldUp:
         )
 
     def end(self) -> None:
-        """Nobody is in the way any more; harmless when nobody was."""
+        """Note that no session blocks the server any more; this does nothing if none did."""
         notice = self.notice()
         self._since = self._holder = None
         if notice is not None:
@@ -49,11 +49,11 @@ class HeldUp:
 
     @property
     def lasts(self) -> bool:
-        """Whether somebody is in the way."""
+        """Return whether a session's lock blocks the server."""
         return self._since is not None
 
     def notice(self) -> LockNotice | None:
-        """What peers are told; None while nobody is in the way."""
+        """Return the blocking session as it is reported to peers, or None if there is none."""
         if self._since is None:
             return None
         seconds = round(trio.current_time() - self._since, 3)

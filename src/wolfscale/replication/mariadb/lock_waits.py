@@ -1,11 +1,11 @@
-"""Whose lock a session of a server waits for.
+"""These queries find the sessions that hold the lock for which another session is waiting.
 
-A server whose writers wait for a lock is no dead one: a backup holds FLUSH TABLES WITH READ LOCK or a BACKUP
-STAGE, or asks for it behind a statement that runs long; somebody has locked a table, or changes thousands of
-accounts at once. All of that ends with a session.
+A server whose writers wait for a lock is not dead. A backup may hold FLUSH TABLES WITH READ LOCK or a BACKUP
+STAGE, or request one behind a long statement; a client may have locked a table, or be changing thousands of
+accounts at once. Each of these waits ends with the session that causes it.
 
-The process list tells what a session waits for. Who has it stands in METADATA_LOCK_INFO, a plugin that
-servers of ours are started with; one without it gives no names.
+The process list shows what a session waits for. The holder is in METADATA_LOCK_INFO, a plugin with which the
+node starts its servers; a server without the plugin cannot name the holder.
 """
 
 import re
@@ -17,33 +17,38 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 
 _WAITS_FOR_SESSION = re.compile(r"Waiting for .*(lock|table flush)$")
-"""States of a session that waits for another one's lock (MariaDB sql/mysqld.cc). One that waits for its ACK,
-for the commit before it or for the disk says something else."""
+"""These process list states mean that a session waits for another session's lock (MariaDB sql/mysqld.cc).
+
+A session that waits for its ACK, for the preceding commit or for the disk shows a different state.
+"""
 _STRONG = re.compile(r"MDL_(BACKUP_(FTWRL|START|FLUSH|WAIT|BLOCK)|SHARED_(READ_ONLY|NO_)|EXCLUSIVE)")
-"""Modes that others' reads or writes wait for; the rest are those of ordinary statements (sql/mdl.h)."""
+"""These lock modes block other sessions' reads or writes; ordinary statements use the rest (sql/mdl.h)."""
 _BACKUP = "l.lock_type = 'Backup lock'"
 _ACCOUNTS = (
     "l.lock_mode = 'MDL_SHARED_WRITE' AND l.table_schema = 'mysql' AND l.table_name IN "
     "('global_priv', 'db', 'tables_priv', 'columns_priv', 'procs_priv', 'proxies_priv', 'roles_mapping')"
 )
-"""Has who changes accounts. Until all of them are changed nobody's privileges can be looked up, which no
-state tells (`LOCK_grant` in sql/sql_acl.cc): with thousands of accounts that takes seconds."""
+"""The condition matches the locks of a session that is changing accounts.
+
+Until all the accounts are changed, no privileges can be looked up, and no process list state shows that wait
+(`LOCK_grant` in sql/sql_acl.cc). With thousands of accounts it takes seconds.
+"""
 _NO_WORKER = "p.command <> 'Slave_worker'"
-"""The worker threads of parallel replication wait for each other all the time, and see to that themselves."""
+"""The condition excludes parallel worker threads, which constantly wait for each other and resolve that."""
 _UNKNOWN_TABLE = Errno.UNKNOWN_TABLE
-"""The plugin is not loaded."""
+"""A query of METADATA_LOCK_INFO fails with this error when the plugin is not loaded."""
 
 Query = Callable[[str], Awaitable[Result]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LockHolder:
-    """A session that keeps others waiting.
+    """A lock holder is a session that keeps other sessions waiting.
 
     Attributes:
-        connection_id: its id on its server.
-        user: its account's name.
-        host: where its client is.
+        connection_id: the session's id on its server.
+        user: the session's user name.
+        host: the host of the session's client.
     """
 
     connection_id: int
@@ -54,18 +59,18 @@ class LockHolder:
 async def lock_holders(
     query: Query, connection_id: int, *, table: tuple[str, str] | None = None
 ) -> list[LockHolder] | None:
-    """Return whose locks a session may be waiting for; None when it waits for no session.
+    """Return the sessions whose locks a session may be waiting for, or None if it waits for no lock.
 
     Args:
         query: runs a statement on the server.
-        connection_id: the session that waits.
-        table: schema and name of the only table that it uses; None: any could be meant.
+        connection_id: the id of the waiting session.
+        table: the schema and name of the only table that the session uses; None if it may use any.
 
     Returns:
-        Those who are in the way, and wait for no lock themselves; empty when the server cannot tell.
+        The blocking sessions that wait for no lock themselves; empty when the server cannot identify them.
 
     Raises:
-        ServerError, ConnectionLost: the server did not answer.
+        ServerError, ConnectionLost: the query failed.
     """
     state = (
         await query(f"SELECT state FROM information_schema.processlist WHERE id = {connection_id}")
@@ -82,25 +87,25 @@ async def lock_holders(
 
 
 async def used_tables(query: Query, connection_id: int) -> list[tuple[str, str]]:
-    """Return schema and name of the tables in a session's transaction; none when the server cannot tell.
+    """Return the schema and name of each table in a session's transaction; none without the lock plugin.
 
     Raises:
-        ServerError, ConnectionLost: the server did not answer.
+        ServerError, ConnectionLost: the query failed.
     """
     condition = f"l.lock_type = 'Table metadata lock' AND l.thread_id = {connection_id}"
     return [(row[5] or "", row[6] or "") for row in await _held(query, condition)]
 
 
 def waits_for_session(state: str | None) -> bool:
-    """Whether a session's state in the process list means that it waits for another one's lock."""
+    """Return whether a process list state means that the session waits for another session's lock."""
     return _WAITS_FOR_SESSION.match(state or "") is not None
 
 
 async def are_named_locks_held(query: Query) -> bool:
-    """Whether any session holds a lock of GET_LOCK; false when the server cannot tell.
+    """Return whether any session holds a GET_LOCK lock; False if the server lacks the lock plugin.
 
     Raises:
-        ServerError, ConnectionLost: the server did not answer.
+        ServerError, ConnectionLost: the query failed.
     """
     return bool(await _held(query, "l.lock_type = 'User lock'"))
 
@@ -108,13 +113,13 @@ async def are_named_locks_held(query: Query) -> bool:
 async def _holders(query: Query, condition: str) -> list[LockHolder]:
     held = await _held(query, f"{condition} AND {_NO_WORKER}")
     rows = [row for row in held if not waits_for_session(row[3])]
-    # Nobody has a strong lock while somebody waits for it, behind statements that run.
+    # No session holds a strong lock while one is still waiting for it behind running statements.
     strong = [row for row in rows if _STRONG.match(row[4] or "")]
     return list(dict.fromkeys(_holder(row) for row in strong or rows))
 
 
 async def _held(query: Query, condition: str) -> Sequence[Sequence[str | None]]:
-    """Return the session of each lock, with its state, the lock's mode and table; none without the plugin."""
+    """Return the session, state, mode and table of each matching metadata lock; none without the plugin."""
     try:
         result = await query(
             "SELECT p.id, p.user, p.host, p.state, l.lock_mode, l.table_schema, l.table_name "
@@ -129,7 +134,7 @@ async def _held(query: Query, condition: str) -> Sequence[Sequence[str | None]]:
 
 
 async def _row_lock_holders(query: Query, connection_id: int) -> list[LockHolder]:
-    """Return the sessions with a transaction that has locked a row which this session waits for."""
+    """Return the sessions whose transactions hold a row lock for which this session waits."""
     result = await query(
         "SELECT p.id, p.user, p.host FROM information_schema.innodb_lock_waits "
         "JOIN information_schema.innodb_trx waiting ON waiting.trx_id = requesting_trx_id "

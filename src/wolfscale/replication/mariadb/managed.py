@@ -1,4 +1,4 @@
-"""The MariaDB server that the node runs itself: found, created, started, watched and killed here."""
+"""A managed MariaDB server is a child process that the node itself creates, starts, watches and kills."""
 
 import hashlib
 import os
@@ -56,9 +56,9 @@ from wolfscale.replication.server_errors import (
 log = logs.logger("wolfscale.replication.managed")
 
 START_SECONDS = 600.0
-"""Crash recovery of a large data directory takes minutes; a start that ends early is noticed at once."""
+"""A server has this long to start, as crash recovery can take minutes; an early exit is noticed at once."""
 STOP_SECONDS = 300.0
-"""InnoDB writes its buffer pool out; then the server is killed, which loses nothing, only time."""
+"""InnoDB has this long to flush its buffer pool at shutdown; the kill that follows loses no data."""
 
 _PLACES = ("/usr/sbin", "/usr/local/sbin", "/usr/bin", "/usr/local/bin", "/usr/libexec")
 _PACKAGES = {
@@ -68,14 +68,14 @@ _PACKAGES = {
 }
 _ACCOUNT_NAME = "mysql"
 _OF_DATA = re.compile(r"--(loose-)?(innodb|lower.case.table.names|plugin.dir|.*key.management)")
-"""Options without which a server cannot open the data, such as the plugin with the keys of its tables."""
+"""A server needs the options that match this pattern to open the data, such as a key management plugin's."""
 
 
 def find_program(name: str, beside: Path | None = None) -> Path:
-    """Return the path of a MariaDB program: beside another one, in `PATH`, or where systems put them.
+    """Find a MariaDB program beside another one, in `PATH`, or in the usual system directories.
 
     Raises:
-        ServerUnsupported: it is not installed.
+        ServerUnsupported: the program is not installed.
     """
     directories = [str(beside.parent), str(beside.parent.parent / "bin")] if beside else []
     path = os.pathsep.join([*directories, os.environ.get("PATH", os.defpath), *_PLACES])
@@ -90,7 +90,7 @@ def find_program(name: str, beside: Path | None = None) -> Path:
 
 
 class ManagedServer:
-    """A server of the node's own: `Server` over a child process.
+    """A managed server implements `Server` by running mariadbd as a child process of the node.
 
     The node's directory holds `mysql/` (the data), `server/` (error log, pid file and, where the path is
     short enough, the socket). As root, the server runs as the user `mysql`, which owns both.
@@ -106,16 +106,16 @@ class ManagedServer:
         tls_pem: bytes | None = None,
         owner: Owner | None = None,
     ) -> None:
-        """Prepare the server; nothing is touched.
+        """Store the managed server's configuration without touching any file.
 
         Args:
-            directory: the node's data directory; must exist when the server is first used.
+            directory: the node's data directory, which must exist when the server is first used.
             account: the node's account on the server.
-            options: what the configuration says.
-            program: mariadbd; looked for unless given.
-            tls_pem: a private key and its certificate, with which the server offers TLS: accounts with
-                REQUIRE SSL need that. It is memory, and stands on no disk.
-            owner: the account that it runs as when the node is root; None: `mysql`.
+            options: the configured server options.
+            program: mariadbd; searched for unless given.
+            tls_pem: a private key and its certificate, with which the server offers TLS, as accounts with
+                REQUIRE SSL need. They stay in memory and are never written to disk.
+            owner: the system account that runs the server when the node is root; None for `mysql`.
 
         Raises:
             ServerUnsupported: there is no mariadbd, or the node is root and the user `mysql` is missing.
@@ -145,23 +145,23 @@ class ManagedServer:
 
     @property
     def process_id(self) -> int:
-        """The server's process id; 0 when it does not run."""
+        """Return the server's process id, or 0 when it is not running."""
         return self._child.pid if self._child and self._child.exit_code is None else 0
 
     def data_exists(self) -> bool:
-        """Whether the data directory holds a server's data."""
+        """Return whether the data directory holds a server's data."""
         return (self.data_directory / "ibdata1").exists()
 
     async def start(self, boot: Boot) -> None:
-        """Start the server and wait until it lets the node's account in; see `Server.start`.
+        """Start the server and wait until the node's account can log in; see `Server.start`.
 
-        Its password is made the present one where it has changed since the data was made, with the
-        configuration or with the cluster's secret.
+        The account's password is reset if it has changed, with the configuration or with the cluster's
+        secret, since the data was created.
 
         Raises:
-            ServerStartFailed: it ended early, refused the account or took too long.
-            ServerUnsupported: the program is no MariaDB of a known series.
-            DataDirectoryUnusable: the directories cannot be made or reached.
+            ServerStartFailed: the server exited early, refused the account or took too long.
+            ServerUnsupported: the program is not MariaDB of a supported series.
+            DataDirectoryUnusable: the directories cannot be created or reached.
         """
         await self._prepare()
         await start_with_present_password(
@@ -186,10 +186,10 @@ class ManagedServer:
         log.info("MariaDB started", pid=child.pid, version=self.version)
 
     async def start_once(self, boot: Boot, argument: str, *, keep_log: bool) -> str:
-        """Start with an argument that makes the server end by itself; see `Server.start_once`.
+        """Run the server with an argument that makes it exit by itself; see `Server.start_once`.
 
         Raises:
-            ServerStartFailed: it did not end in time.
+            ServerStartFailed: the server did not exit in time.
         """
         await self._prepare()
         return await run_once(
@@ -201,7 +201,7 @@ class ManagedServer:
         )
 
     async def stop(self) -> bool:
-        """Stop in good order; never a primary with waiting commits, since SIGTERM lets them through."""
+        """Shut the server down cleanly; no commit may be waiting for an ACK, as SIGTERM would commit it."""
         child = self._child
         if child is None or child.exit_code is not None:
             await self.kill()
@@ -217,10 +217,10 @@ class ManagedServer:
         return orderly
 
     async def kill(self) -> None:
-        """Kill the server and any that an earlier run of the node left on the same data. Not cancelled.
+        """Kill the server and any that an earlier run left on its data, shielded from cancellation.
 
         Raises:
-            DataDirectoryUnusable: a server of another user runs there, or one that does not die.
+            DataDirectoryUnusable: a server on the data directory is another user's, or does not exit.
         """
         with trio.CancelScope(shield=True):
             if self._child is not None:
@@ -245,16 +245,17 @@ class ManagedServer:
         await self._child.wait()
 
     async def take_over(self, *, adopts: bool) -> None:
-        """Nothing to do: it never was anybody else's."""
+        """Do nothing, because a managed server always belongs to the node."""
         await trio.lowlevel.checkpoint()
 
     async def create_data(self, *, restored: bool = False) -> None:
-        """Make a data directory with the node's account and schema; see `Server.create_data`.
+        """Create a data directory with the node's account and schema; see `Server.create_data`.
 
-        A fresh one is made as a whole or not at all. Cancelling leaves leftovers that the next call removes.
+        A new directory is created completely or not at all. The next call removes the leftovers of a
+        cancelled one.
 
         Raises:
-            DataDirectoryUnusable: it cannot be made.
+            DataDirectoryUnusable: the directory cannot be created.
             ServerUnsupported: mariadb-install-db is missing.
         """
         await self._prepare()
@@ -275,11 +276,11 @@ class ManagedServer:
         log.info("created MariaDB's data directory", path=self.data_directory)
 
     async def edit_data(self, directory: Path, statements: Sequence[str]) -> None:
-        """Run statements on data that no server runs on; they leave no trace in a binlog.
+        """Run statements in bootstrap mode on a data directory that no server uses, without a binlog.
 
         Args:
-            directory: the data, beside the server's own or that itself.
-            statements: each on a line of its own, ended by a semicolon.
+            directory: the server's own data directory, or one beside it.
+            statements: the statements, each a single line that ends with a semicolon.
 
         Raises:
             DataDirectoryUnusable: the server does not start on the data, or refuses a statement.
@@ -294,7 +295,7 @@ class ManagedServer:
         )
 
     def options_of_data(self) -> list[str]:
-        """What any server needs to open the data, and nothing else."""
+        """Return only the options that any server needs to open this data."""
         return [f"--tmpdir={self.temporary_directory}", *self._given_options_of_data()]
 
     def _given_options_of_data(self) -> list[str]:
@@ -303,14 +304,15 @@ class ManagedServer:
     def _spawn(self, arguments: list[str]) -> Child:
         descriptors = []
         try:
-            # What it says before it opens its error log belongs there, too: often why it does not start.
+            # Output from before the server opens its error log belongs there too: it often says why the start
+            # failed.
             early = os.open(self.error_log, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o640)
             descriptors.append(early)
             if self.owner:
                 os.fchown(early, self.owner.uid, self.owner.gid)
             tls = []
             if self._tls_pem is not None:
-                # The server has it open for as long as it runs, so that FLUSH SSL can read it again.
+                # The server keeps the file open while it runs, so that FLUSH SSL can read it again.
                 descriptors.append(os.memfd_create("mariadb-tls"))
                 os.write(descriptors[-1], self._tls_pem)
                 path = f"/proc/self/fd/{descriptors[-1]}"

@@ -1,7 +1,7 @@
-"""Statements that give an account the hash of a password, on servers that check passwords by rules.
+"""The node sets password hashes even on servers that use a password validation plugin.
 
-MariaDB refuses a hash where a plugin such as simple_password_check is loaded, which could not check it. Clear
-text would stand in the binary log.
+MariaDB refuses a hash when a plugin such as simple_password_check is loaded, because the plugin cannot check
+it. A cleartext password is no alternative, since it would appear in the binary log.
 """
 
 from wolfscale.mysql.client import Connection
@@ -9,20 +9,20 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 
 _REFUSED = frozenset({Errno.OPTION_PREVENTS_STATEMENT, Errno.CANNOT_USER})
-"""Of these ALTER USER tells the second, whatever its reason was."""
+"""A refused hash gives one of these errors; ALTER USER reports the second, whatever the cause."""
 
 
 async def query_unchecked(connection: Connection, statement: str) -> None:
-    """Run a statement that may give an account the hash of a password.
+    """Run a statement that may set a password hash, and retry it without password validation if refused.
 
-    Raises: as `Connection.query`.
+    Raises: the same errors as `Connection.query`.
     """
     try:
         await connection.query(statement)
     except ServerError as error:
         if error.errno not in _REFUSED:
             raise
-        # As one text, so that the rule holds again whatever becomes of this connection.
+        # One compound statement restores the validation whatever happens to this connection.
         await connection.query(
             "BEGIN NOT ATOMIC "
             "DECLARE EXIT HANDLER FOR SQLEXCEPTION "

@@ -1,4 +1,4 @@
-"""A MariaDB server as a process: what managed and external servers have in common."""
+"""Managed and external MariaDB servers share this interface, and these helpers for logins and error logs."""
 
 import os
 import re
@@ -22,12 +22,14 @@ MAX_SOCKET_PATH = 107
 """`sun_path` of a unix socket address holds 108 bytes with its final NUL (unix(7))."""
 
 PROXY_HEADER = b"PROXY UNKNOWN\r\n"
-"""From a network of proxy_protocol_networks a server waits for a header before it greets; from others it
-closes the connection when it gets one."""
+"""A server waits for this header before it greets a client from proxy_protocol_networks.
+
+It closes a connection from any other network that sends the header.
+"""
 
 POLL_SECONDS = 0.01
 ONCE_SECONDS = 600.0
-"""A recovery of InnoDB takes as long as its log needs; this is for a server that hangs."""
+"""A one-off recovery run counts as hung after this long; normally InnoDB takes as long as its log needs."""
 ACCESS_DENIED = frozenset(
     {Errno.DBACCESS_DENIED_ERROR, Errno.ACCESS_DENIED_ERROR, Errno.ACCESS_DENIED_NO_PASSWORD_ERROR}
 )
@@ -36,11 +38,11 @@ _LOG_EXCERPT_LINES = 12
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Account:
-    """The node's own account on the server; the same on every node since data is cloned.
+    """The node has its own account on the server, which is the same on every node because data is cloned.
 
     Attributes:
-        user: its name, at localhost.
-        password: its password; never shown.
+        user: the account's user name, at localhost.
+        password: the account's password, which is never shown.
     """
 
     user: str = "wolfscale"
@@ -48,101 +50,105 @@ class Account:
 
 
 class Server(Protocol):
-    """One MariaDB server on this machine. One task owns it; `wait_exit` may be awaited by others."""
+    """The node controls a local MariaDB process through this interface.
+
+    One task owns the server; other tasks may await `wait_exit`.
+    """
 
     @property
     def waits(self) -> Waits:
-        """What it, and whoever uses it, is waiting for."""
+        """Return the registry of what the server and its users are waiting for."""
 
     @property
     def data_directory(self) -> Path:
-        """The server's data directory."""
+        """Return the server's data directory."""
 
     @property
     def socket_path(self) -> str:
-        """Its unix socket."""
+        """Return the path of the server's unix socket."""
 
     @property
     def owner(self) -> Owner | None:
-        """The account that must own the data; None: the node's own."""
+        """Return the system account that must own the data, or None for the node's own."""
 
     @property
     def account(self) -> Account:
-        """The node's account on it."""
+        """Return the node's account on the server."""
 
     @property
     def program(self) -> Path:
-        """Its mariadbd; the programs that belong to it are beside it."""
+        """Return the path of the server's mariadbd; the matching tools are beside it."""
 
     @property
     def process_id(self) -> int:
-        """Its process id; 0 when it does not run or is not known."""
+        """Return the server's process id, or 0 when it is not running or the id is unknown."""
 
     async def start(self, boot: Boot) -> None:
-        """Start the server and wait until it lets the node's account in.
+        """Start the server and wait until the node's account can log in.
 
-        When cancelled or failed, the server does not run.
+        If the start fails or is cancelled, no server is left running.
 
         Raises:
-            ServerStartFailed: it ended, or refused the account; carries its error log.
+            ServerStartFailed: the server exited or refused the account; the error carries its error log.
         """
 
     async def start_once(self, boot: Boot, argument: str, *, keep_log: bool) -> str:
-        """Start the server's program with an argument that makes it end by itself; return its error log.
+        """Run the server's program with an argument that makes it exit by itself; return its error log.
 
         Args:
-            boot: as for `start`.
-            argument: the argument.
-            keep_log: return what earlier calls logged, too, so that a recovery that was killed finds it.
+            boot: the boot settings, as for `start`.
+            argument: the command-line argument that makes the server exit.
+            keep_log: whether to include the output of earlier calls, which an interrupted recovery needs.
 
         Raises:
             ServerStartFailed: the program could not be started or did not end in time.
         """
 
     async def stop(self) -> bool:
-        """Stop the server in good order; False when it had to be killed or was already dead."""
+        """Shut the server down cleanly; return False if it had to be killed or was already dead."""
 
     async def kill(self) -> None:
-        """Make sure, by SIGKILL, that no server runs on the data directory, of whichever start."""
+        """Kill every server on the data directory with SIGKILL, whoever started it."""
 
     async def wait_exit(self) -> None:
-        """Wait until the server's process has ended; returns at once when none runs."""
+        """Wait until the server's process has ended, or return at once if none is running."""
 
     async def take_over(self, *, adopts: bool) -> None:
-        """Make sure that the server is the node's to start and kill; to be called before its first use.
+        """Make sure that the node may start and kill the server; call this before the server's first use.
 
-        Waits, and says what for, while somebody has to do something about it.
+        While an operator still has to fix something, the call waits and reports the reason.
 
         Args:
-            adopts: whether its present data becomes the cluster's.
+            adopts: whether the server's current data becomes the cluster's.
         """
 
     async def create_data(self, *, restored: bool = False) -> None:
-        """Make a data directory with the node's account and schema.
+        """Create a data directory with the node's account and schema.
 
         Args:
-            restored: go on with the data that a backup left there; else leftovers are replaced.
+            restored: whether to keep the data that a restore left there; otherwise leftovers are replaced.
 
         Raises:
-            DataDirectoryUnusable: it cannot be made.
+            DataDirectoryUnusable: the directory cannot be created.
         """
 
     def data_exists(self) -> bool:
-        """Whether the data directory holds a server's data."""
+        """Return whether the data directory holds a server's data."""
 
 
 async def open_connection(
     socket_path: str, account: Account, *, proxy_header: bytes = PROXY_HEADER
 ) -> Connection:
-    """Log in as the node's account.
+    """Connect to the server's unix socket and log in as the node's account.
 
     Args:
         socket_path: the server's socket.
-        account: the account.
-        proxy_header: what is sent first; empty for a server that does not know the PROXY protocol (yet).
+        account: the node's account.
+        proxy_header: the bytes to send first; empty for a server that does not expect the PROXY protocol
+            (yet).
 
     Raises:
-        ConnectionLost, ServerError: as `Connection.connect`.
+        ConnectionLost, ServerError: as for `Connection.connect`.
     """
     connection = await Connection.connect(
         user=account.user,
@@ -160,10 +166,10 @@ async def open_connection(
 
 
 async def wait_until_open(socket_path: str, account: Account, log: "LogTail") -> str:
-    """Try until the server lets the account in; return its version text.
+    """Retry the login until the server accepts it, and return the server's version string.
 
     Raises:
-        ServerStartFailed: it refuses the account.
+        ServerStartFailed: the server refuses the account.
     """
     while True:
         try:
@@ -179,10 +185,10 @@ async def wait_until_open(socket_path: str, account: Account, log: "LogTail") ->
 
 
 async def program_version(program: Path) -> str:
-    """Return the version of a server's program, as a server of it would say; empty when it does not tell.
+    """Return the version string that a server program prints, or "" if it prints none.
 
     Raises:
-        ServerStartFailed: it cannot be run.
+        ServerStartFailed: the program cannot be run.
     """
     try:
         _, output = await run_to_end([str(program), "--no-defaults", "--version"])
@@ -195,17 +201,17 @@ async def program_version(program: Path) -> str:
 async def run_once(
     arguments: Sequence[str], *, owner: Owner | None, log: Path, keep_log: bool, waits: Waits
 ) -> str:
-    """Run a server program that ends by itself and return its error log.
+    """Run a server program that exits by itself, and return its error log.
 
     Args:
-        arguments: program and arguments; they name `log` as the error log.
-        owner: the account to run as.
-        log: the error log, for such starts only.
-        keep_log: add to what is there.
-        waits: told of it.
+        arguments: the program and its arguments, which name `log` as the error log.
+        owner: the system account to run as.
+        log: the error log, used only for such runs.
+        keep_log: whether to append to an existing log.
+        waits: the registry in which the wait is reported.
 
     Raises:
-        ServerStartFailed: it cannot be started, or did not end in time.
+        ServerStartFailed: the program cannot be started, or did not exit in time.
     """
     if not keep_log:
         await trio.to_thread.run_sync(partial(log.unlink, missing_ok=True))
@@ -239,14 +245,14 @@ def access_denied(socket_path: str, account: Account, error: ServerError, log: s
 
 
 class LogTail:
-    """The part of an error log that a server writes from now on."""
+    """A log tail reads the lines that a server appends to its error log from now on."""
 
     def __init__(self, path: Path, *, whole: bool = False) -> None:
-        """Remember where the log ends now.
+        """Remember the current end of the error log.
 
         Args:
-            path: the log; need not exist yet.
-            whole: begin at its beginning instead.
+            path: the error log, which need not exist yet.
+            whole: whether to read from the beginning of the file instead.
         """
         self._path = path
         try:
@@ -255,7 +261,7 @@ class LogTail:
             self._offset = 0
 
     def read(self) -> str:
-        """Return what was written since; empty when there is no file. Blocks."""
+        """Return the text appended to the error log, or "" if the file does not exist. Blocks."""
         try:
             with self._path.open("rb") as file:
                 file.seek(self._offset)
@@ -264,21 +270,21 @@ class LogTail:
             return ""
 
     def last_line(self) -> str:
-        """Return the newest line written since, without its time; empty when there is none. Blocks."""
+        """Return the newest appended line without its timestamp, or "" if there is none. Blocks."""
         lines = [line for line in self.read().splitlines() if line.strip()]
         return re.sub(r"^\d{4}-\d\d-\d\d +[\d:]+ \d+ ", "", lines[-1]) if lines else ""
 
 
 UPGRADE_AFTER_CRASH = "Upgrade after a crash is not supported"
-"""What InnoDB says of a log that a server before 10.8 left behind when it was killed."""
+"""InnoDB gives this message for a redo log that a killed server older than 10.8 left behind."""
 
 
 _SAYS_WHY = re.compile(r"^\S*(mariadbd|mysqld): |\[ERROR\]|Assertion|signal")
-"""A server's words before its log has levels begin with its name."""
+"""The pattern matches error lines, including early ones that have the program's name instead of a level."""
 
 
 def excerpt(log: str) -> str:
-    """Return the lines of an error log that say what went wrong, newest last, and what to do if known."""
+    """Return the lines of an error log that explain a failure, newest last, with the remedy if known."""
     lines = [line for line in log.splitlines() if line.strip()]
     errors = [line for line in lines if _SAYS_WHY.search(line)]
     chosen = (errors or lines)[-_LOG_EXCERPT_LINES:]
@@ -292,5 +298,5 @@ def excerpt(log: str) -> str:
 
 
 def fits_socket_path(path: str) -> bool:
-    """Whether a path can be a unix socket's address."""
+    """Return whether a path is short enough to be a unix socket's address."""
     return len(os.fsencode(path)) <= MAX_SOCKET_PATH

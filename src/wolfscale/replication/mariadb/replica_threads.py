@@ -1,4 +1,4 @@
-"""The threads by which a server replicates from the feed: one receives, and the SQL thread applies.
+"""A server replicates from the feed with an I/O thread that receives and an SQL thread that applies.
 
 In parallel replication the SQL thread hands the transactions to worker threads, which commit them in order.
 """
@@ -20,25 +20,28 @@ _APPLIERS = f"{_THREADS} AND command IN ('Slave_SQL', 'Slave_worker')"
 _BUSY_WORKERS = (
     f"{_THREADS} AND command='Slave_worker' AND state NOT REGEXP '^(Commit|Waiting for (work|prior|backup))'"
 )
-"""Those that have not begun to commit. One that is killed while it waits for a backup's lock may commit in
-spite of the lock (`wait_for_prior_commit2` in sql/sql_class.cc)."""
+"""The condition matches the worker threads that have not begun to commit.
+
+A worker thread that is killed while it waits for a backup's lock may commit in spite of the lock
+(`wait_for_prior_commit2` in sql/sql_class.cc).
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReplicaStatus:
-    """What the server's replica threads say of themselves.
+    """The replica status holds the fields of SHOW SLAVE STATUS that the node uses.
 
     Attributes:
-        configured: there is a primary to replicate from.
-        io_running: the thread that receives is connected ("Yes"; "Connecting" and "Preparing" are not).
-        sql_running: the thread that applies is running.
-        io_errno: last error of the receiving thread; 0: none.
-        io_error: its text.
-        sql_errno: last error of the applying thread; 0: none.
-        sql_error: its text.
-        received: GTID position received so far, as text.
-        worker_error: what stopped parallel replication. It is no `sql_error`, since it says nothing about the
-            data until the SQL thread meets it too.
+        configured: whether the server has a primary to replicate from.
+        io_running: whether the I/O thread is connected ("Yes", not "Connecting" or "Preparing").
+        sql_running: whether the SQL thread is running.
+        io_errno: the I/O thread's last error number; 0 if there is none.
+        io_error: the I/O thread's last error message.
+        sql_errno: the SQL thread's last error number; 0 if there is none.
+        sql_error: the SQL thread's last error message.
+        received: the GTID position received so far, as a string.
+        worker_error: the error that stopped parallel replication. It is kept apart from `sql_error`, since it
+            says nothing about the data until the SQL thread meets it too.
     """
 
     configured: bool = False
@@ -53,14 +56,14 @@ class ReplicaStatus:
 
 
 class ReplicaThreads:
-    """One server's replica threads. Raises what its queries raise.
+    """The node starts, stops and inspects one server's replica threads; query errors propagate.
 
     Args:
         query: runs a statement on the server.
 
     Attributes:
-        parallel: worker threads may be running. They must be given plain transactions only.
-        switching: `switch` has begun and not ended; if it was cancelled, the threads may be stopped.
+        parallel: whether worker threads may be running; they must be given only transactional groups.
+        switching: whether `switch` has begun and not ended; if it was cancelled, the threads may be stopped.
     """
 
     def __init__(self, query: Callable[[str], Awaitable[Result]]) -> None:
@@ -69,18 +72,19 @@ class ReplicaThreads:
         self._query = query
         self._lock = trio.Lock()
         self._workers_stopped = False
-        """The server shows the error of a worker thread that `stop` has killed until the next start."""
+        """Until the next start, the server shows the error of a worker thread that `stop` has killed."""
 
     async def start(self, *, host: str, port: int, user: str, password: str) -> None:
-        """Replicate from the feed, beginning at `gtid_slave_pos`; replaces an earlier primary.
+        """Start replicating from the feed at `gtid_slave_pos`, replacing any earlier primary.
 
-        Without TLS, on which replicas insist by default since MariaDB 11.4: the feed is on this machine.
+        TLS, which replicas require by default since MariaDB 11.4, is turned off because the feed is on this
+        machine.
 
         Args:
             host: the feed's address on this machine.
-            port: its port.
-            user: what the feed asks for.
-            password: its password.
+            port: the feed's port.
+            user: the user name for the feed.
+            password: the password for the feed.
         """
         await self.stop()
         await self._query(
@@ -97,18 +101,20 @@ class ReplicaThreads:
             await self._restart()
 
     async def stop(self) -> None:
-        """Stop the replica threads; harmless when there are none. They start again without worker threads."""
+        """Stop the replica threads, if any are running; they will restart without worker threads."""
         async with self._lock:
             await self._stop()
 
     async def switch(self, workers: int, *, unless: Callable[[], bool] = lambda: False) -> None:
-        """Apply with so many worker threads from now on; the feed is asked again for what is not applied.
+        """Restart replication with this many worker threads; unapplied groups are fetched again.
 
-        Threads that somebody else has stopped, or an error of the SQL thread, are left as they are.
+        Nothing changes if something else has stopped the threads, or if the SQL thread has stopped on an
+        error.
 
         Args:
-            workers: 0 for the SQL thread alone.
-            unless: asked at the last moment; `parallel` is set in the same turn.
+            workers: the number of worker threads; 0 for the SQL thread alone.
+            unless: cancels the switch if it returns True; no other task runs between the call and the setting
+                of `parallel`.
         """
         async with self._lock:
             status = await self._status()
@@ -118,7 +124,8 @@ class ReplicaThreads:
             if workers:
                 self.parallel = True
                 await self._query("STOP SLAVE")
-                # Cancelled, the statement could still reach the server after one that ends all this.
+                # If cancelled, the statement could reach the server after a later one that turns the worker
+                # threads off.
                 with trio.move_on_after(_SET_SECONDS, shield=True):
                     await self._query(
                         f"SET GLOBAL slave_parallel_threads={workers}, slave_parallel_mode='optimistic', "
@@ -152,7 +159,7 @@ class ReplicaThreads:
         self.parallel = False
 
     async def _interrupt_workers(self) -> None:
-        """STOP SLAVE waits for every transaction that a worker thread has begun, however long it takes."""
+        """Interrupt busy worker threads, since STOP SLAVE waits for every transaction they have begun."""
         while True:
             await trio.sleep(_WAIT_SECONDS)
             with suppress(ServerError, ConnectionLost):
@@ -160,7 +167,7 @@ class ReplicaThreads:
                     await self._query(f"KILL QUERY {connection_id}")
 
     async def wait_applied(self, sequence: int) -> None:
-        """Wait until the group with this sequence number is applied."""
+        """Wait until the replica has applied the group with this GTID sequence number."""
         while (await self._query(f"SELECT MASTER_GTID_WAIT('0-1-{sequence}', {_WAIT_SECONDS})")).value != "0":
             pass
 
@@ -169,7 +176,7 @@ class ReplicaThreads:
         await self._query("RESET SLAVE ALL")
 
     async def status(self) -> ReplicaStatus:
-        """Return how the replica threads are."""
+        """Return the status of the replica threads."""
         async with self._lock:
             return await self._status()
 
@@ -194,7 +201,7 @@ class ReplicaThreads:
         return status
 
     async def is_blocked(self) -> bool:
-        """Whether a thread that applies waits for a session to give up a table (its metadata lock)."""
+        """Return whether an applier thread waits for a session to release a table's metadata lock."""
         result = await self._query(
             "SELECT 1 FROM information_schema.processlist WHERE user='system user' "
             "AND state LIKE 'Waiting for table metadata lock%'"
@@ -202,7 +209,7 @@ class ReplicaThreads:
         return bool(result.rows)
 
     async def row_changer_ids(self) -> list[int]:
-        """Return the ids of the threads that are at an UPDATE or DELETE of rows."""
+        """Return the ids of the applier threads that are executing a row UPDATE or DELETE."""
         return await self._ids(f"{_APPLIERS} AND state REGEXP '^(Update|Delete)_rows'")
 
     async def busy_worker_ids(self) -> list[int]:
@@ -210,7 +217,7 @@ class ReplicaThreads:
         return await self._ids(_BUSY_WORKERS)
 
     async def waits_for_table(self, connection_id: int) -> bool:
-        """Whether a session waits for others to give up a table (its metadata lock)."""
+        """Return whether a session waits for another session to release a table's metadata lock."""
         result = await self._query(
             f"SELECT 1 FROM information_schema.processlist WHERE id={connection_id} "
             "AND state LIKE 'Waiting for table metadata lock%'"
@@ -218,7 +225,7 @@ class ReplicaThreads:
         return bool(result.rows)
 
     async def applier_connection_id(self) -> int:
-        """Return the id of a worker thread that waits for a lock, or else the SQL thread's; 0: none runs."""
+        """Return the id of a worker thread that waits for a lock, else the SQL thread's id, else 0."""
         found = await self._ids(
             f"{_APPLIERS} AND (command='Slave_SQL' OR state LIKE 'Waiting for %lock') "
             "ORDER BY command='Slave_SQL'"

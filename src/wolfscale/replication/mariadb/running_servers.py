@@ -1,11 +1,11 @@
-"""The MariaDB servers that run on this machine, as the kernel knows them: no login is needed.
+"""This module finds the MariaDB servers on this machine, and removes empty tablespaces left by a power cut.
 
-What only the same user sees (proc(5)) is missing where the node is neither root nor the server's user.
+Servers are found through /proc, without a login. Details that only the same user may read (proc(5)) are
+missing if the node is neither root nor the server's user.
 
-Removes the empty shells of tables that a power cut can leave behind.
-
-A table that was being made or dropped when the power went may leave a file of zeros that InnoDB's dictionary
-does not know. InnoDB does not mind, but mariadb-backup refuses to copy such a server, for ever.
+A table that was being created or dropped when the power failed may leave a file of zeros that InnoDB's
+dictionary does not know. InnoDB ignores the file, but mariadb-backup refuses to back up such a server for as
+long as the file exists.
 """
 
 import os
@@ -22,28 +22,28 @@ from wolfscale.replication.mariadb.database import Database
 
 _NAMES = frozenset({"mariadbd", "mysqld"})
 _LISTENS_UNIX, _LISTENS_TCP = "00010000", "0A"
-"""How /proc/net says it (`__SO_ACCEPTCON`, `TCP_LISTEN`)."""
+"""/proc/net marks listening unix and TCP sockets with these values (`__SO_ACCEPTCON`, `TCP_LISTEN`)."""
 _UNIT = re.compile(r"^(?:0:|\d+:name=systemd):.*/([^/\n]+)\.service(?:/[^\n]*)?$", re.MULTILINE)
 _WHICH_FILES = ("--defaults-", "--no-defaults")
 log = logs.logger("wolfscale.replication.orphans")
 
 HEADER_BYTES = 4096
-"""InnoDB's smallest page; the first page of a tablespace has its id, size and checksum in here."""
+"""InnoDB's smallest page has this size; a tablespace's first page has its id, size and checksum within it."""
 
 _KNOWN_TABLES = "SELECT name FROM information_schema.innodb_sys_tables"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunningServer:
-    """One server.
+    """A running MariaDB server is described by what /proc shows about its process.
 
     Attributes:
-        process_id: its process.
-        data_directory: where it works.
-        sockets: the unix sockets at which it listens.
-        ports: the TCP ports at which it listens.
-        options: those of its arguments that say which option files it reads.
-        unit: the systemd unit that it runs under, without `.service`; empty: none.
+        process_id: the server's process id.
+        data_directory: the server's working directory.
+        sockets: the unix sockets at which the server listens.
+        ports: the TCP ports at which the server listens.
+        options: the arguments that select which option files the server reads.
+        unit: the server's systemd unit, without `.service`; empty if it has none.
     """
 
     process_id: int
@@ -54,7 +54,7 @@ class RunningServer:
     unit: str = ""
 
     def is_on(self, directory: Path) -> bool:
-        """Whether a directory, by whatever path, is the one that it works in."""
+        """Return whether a directory, by whatever path, is this server's data directory."""
         try:
             return self.data_directory.samefile(directory)
         except OSError:
@@ -62,12 +62,12 @@ class RunningServer:
 
 
 def running_servers() -> list[RunningServer]:
-    """Return the servers that see the same files as this process. Blocks briefly."""
+    """Return the running MariaDB servers that see the same files as this process. Blocks briefly."""
     return [server for entry in Path("/proc").iterdir() if entry.name.isdigit() for server in _server(entry)]
 
 
 def socket_elsewhere(directory: Path, expected: str) -> str | None:
-    """Return where the server on a data directory listens, if that is not where it is expected to."""
+    """Return the socket of the server on a data directory if it is not the expected one, or else None."""
     found = next((server for server in running_servers() if server.is_on(directory) and server.sockets), None)
     if found is None:
         return None
@@ -81,7 +81,7 @@ def _server(process: Path) -> Iterator[RunningServer]:
     try:
         if (process / "comm").read_text().strip() not in _NAMES:
             return
-        # In a container, paths are other files. Services with mounts of their own have the same root.
+        # In a container, paths name other files. A service with its own mounts still has the same root.
         if not os.path.samestat((process / "root").stat(), Path("/").stat()):
             return
         directory = (process / "cwd").readlink()
@@ -91,7 +91,7 @@ def _server(process: Path) -> Iterator[RunningServer]:
         sockets = tuple(str(directory / path) for path in _unix_listeners(process, inodes))
         ports = tuple(sorted(set(_tcp_listeners(process, inodes))))
     except OSError:
-        return  # it ended meanwhile, or is another user's
+        return  # the process has just ended, or is another user's
     unit = _UNIT.search(group)
     yield RunningServer(
         process_id=int(process.name),
@@ -130,10 +130,10 @@ def _tcp_listeners(process: Path, inodes: set[str]) -> Iterator[int]:
 
 
 async def remove_orphans(database: Database) -> None:
-    """Delete the tablespace files without content that the running server does not know.
+    """Delete the empty tablespace files that the running server's InnoDB dictionary does not know.
 
     Raises:
-        ServerError, ConnectionLost: the server refused or is gone.
+        ServerError, ConnectionLost: the server returned an error or is gone.
         OSError: a file cannot be read or deleted.
     """
     directory = database.data_directory
@@ -142,17 +142,17 @@ async def remove_orphans(database: Database) -> None:
         return
     known = {row[0] for row in (await database.query(_KNOWN_TABLES)).rows}
     for path in blank:
-        # Both are in the encoding of file names.
+        # InnoDB's table names use the same encoding as the file names.
         if f"{path.parent.name}/{path.stem}" not in known:
             log.warning("removing what a power cut left of a table", path=path)
             path.unlink(missing_ok=True)
 
 
 def blank_tablespaces(directory: Path) -> list[Path]:
-    """Return the files of single tables whose first page was never written. Blocks; reads a page of each.
+    """Return the .ibd files whose first page was never written. Blocks, and reads a page of each file.
 
     Raises:
-        OSError: one cannot be read.
+        OSError: a file cannot be read.
     """
     found = []
     for path in directory.glob("*/*.ibd"):

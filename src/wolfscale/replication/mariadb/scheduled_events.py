@@ -1,4 +1,4 @@
-"""Events of the event scheduler: they run on the primary only, and the cluster knows which are enabled."""
+"""Scheduled events run only on the primary, and the cluster records which of them are enabled."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
@@ -24,18 +24,18 @@ _NO_SUCH_EVENT = Errno.EVENT_DOES_NOT_EXIST
 
 @dataclass(frozen=True, slots=True, kw_only=True, order=True)
 class EventName:
-    """An event of the event scheduler."""
+    """A scheduled event is identified by its schema and its name."""
 
     schema: str
     name: str
 
 
 class ScheduledEvents:
-    """The events of one server. Raises what its queries raise.
+    """The node lists, records and enables one server's scheduled events; query errors propagate.
 
     Args:
         query: runs a statement on the server.
-        connect: opens a connection of the caller's own.
+        connect: opens a dedicated connection.
     """
 
     def __init__(
@@ -45,28 +45,28 @@ class ScheduledEvents:
         self._connect = connect
 
     async def set_scheduler(self, on: bool) -> None:
-        """Run events, or none: they belong to the primary."""
+        """Turn the event scheduler on or off; it may run only on the primary."""
         await self._query(f"SET GLOBAL event_scheduler={'ON' if on else 'OFF'}")
 
     async def enabled(self) -> list[EventName]:
-        """Return the events that are enabled here, in order."""
+        """Return the events that are enabled on this server, sorted."""
         return await self._events(
             "SELECT event_schema, event_name FROM information_schema.events WHERE status = 'ENABLED'"
         )
 
     async def some_run_once(self) -> bool:
-        """Whether an enabled event runs once."""
+        """Return whether any enabled event is a one-time event."""
         where = "status = 'ENABLED' AND event_type = 'ONE TIME'"
         return bool(
             (await self._query(f"SELECT 1 FROM information_schema.events WHERE {where} LIMIT 1")).rows
         )
 
     async def recorded(self) -> list[EventName]:
-        """Return the events that the cluster knows as enabled, in order."""
+        """Return the events that the cluster has recorded as enabled, sorted."""
         return await self._events(f"SELECT schema_name, event_name FROM {SCHEMA}.enabled_event")
 
     async def record(self, events: Sequence[EventName]) -> None:
-        """Make the cluster know exactly these events as enabled; only on the primary."""
+        """Record exactly these events as enabled for the cluster; call this only on the primary."""
         known = set(await self.recorded())
         wanted = set(events)
         if known == wanted:
@@ -84,9 +84,9 @@ class ScheduledEvents:
             await connection.query("COMMIT")
 
     async def enable(self) -> None:
-        """Enable exactly the events that the cluster knows as enabled, and run the event scheduler.
+        """Enable exactly the events that the cluster has recorded, and start the event scheduler.
 
-        On a replica every event became SLAVESIDE_DISABLED, a user's own DISABLED too.
+        On a replica every event is SLAVESIDE_DISABLED, including those that a user has disabled.
         """
         recorded = await self.recorded()
         enabled = set(await self.enabled())
@@ -121,7 +121,7 @@ class ScheduledEvents:
             await connection.query(f"EXECUTE IMMEDIATE CONVERT(X'{statement.encode().hex()}' USING utf8mb4)")
         except ServerError as error:
             if error.errno not in _EVENT_IS_OVER and error.errno != _NO_SUCH_EVENT:
-                # Better a leader without this event than none.
+                # A leader without this event is better than no leader.
                 log.warning(
                     "an event could not be enabled", event=f"{event.schema}.{event.name}", reason=str(error)
                 )

@@ -1,20 +1,20 @@
-"""The statements that give a data directory the node's account and the schema `wolfscale`.
+"""These statements create the node's account and the schema `wolfscale` in a data directory.
 
-They never reach a binlog: every member's data begins as a copy of the first one's.
+They never reach a binlog, because every member's data begins as a clone of the first member's.
 """
 
 from wolfscale.mysql.literals import identifier, literal
 
 SCHEMA = "wolfscale"
 MARKER_TABLE = "term"
-"""Whose only row a primary's node writes, to see that it can."""
+"""The node writes the only row of this table, the heartbeat row or marker, to check that MariaDB commits."""
 
 GLOBAL_SETTINGS = (
     f"CREATE TABLE IF NOT EXISTS {SCHEMA}.global_settings (name VARCHAR(64) CHARACTER SET ascii NOT NULL "
     "PRIMARY KEY, value TEXT CHARACTER SET utf8mb4 NULL, quoted BOOLEAN NOT NULL, set_by VARCHAR(128) "
     "CHARACTER SET utf8mb4 NOT NULL, changed_at DATETIME NOT NULL) ENGINE=InnoDB;"
 )
-"""Global variables that clients have set for the whole cluster."""
+"""The statement creates the table of the global variables that clients have set for the whole cluster."""
 
 SEQUENCE_VALUES = (
     f"CREATE TABLE IF NOT EXISTS {SCHEMA}.sequence_value (schema_name VARCHAR(64) CHARACTER SET utf8mb3 "
@@ -22,11 +22,11 @@ SEQUENCE_VALUES = (
     "NULL, value DECIMAL(30) NOT NULL, reserved DECIMAL(30) NOT NULL, PRIMARY KEY (schema_name, "
     "sequence_name)) ENGINE=InnoDB;"
 )
-"""How far the primary's sequences are."""
+"""The statement creates the table of the high-water marks of the primary's sequences."""
 
 
 def schema_statements() -> list[str]:
-    """Return the statements that make the schema; running them again changes nothing."""
+    """Return the statements that create the schema `wolfscale`; running them again changes nothing."""
     return [
         f"CREATE DATABASE IF NOT EXISTS {SCHEMA};",
         f"CREATE TABLE IF NOT EXISTS {SCHEMA}.{MARKER_TABLE} (id INT NOT NULL PRIMARY KEY, term BIGINT "
@@ -42,7 +42,7 @@ def schema_statements() -> list[str]:
 
 
 def account_statements(user: str, native_hash: str) -> list[str]:
-    """Return the statements that leave the node's account, and `mariadb.sys`, as the only ones.
+    """Return the statements that create the node's account and drop all others except `mariadb.sys`.
 
     Args:
         user: the account's name.
@@ -57,7 +57,7 @@ def account_statements(user: str, native_hash: str) -> list[str]:
 
 
 def own_account_statements(user: str, native_hash: str) -> list[str]:
-    """Return the statements that make the node's account, or make it anew, and leave others as they are.
+    """Return the statements that create or replace the node's account, and leave other accounts alone.
 
     Args:
         user: the account's name.
@@ -65,7 +65,7 @@ def own_account_statements(user: str, native_hash: str) -> list[str]:
     """
     account = f"{identifier(user)}@localhost"
     return [
-        "FLUSH PRIVILEGES;",  # a bootstrap has no accounts loaded and would refuse CREATE USER
+        "FLUSH PRIVILEGES;",  # in bootstrap mode no accounts are loaded, so CREATE USER would fail
         f"CREATE OR REPLACE USER {account} IDENTIFIED VIA mysql_native_password USING "
         f"{literal(native_hash)};",
         f"GRANT ALL PRIVILEGES ON *.* TO {account} WITH GRANT OPTION;",

@@ -1,4 +1,4 @@
-"""What a MariaDB server's option files give it, told by its own program, whether it runs or not."""
+"""The node asks mariadbd which settings its option files give it, whether or not the server is running."""
 
 import re
 import subprocess
@@ -14,17 +14,17 @@ _TABLE = re.compile(r"^-{20,} -+\n(.*?)\n\n", re.DOTALL | re.MULTILINE)
 _FILES = re.compile(r"^Default options are read from the following files.*\n(.*)$", re.MULTILINE)
 _WORDS = {"TRUE": "ON", "FALSE": "OFF", "(No default value)": ""}
 _BINLOG_FILTER = re.compile(r"--(binlog.(?:do|ignore).db=\S+)")
-_DEEPEST_INCLUDE = 10
-"""MariaDB's own bound (mysys/my_default.c)."""
+_MAX_INCLUDE_DEPTH = 10
+"""MariaDB itself limits the nesting of included option files to this depth (mysys/my_default.c)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServerFiles:
-    """What a server would be started with.
+    """A server would start with these settings from its option files.
 
     Attributes:
-        values: each option that has one value, named as its variable.
-        paths: the files that are read, included ones too, in their order.
+        values: each single-valued option, under the name of its system variable.
+        paths: the option files that are read, included ones too, in order.
         binlog_filters: the lines that keep changes out of the binary log.
     """
 
@@ -34,17 +34,17 @@ class ServerFiles:
 
     @property
     def data_directory(self) -> Path:
-        """The data directory."""
+        """Return the data directory that the option files specify."""
         return Path(self.values["datadir"])
 
     @property
     def socket_path(self) -> str:
-        """The unix socket, which may be given as a name in the data directory."""
+        """Return the path of the unix socket, which may be given relative to the data directory."""
         return str(self.data_directory / self.values["socket"])
 
     @property
     def error_log(self) -> Path | None:
-        """The error log; None: standard error, which a service has in its journal."""
+        """Return the error log's path, or None for standard error, which goes to a service's journal."""
         name = self.values.get("log_error", "")
         if not name:
             return None
@@ -53,7 +53,7 @@ class ServerFiles:
 
     @property
     def place_for_more(self) -> Path:
-        """The file where lines of ours are best put: one of its own where a whole directory is read."""
+        """Return the option file for the node's lines: a new one if a whole directory is included."""
         for path in reversed(self.paths):
             if path.parent.name.endswith(".d"):
                 return path.parent / "99-wolfscale.cnf"
@@ -61,16 +61,16 @@ class ServerFiles:
 
 
 def read_server_files(program: Path, options: Sequence[str] = ()) -> ServerFiles:
-    """Ask a server's program what it would start with; nothing is started. Blocks for a moment.
+    """Ask a server's program for its settings, without starting a server. Blocks briefly.
 
     Args:
         program: mariadbd.
-        options: what its service gives it, `--defaults-file` above all.
+        options: the options that the service passes to the program, above all `--defaults-file`.
 
     Raises:
-        ServerFilesRefused: it cannot make sense of its files, or cannot be run.
+        ServerFilesRefused: the program rejects its option files, or cannot be run.
     """
-    done = _ask(program, *options, "--verbose", "--help")
+    done = _run_program(program, *options, "--verbose", "--help")
     text = done.stdout.decode(errors="replace")
     table = _TABLE.search(text)
     if done.returncode != 0 or table is None:
@@ -85,11 +85,11 @@ def read_server_files(program: Path, options: Sequence[str] = ()) -> ServerFiles
     files = _FILES.search(text)
     paths = tuple(path for name in (files[1].split() if files else ()) for path in _with_included(Path(name)))
     # Options that can be given several times are not in the table.
-    given = _ask(program, *options, "--print-defaults").stdout.decode(errors="replace")
+    given = _run_program(program, *options, "--print-defaults").stdout.decode(errors="replace")
     return ServerFiles(values=values, paths=paths, binlog_filters=tuple(_BINLOG_FILTER.findall(given)))
 
 
-def _ask(program: Path, *arguments: str) -> subprocess.CompletedProcess[bytes]:
+def _run_program(program: Path, *arguments: str) -> subprocess.CompletedProcess[bytes]:
     try:
         return subprocess.run(
             [str(program), *arguments],
@@ -104,13 +104,13 @@ def _ask(program: Path, *arguments: str) -> subprocess.CompletedProcess[bytes]:
 
 
 def _with_included(path: Path, depth: int = 0) -> Iterator[Path]:
-    """The file and those that it names by !include and !includedir, also where they are not there yet."""
+    """Yield an option file and the files of its !include and !includedir lines, even missing ones."""
     yield path
     try:
         lines = path.expanduser().read_text(errors="replace").splitlines()
     except OSError:
         return
-    for line in lines if depth < _DEEPEST_INCLUDE else ():
+    for line in lines if depth < _MAX_INCLUDE_DEPTH else ():
         word, _, rest = line.strip().partition(" ")
         if word == "!include":
             yield from _with_included(Path(rest.strip()), depth + 1)

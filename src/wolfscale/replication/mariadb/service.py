@@ -1,4 +1,4 @@
-"""The service that an external server runs under: its commands, and what its systemd unit must be."""
+"""The node runs the commands of an external server's service, and checks the service's systemd unit."""
 
 import shlex
 import subprocess
@@ -17,13 +17,13 @@ _JOURNAL_SECONDS = 10.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServiceCommands:
-    """How the service is started, stopped and killed.
+    """Three commands start, stop and kill the service of an external server.
 
     Attributes:
-        start: returns when the server was started; it need not be ready.
-        stop: stops it in good order; need not wait until it has ended.
-        kill: kills it by SIGKILL, and nothing starts it again.
-        unit: the systemd unit behind the commands, whose settings are checked; None: none is.
+        start: the command that starts the server; it need not wait until the server is ready.
+        stop: the command that shuts the server down cleanly; it need not wait for the exit.
+        kill: the command that kills the server with SIGKILL, after which nothing may restart it.
+        unit: the systemd unit behind the commands, whose settings are checked; None if there is none.
     """
 
     start: tuple[str, ...]
@@ -33,7 +33,7 @@ class ServiceCommands:
 
 
 def systemd_commands(unit: str) -> ServiceCommands:
-    """Return the commands for a systemd unit."""
+    """Return the commands that start, stop and kill a systemd unit."""
     return ServiceCommands(
         start=("systemctl", "start", unit),
         stop=("systemctl", "stop", unit),
@@ -43,7 +43,7 @@ def systemd_commands(unit: str) -> ServiceCommands:
 
 
 def shell_commands(start: str, stop: str, kill: str) -> ServiceCommands:
-    """Return the commands for three lines of shell."""
+    """Return service commands that run three shell command lines."""
     return ServiceCommands(
         start=("sh", "-c", start), stop=("sh", "-c", stop), kill=("sh", "-c", kill), unit=None
     )
@@ -53,7 +53,7 @@ def unit_lines(shown: str) -> list[tuple[str, str]]:
     """Return the lines, each with its reason, that a systemd unit lacks.
 
     Args:
-        shown: what `systemctl show` says of Restart, UnitFileState, ExecStartPre and ExecStartPost.
+        shown: the output of `systemctl show` for Restart, UnitFileState, ExecStartPre and ExecStartPost.
     """
     properties = _properties(shown)
     missing = []
@@ -69,11 +69,11 @@ def unit_lines(shown: str) -> list[tuple[str, str]]:
 
 
 async def check_unit(unit: str) -> None:
-    """Make sure that a unit starts its server when it is told to, and does nothing else.
+    """Check that a systemd unit starts its server only on request, and does nothing else.
 
     Raises:
-        ServerCommandFailed: systemd does not know it, or does not run here.
-        SettingsRefused: it lacks lines.
+        ServerCommandFailed: systemd does not know the unit, or does not run on this machine.
+        SettingsRefused: the unit lacks required lines.
     """
     command = ("systemctl", "show", "-p", _PROPERTIES, unit)
     code, output = await _output(command)
@@ -94,15 +94,15 @@ async def check_unit(unit: str) -> None:
 
 
 async def run_command(command: Sequence[str], waits: Waits, look: Callable[[], str] | None = None) -> None:
-    """Run one of a service's commands to its end.
+    """Run one of a service's commands to completion.
 
     Args:
-        command: the command.
-        waits: told of it.
-        look: says what more is known while it takes long.
+        command: the program and its arguments.
+        waits: the registry in which the wait is reported.
+        look: returns further details while the command takes long.
 
     Raises:
-        ServerCommandFailed: it failed; says what it printed.
+        ServerCommandFailed: the command failed; the error includes its output.
     """
     with waits.on(f"`{shlex.join(command)}` has not ended yet", look):
         code, output = await _output(command)
@@ -113,7 +113,7 @@ async def run_command(command: Sequence[str], waits: Waits, look: Callable[[], s
 
 
 def journal(unit: str, lines: int = 40) -> str:
-    """Return the newest lines in systemd's journal about a unit; empty when there are none. Blocks."""
+    """Return a unit's newest lines in systemd's journal, or "" if there are none. Blocks."""
     if not unit:
         return ""
     command = (
@@ -143,7 +143,7 @@ def _properties(shown: str) -> dict[str, str]:
 
 
 async def _output(command: Sequence[str]) -> tuple[int, str]:
-    # To a file, not a pipe: a server that the command leaves behind keeps its output open.
+    # Write to a file, not a pipe, because a server that the command leaves behind keeps its output open.
     with tempfile.TemporaryFile() as output:
         try:
             child = spawn(command, stdout=output, stderr=output, own_group=True, working_directory="/")

@@ -1,9 +1,9 @@
-"""The one table of the MariaDB settings that WolfScale depends on, each with its reason.
+"""One table lists the MariaDB settings that WolfScale depends on, each with its reason.
 
-A managed server gets them as arguments. An external server's are compared with the table: what can be
-set while it runs is set, and what cannot is named as the exact lines that its configuration lacks.
-Pure: no server is touched here. SQL modes and everything else that belongs to the applications is left as it
-is; only a managed server's character set is chosen as Debian's own package chooses it.
+A managed server gets the settings as arguments. An external server's settings are compared with the table:
+dynamic variables are set at runtime, and for the others the node reports the exact lines that the
+configuration lacks. The module does no I/O. SQL modes and everything else that belongs to applications are
+left alone; only a managed server's character set is chosen, as Debian's own package chooses it.
 """
 
 from collections.abc import Mapping, Sequence
@@ -15,7 +15,7 @@ from wolfscale.replication.log.file_names import BINLOG_BASE
 from wolfscale.replication.server_errors import ServerUnsupported, SettingsRefused
 
 RESERVED_SERVER_ID = 0x80000000
-"""Server ids from here on never write: a server that is no primary runs under this plus its number."""
+"""A server that is not primary uses this server id plus its member number; no such id ever writes."""
 
 SNAPSHOT_ISOLATION = "innodb_snapshot_isolation"
 
@@ -25,33 +25,33 @@ _GIBIBYTE = 1 << 30
 
 
 class Durability(Enum):
-    """What MariaDB itself writes through to the disk at each commit."""
+    """The durability mode selects which of its own logs MariaDB syncs at each commit."""
 
     WAL = "wal"
-    """Nothing: the node's log is the promise; a power cut costs a second or two that the log gives back."""
+    """MariaDB syncs nothing; a power cut loses a second or two, which the node's Raft log restores."""
     FULL = "full"
-    """InnoDB's log and the binlog, as a server of its own would."""
+    """MariaDB syncs InnoDB's redo log and the binlog, as a standalone server would."""
 
 
 class Applies(Enum):
-    """Whose setting it is."""
+    """A setting applies either to every server or only to managed servers."""
 
     ALWAYS = "always"
     MANAGED = "managed"
-    """Only for a server that has no other purpose; an external server's owner decides otherwise."""
+    """The setting applies only to a managed server; an external server's owner chooses the value."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Setting:
-    """One MariaDB setting.
+    """A setting is the value that WolfScale needs for one MariaDB system variable.
 
     Attributes:
         name: the system variable.
-        value: what it must be, as it is written in my.cnf.
-        reason: what breaks otherwise.
-        dynamic: whether a running server can be told (`SET GLOBAL`).
-        shown: what `SHOW GLOBAL VARIABLES` may answer when it is right; `value` when empty.
-        applies: whose setting it is.
+        value: the required value, as it is written in my.cnf.
+        reason: a description of what breaks with another value.
+        dynamic: whether `SET GLOBAL` can change the variable on a running server.
+        shown: the correct values as `SHOW GLOBAL VARIABLES` may show them; `value` when empty.
+        applies: the kinds of server to which the setting applies.
     """
 
     name: str
@@ -63,22 +63,22 @@ class Setting:
 
     @property
     def known_everywhere(self) -> bool:
-        """Whether every supported server has the variable; else it is not missed."""
+        """Return whether every supported MariaDB version has the variable; if not, it may be absent."""
         return self.name not in NOT_EVERYWHERE
 
     @property
     def argument(self) -> str:
-        """The setting as an argument of `mariadbd`; one that not every version knows is `--loose`."""
+        """Return the setting as an argument of `mariadbd`, with `--loose` if some versions lack it."""
         loose = "" if self.known_everywhere else "loose-"
         return f"--{loose}{self.name.replace('_', '-')}={self.value}"
 
     @property
     def line(self) -> str:
-        """The setting as a line of my.cnf."""
+        """Return the setting as a line of my.cnf."""
         return f"{self.name} = {self.value}"
 
     def holds(self, shown: str) -> bool:
-        """Whether a value that the server shows is the wanted one."""
+        """Return whether a value that the server shows is the required one."""
         wanted = self.shown or (self.value,)
         return shown.strip().upper() in {value.upper() for value in wanted}
 
@@ -106,7 +106,7 @@ def _off(name: str, reason: str, *, dynamic: bool = True) -> Setting:
 TRACKED_VARIABLES = (
     "autocommit,character_set_client,character_set_connection,character_set_results,time_zone,last_gtid"
 )
-"""MariaDB's own default list and `last_gtid`."""
+"""Sessions track MariaDB's default list of system variables, plus `last_gtid`."""
 
 SETTINGS: tuple[Setting, ...] = (
     Setting(
@@ -242,22 +242,22 @@ SETTINGS: tuple[Setting, ...] = (
         reason="it costs memory and some speed; give `--performance-schema=ON` as an option to have it",
     ),
 )
-"""Everything but what changes at each boot (`boot_arguments`) and with the configuration."""
+"""The table has all settings except those that vary with the boot (`boot_arguments`) or configuration."""
 
 LOGIN_PLUGINS = ("auth_ed25519",)
-"""Of those that come with MariaDB's server; one that is missing after all costs a line in its error log."""
+"""These authentication plugins ship with MariaDB; a missing one only costs a line in the error log."""
 
 LOCKS_PLUGIN = "metadata_lock_info"
-"""Names the session whose lock writers wait for; it comes with MariaDB's server."""
+"""This plugin, which ships with MariaDB, identifies the session whose lock writers are waiting for."""
 
 _ONLY_CHECKED = frozenset(
     {"wsrep_on", "binlog_storage_engine"} | {s.name for s in SETTINGS if s.name.startswith("replicate_")}
 )
-"""Right by default: a managed server need not be told."""
+"""These variables are right by default, so a managed server gets no argument for them."""
 
 
 def durability_settings(durability: Durability) -> tuple[Setting, ...]:
-    """Return the settings that say what MariaDB writes through to the disk itself."""
+    """Return the settings that decide which logs MariaDB syncs at each commit."""
     if durability is Durability.FULL:
         reason = 'durability = "full": MariaDB keeps its own promise too'
         flush, sync = "1", "1"
@@ -271,9 +271,9 @@ def durability_settings(durability: Durability) -> tuple[Setting, ...]:
 
 
 def isolation_settings(snapshot_isolation: bool | None) -> tuple[Setting, ...]:
-    """Return the setting that says what a transaction sees of rows changed since its snapshot.
+    """Return the setting that decides what a transaction sees of rows changed since its snapshot.
 
-    None: nobody has chosen; see `GlobalSettings.follow_versions`.
+    If `snapshot_isolation` is None, nothing is set; see `GlobalSettings.follow_versions`.
     """
     if snapshot_isolation is None:
         return ()
@@ -283,15 +283,15 @@ def isolation_settings(snapshot_isolation: bool | None) -> tuple[Setting, ...]:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServerOptions:
-    """What the configuration says about a managed server.
+    """The configuration gives a managed server these options.
 
     Attributes:
         buffer_pool_mb: InnoDB's buffer pool in MiB.
-        durability: what MariaDB writes through at each commit.
-        snapshot_isolation: what `innodb_snapshot_isolation` shall be; None: nobody has chosen.
-        max_connections: how many the server takes: on the leader, those of all nodes' clients end.
-        port: TCP port on 127.0.0.1; None: unix socket only.
-        extra: further arguments; they win over all but what WolfScale depends on.
+        durability: the logs that MariaDB syncs at each commit.
+        snapshot_isolation: the value for `innodb_snapshot_isolation`; None if it is not configured.
+        max_connections: the server's connection limit; the leader serves the clients of all nodes.
+        port: the TCP port on 127.0.0.1; None for the unix socket only.
+        extra: further arguments, which override everything except the settings that WolfScale depends on.
     """
 
     buffer_pool_mb: int = 128
@@ -304,7 +304,7 @@ class ServerOptions:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Boot:
-    """What is different at each start of a server.
+    """The boot settings are those that may differ at each start of a server.
 
     Attributes:
         server_id: the reserved id under which the server starts.
@@ -314,7 +314,7 @@ class Boot:
 
 
 def boot_settings(boot: Boot) -> tuple[tuple[str, str | None], ...]:
-    """Return option names and values for one start: every server starts as a silent replica."""
+    """Return the option names and values for one start, as a read-only replica with its threads stopped."""
     return (
         ("log-bin", BINLOG_BASE),
         ("server-id", str(boot.server_id)),
@@ -326,24 +326,27 @@ def boot_settings(boot: Boot) -> tuple[tuple[str, str | None], ...]:
 
 
 _DEFAULT_POOL_MB, _MAX_LOG_MB = 128, 1024
-"""InnoDB's log takes 96 MiB by default, which an ALTER TABLE can fill in a second. A copy that is made of the
-server meanwhile fails then: mariadb-backup must read each change before it is overwritten."""
+"""Above the default buffer pool size, InnoDB's redo log grows with the pool, up to this maximum.
+
+The log has 96 MiB by default, which an ALTER TABLE can fill in a second. A running clone then fails, because
+mariadb-backup must read each change before it is overwritten.
+"""
 
 
 def boot_arguments(boot: Boot) -> list[str]:
-    """Return the arguments of one start."""
+    """Return the command-line arguments for one start of a server."""
     return [f"--{name}" if value is None else f"--{name}={value}" for name, value in boot_settings(boot)]
 
 
 def boot_file(boot: Boot) -> str:
-    """Return the same as a configuration file that an external server's my.cnf includes."""
+    """Return the options for one start as a file that an external server's my.cnf includes."""
     lines = ["# Written by wolfscale at each start of this server.", "[mariadbd]"]
     lines += [name if value is None else f"{name} = {value}" for name, value in boot_settings(boot)]
     return "\n".join(lines) + "\n"
 
 
 def managed_arguments(options: ServerOptions) -> list[str]:
-    """Return the arguments of a managed server but for its paths and its boot."""
+    """Return the arguments of a managed server, except for its paths and its boot settings."""
     settings = [
         *(s for s in SETTINGS if s.applies is Applies.MANAGED),
         *durability_settings(options.durability),
@@ -354,18 +357,19 @@ def managed_arguments(options: ServerOptions) -> list[str]:
     if options.buffer_pool_mb > _DEFAULT_POOL_MB:
         arguments.append(f"--innodb-log-file-size={min(options.buffer_pool_mb, _MAX_LOG_MB)}M")
     arguments.append(f"--max-connections={options.max_connections}")
-    # Accounts are the same on every node, so what they log in by must be there on every node.
+    # Accounts are the same on every node, so their authentication plugins must be loaded on every node.
     arguments += [f"--plugin-load-add={library}" for library in LOGIN_PLUGINS]
     if options.port is None:
         arguments.append("--skip-networking")
     else:
         arguments += ["--bind-address=127.0.0.1", f"--port={options.port}"]
-    # The last one counts: with another binlog_format, say, the servers' data would differ.
+    # The last argument wins, so the required ones come last: with another binlog_format, say, the servers'
+    # data would differ.
     return [*arguments, *options.extra, *(setting.argument for setting in _needed())]
 
 
 def overruled(extra: Sequence[str]) -> list[tuple[str, Setting]]:
-    """Return those of a managed server's further arguments that have no effect, each with what counts."""
+    """Return the extra arguments that have no effect, each with the setting that overrides it."""
     needed = {setting.name: setting for setting in _needed()}
     found = []
     for argument in extra:
@@ -377,22 +381,22 @@ def overruled(extra: Sequence[str]) -> list[tuple[str, Setting]]:
 
 
 def _needed() -> list[Setting]:
-    """What a managed server must be told whatever the configuration says."""
+    """Return the settings that a managed server must get, whatever the configuration says."""
     return [s for s in SETTINGS if s.applies is Applies.ALWAYS and s.name not in _ONLY_CHECKED]
 
 
 def statements_for(
     variables: Mapping[str, str], durability: Durability, snapshot_isolation: bool | None = None
 ) -> list[str]:
-    """Return the statements that put a running server right; refuse what they cannot.
+    """Return the SET GLOBAL statements that correct a running server's settings.
 
     Args:
-        variables: `SHOW GLOBAL VARIABLES`, names in lower case.
-        durability: what MariaDB shall write through at each commit.
-        snapshot_isolation: what `innodb_snapshot_isolation` shall be; None: as it is.
+        variables: the result of `SHOW GLOBAL VARIABLES`, with names in lower case.
+        durability: the logs that MariaDB syncs at each commit.
+        snapshot_isolation: the value for `innodb_snapshot_isolation`; None leaves it unchanged.
 
     Raises:
-        SettingsRefused: settings that only a restart changes are wrong; names the lines to add.
+        SettingsRefused: settings that need a restart are wrong; the error names the lines to add.
     """
     statements = []
     missing = []
@@ -420,14 +424,14 @@ def _literal(value: str) -> str:
 
 
 def check_version(text: str, program: str) -> Version:
-    """Return the version of a server; refuse one that is no MariaDB or too old.
+    """Parse a server's version, and refuse a server that is not MariaDB or is too old.
 
     Args:
-        text: what the server says of itself: `SELECT VERSION()` or `mariadbd --version`.
-        program: what to name in the error.
+        text: the output of `SELECT VERSION()` or `mariadbd --version`.
+        program: the name of the server for the error message.
 
     Raises:
-        ServerUnsupported: it is not MariaDB, or older than 10.6.
+        ServerUnsupported: the server is not MariaDB, or is older than 10.6.
     """
     version = parse_version(text)
     if version is None or "mariadb" not in text.lower():

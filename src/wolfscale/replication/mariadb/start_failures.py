@@ -1,4 +1,4 @@
-"""Why a server did not start, by its own words: what is no fault of its data needs no copy of another's."""
+"""The node classifies a failed start by the server's error log; only a fault in the data needs a clone."""
 
 import re
 from typing import Final
@@ -7,7 +7,7 @@ from wolfscale.replication.mariadb.process import excerpt
 from wolfscale.replication.server_errors import ServerHindered, ServerStartFailed
 
 _OPTION_CODES: Final = range(2, 14)
-"""With these exit codes MariaDB's programs refuse an option (my_getopt.h); all else ends a server with 1."""
+"""MariaDB's programs exit with these codes on a bad option (my_getopt.h), and with 1 on any other error."""
 _OPTIONS: Final = (
     "Its options are wrong: correct `[database] options`, or its option files, and restart the node."
 )
@@ -31,9 +31,9 @@ def start_failure(what: str, log: str, exit_code: int | None = None) -> ServerSt
     """Return the error for a server that did not start.
 
     Args:
-        what: what happened, up to the server's own words.
-        log: what it wrote to its error log since this start.
-        exit_code: its own; None: not known.
+        what: the start of the message, which precedes the excerpt of the error log.
+        log: the server's error log since this start.
+        exit_code: the server's exit code; None if it is unknown.
     """
     text = f"{what}\n{excerpt(log)}"
     if exit_code in _OPTION_CODES:

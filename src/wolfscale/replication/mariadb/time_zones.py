@@ -1,7 +1,8 @@
-"""What a server's `time_zone` comes to, so that members can be compared (pure).
+"""A server's `time_zone` is reduced to its UTC offsets, so that members' zones can be compared.
 
-Its own name says little: SYSTEM is the machine's, whose name MariaDB takes from the season in which it was
-started (CET, CEST), and the same zone has many names. So it is asked for its distance to UTC in two months.
+The zone's name says little: SYSTEM is the machine's zone, which MariaDB names after the season in which it
+was started (CET, CEST), and one zone has many names. The server is therefore queried for its UTC offset in
+two months.
 """
 
 _JANUARY, _JULY = "2025-01-15 12:00:00", "2025-07-15 12:00:00"
@@ -10,11 +11,11 @@ QUESTION = "SELECT " + ", ".join(
     f"TIMEDIFF(CONVERT_TZ('{moment}', '+00:00', @@GLOBAL.time_zone), '{moment}')"
     for moment in (_JANUARY, _JULY)
 )
-"""One row: the difference to UTC in January and in July, as `02:00:00`."""
+"""The query returns one row with the server's UTC offset in January and in July, such as `02:00:00`."""
 
 
 def time_zone(january: str | None, july: str | None) -> str:
-    """The zone in words, as `UTC+02:00`; empty when the server does not know it."""
+    """Describe a time zone by its offsets, as in `UTC+02:00`; return "" if the server does not know it."""
     if january is None or july is None:
         return ""
     if january == july:

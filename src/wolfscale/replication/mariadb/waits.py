@@ -1,4 +1,4 @@
-"""What is being waited for around a server: shown, and logged, once it takes longer than a few seconds."""
+"""The node registers what it is waiting for, and shows and logs any wait that exceeds a few seconds."""
 
 import time
 from collections.abc import Callable, Iterator
@@ -12,17 +12,17 @@ from wolfscale.net.timers import sleep_aligned
 log = logs.logger("wolfscale.replication.waits")
 
 SHOWN_AFTER_SECONDS = 3.0
-"""What is over sooner is worth nobody's attention."""
+"""A wait is shown and logged only after it has lasted this long."""
 POLL_SECONDS = 1.0
 CHANGED_SECONDS, SAME_SECONDS = 10.0, 60.0
-"""How long after a line of the log there may be another one, with another text and with the same."""
+"""A wait is logged again after the first interval if its message has changed, and after the second if not."""
 
 
 class Wait:
-    """One thing that may have to be waited for.
+    """A wait describes one thing that the node may have to wait for.
 
     Attributes:
-        since: when the wait began.
+        since: the time at which the wait began.
     """
 
     def __init__(self, text: str, look: Callable[[], str] | None, clock: Callable[[], float]) -> None:
@@ -34,26 +34,26 @@ class Wait:
 
     @property
     def text(self) -> str:
-        """What is waited for, and what is known of it; empty: nothing."""
+        """Return the wait's description with any known details, or "" if nothing is waited for."""
         return f"{self._text}: {self._seen}" if self._text and self._seen else self._text
 
     def say(self, text: str) -> None:
-        """Tell what is waited for now; a wait that goes on keeps its beginning."""
+        """Set the wait's description; a wait that continues keeps its start time."""
         if not self._text:
             self.since = self._clock()
         self._text = text
 
     async def look(self) -> None:
-        """Learn more about it, in a thread: what is looked at may lie on a disk that hangs."""
+        """Fetch further details of the wait in a thread, since they may be on a disk that hangs."""
         if self._look is not None:
             self._seen = await trio.to_thread.run_sync(self._look, abandon_on_cancel=True)
 
 
 class Waits:
-    """All that is waited for at the moment; one event loop uses it.
+    """The registry holds all current waits around one server; one event loop uses it.
 
     Args:
-        clock: seconds that only grow.
+        clock: a monotonic clock, in seconds.
     """
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
@@ -64,11 +64,11 @@ class Waits:
 
     @contextmanager
     def on(self, text: str = "", look: Callable[[], str] | None = None) -> Iterator[Wait]:
-        """Wait for something inside the context.
+        """Register a wait for as long as the context lasts.
 
         Args:
-            text: what it is; empty: `Wait.say` tells when there is something.
-            look: says what more is known of it; called in a thread when the wait is long.
+            text: the wait's description; if empty, `Wait.say` sets it once there is something to wait for.
+            look: returns further details; it is called in a thread when the wait is long.
         """
         wait = Wait(text, look, self._clock)
         self._waits.append(wait)
@@ -79,12 +79,12 @@ class Waits:
 
     @property
     def text(self) -> str:
-        """What has been waited for for long, the innermost where one is part of another; else empty."""
+        """Return the description of the innermost long wait, or "" if there is none."""
         wait = self._long()
         return wait.text if wait is not None else ""
 
     async def watch(self) -> None:
-        """Look at what is waited for for long, and log it, until cancelled."""
+        """Poll for long waits, and log them with their details, until cancelled."""
         while True:
             wait = self._long()
             if wait is not None:

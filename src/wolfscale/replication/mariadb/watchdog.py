@@ -1,14 +1,15 @@
-"""Judges a primary by whether it makes progress, not by whether it answers.
+"""The watchdog checks that a primary makes progress, not merely that it responds.
 
-A MariaDB that answers `SELECT 1` but cannot commit (stopped, stalled disk) is as dead as a crashed one.
-So a primary that has sent the capture nothing and written next to nothing for a while is asked to commit a
-marker row; what counts is that the row reaches the capture, or that a large commit ahead of it moves on.
-Whether a quorum then acknowledges it is not MariaDB's doing. Each such row has all members sync their disks,
-so after a long silence most are left out, as long as the server says that no session could be waiting.
+A MariaDB that responds to `SELECT 1` but cannot commit (stopped, stalled disk) is as dead as a crashed one.
+If a primary has sent the capture nothing and written almost nothing for a while, it must therefore commit a
+heartbeat row. The check passes if the row reaches the capture, or if a large commit ahead of it advances.
+Whether a quorum then acknowledges the row does not depend on MariaDB. Each heartbeat row makes all members
+sync their disks, so after a long idle period most are skipped, as long as the server reports that no session
+could be waiting.
 
-A server that may not commit is another matter: while a backup holds its lock all writers wait, the marker row
-among them, and go on when it ends. So a row that does not come is no proof yet: the server is asked whether a
-session is in its way. One that does not answer is dead.
+A server that is blocked by a lock is different: while a backup holds its lock, all writers wait, including
+the heartbeat row, and continue when it ends. If the row does not arrive, the watchdog therefore first asks
+the server whether a session blocks it. A server that does not respond is dead.
 """
 
 from contextlib import suppress
@@ -33,13 +34,13 @@ log = logs.logger("wolfscale.replication.progress")
 POLL_SECONDS = 0.1
 MARKER_RETRY_SECONDS = 0.5
 POLLS_PER_MARKER = 5
-"""After so many looks in a row at a silent server, one in so many writes a marker row in any case."""
+"""After this many consecutive polls of an idle server, only one in this many must write a heartbeat row."""
 DISK_SECONDS = 30.0
-"""A disk that a backup is written to may keep others waiting for seconds."""
+"""A write probe of the disk may take this long, since a backup to that disk can delay writes for seconds."""
 
 
 class NoProgress(WolfScaleError):
-    """The primary did not bring a commit to its binlog in time."""
+    """The primary did not write a commit to its binlog in time."""
 
     def __init__(self, seconds: float) -> None:
         super().__init__(
@@ -49,20 +50,20 @@ class NoProgress(WolfScaleError):
 
 
 class Progress:
-    """Watches the primary of one tenure. One task calls `run`."""
+    """The watchdog checks the primary's progress during one term. One task calls `run`."""
 
     def __init__(
         self, database: Database, capture: Capture, *, term: int, node: str, seconds: float, held_up: HeldUp
     ) -> None:
-        """Prepare; nothing is asked yet.
+        """Set up the watchdog without querying the server.
 
         Args:
             database: the primary.
-            capture: its capture.
-            term: the tenure, written into the marker row.
-            node: this node's name, written into the marker row.
-            seconds: silence after which a marker row is written, and how long that may take.
-            held_up: is told whose lock keeps the row from being written.
+            capture: the primary's binlog capture.
+            term: the primary's term, written into the heartbeat row.
+            node: this node's name, written into the heartbeat row.
+            seconds: the idle time after which a heartbeat row is written, and the timeout for that write.
+            held_up: records which session's lock blocks the heartbeat row.
         """
         self._database = database
         self._capture = capture
@@ -70,22 +71,22 @@ class Progress:
         self._node = node
         self._seconds = seconds
         self._held_up = held_up
-        self._asked: Connection | None = None
-        """Open beforehand: a login may have to wait for the same lock as the marker row."""
+        self._connection: Connection | None = None
+        """The connection is opened early, as a login may wait for the same lock as the heartbeat row."""
         self._changes = Changes()
         self._marks = False
         self._over = False
-        self._silent_looks = 0
+        self._silent_polls = 0
 
     async def run(self) -> None:
-        """Run until the primary stops making progress.
+        """Watch the primary until it stops making progress.
 
         Raises:
-            NoProgress: it has; in a group.
+            NoProgress: the primary has stopped making progress; raised in an exception group.
         """
         try:
             with trio.move_on_after(self._seconds), suppress(ServerError, ConnectionLost):
-                await self._ask("SELECT 1")
+                await self._query("SELECT 1")
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._watch_disk)
                 while True:
@@ -96,11 +97,11 @@ class Progress:
                     await self._until_captured()
         finally:
             self._held_up.end()
-            if self._asked is not None:
-                await self._asked.aclose()
+            if self._connection is not None:
+                await self._connection.aclose()
 
     async def finish(self) -> None:
-        """Write no more marker rows, judge no more, and return when no such row is on its way."""
+        """Stop writing heartbeat rows and checking progress, and wait until no such row is in flight."""
         self._over = True
         await self._changes.wait_until(lambda: not self._marks)
 
@@ -112,24 +113,24 @@ class Progress:
             moved = seen != (self._captured(), self._written_mebibytes())
             waits_for_quorum = capture.captured != capture.acknowledged
             if moved or waits_for_quorum or self._over:
-                self._silent_looks = 0
+                self._silent_polls = 0
                 continue
-            self._silent_looks += 1
-            may_rest = self._silent_looks > POLLS_PER_MARKER and self._silent_looks % POLLS_PER_MARKER
+            self._silent_polls += 1
+            may_rest = self._silent_polls > POLLS_PER_MARKER and self._silent_polls % POLLS_PER_MARKER
             if not (may_rest and await self._is_unused()) and not self._over:
                 return
 
     async def _is_unused(self) -> bool:
-        """Whether the server answers at once, and runs nothing."""
-        # Not on the connection that is kept open, which would be lost if no answer came.
+        """Return whether the server responds promptly and runs no client statement."""
+        # Do not use the connection that is kept open, which would be lost on a timeout.
         with trio.move_on_after(self._seconds / 10), suppress(ServerError, ConnectionLost):
             return await self._database.sessions.are_idle()
         return False
 
     async def _until_captured(self) -> None:
-        """Wait until something reaches the capture; that may take long while a session is in the way."""
+        """Wait until a commit reaches the capture, which may take long while a session holds a lock."""
         seen = self._captured()
-        looks = 0
+        polls = 0
         while not self._over:
             # A large commit is written to the binlog before the capture gets any of it.
             written = self._written_mebibytes()
@@ -140,20 +141,20 @@ class Progress:
             waits = await self._waits_for_session() if self._captured() == seen else None
             if self._captured() != seen:
                 break
-            # A lock may have been given up a moment ago: the row has some time from then on.
-            looks = 0 if waits or self._written_mebibytes() != written else looks + 1
-            if looks and (waits is None or looks > 1):
+            # A lock may have been released a moment ago, so the row gets some time from then on.
+            polls = 0 if waits or self._written_mebibytes() != written else polls + 1
+            if polls and (waits is None or polls > 1):
                 raise NoProgress(2 * self._seconds)
         self._held_up.end()
 
     async def _waits_for_session(self) -> bool | None:
-        """Whether another session's lock keeps the marker row waiting; None when the server does not say."""
+        """Return whether a session's lock blocks the heartbeat row, or None if the query gets no result."""
         database = self._database
-        # Of a server that is not known to wait, half of its time has passed.
+        # Unless the server is known to be blocked, half of its timeout has already passed.
         with trio.move_on_after(self._seconds if self._held_up.lasts else self._seconds / 2):
             try:
                 holders = await lock_holders(
-                    self._ask, database.marker_connection_id, table=(SCHEMA, MARKER_TABLE)
+                    self._query, database.marker_connection_id, table=(SCHEMA, MARKER_TABLE)
                 )
             except (ServerError, ConnectionLost) as error:
                 log.info("MariaDB does not say what the progress marker waits for", reason=str(error))
@@ -163,13 +164,13 @@ class Progress:
             return holders is not None
         return None
 
-    async def _ask(self, sql: str) -> Result:
-        if self._asked is None or self._asked.closed:
-            self._asked = await self._database.connect()
-        return await self._asked.query(sql)
+    async def _query(self, sql: str) -> Result:
+        if self._connection is None or self._connection.closed:
+            self._connection = await self._database.connect()
+        return await self._connection.query(sql)
 
     async def _watch_disk(self) -> None:
-        """See that a server that may not commit could: a backup that reads from a dead disk never ends."""
+        """Probe the disk while the server is blocked, since a backup from a dead disk never ends."""
         while True:
             await sleep_aligned(self._seconds)
             if self._held_up.lasts:
@@ -179,12 +180,12 @@ class Progress:
                     raise NoProgress(DISK_SECONDS)
 
     def _captured(self) -> tuple[object, ...]:
-        # A group that flow control keeps waiting has reached the capture, and a marker row would queue up.
+        # A group that flow control delays has reached the capture, and a heartbeat row would queue behind it.
         counted = self._capture.statistics
         return self._capture.captured, counted.bytes, counted.held_seconds
 
     def _written_mebibytes(self) -> int:
-        """What the server has written so far, in whole MiB (`wchar`, proc(5)); 0 when that cannot be read."""
+        """Return the whole MiB that the server has written (`wchar`, proc(5)), or 0 if that is unknown."""
         try:
             with open(f"/proc/{self._database.process_id}/io", "rb", buffering=0) as counters:
                 words = counters.read().split()
