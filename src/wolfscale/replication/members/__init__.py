@@ -1,6 +1,7 @@
-"""What members tell each other of their databases, and what follows from it.
+"""Members report the status of their databases to each other, and this package decides what follows.
 
-`notice` is what they tell, `cluster` the view of the node and its peers. From these `steps` decides what a
-server does next, `candidates` who can give a copy, `ranking` who is best placed to lead, and `succession`
-when a leader gives way. `backlog` measures a replica's lag for that. All of these are pure.
+`notice` defines that status, and `cluster` is the view of the node and its peers. From these, `steps` decides
+what a server does next, `candidates` which member can be the donor of a clone, `ranking` which member is best
+placed to lead, and `succession` when a leader transfers leadership. `backlog` measures a replica's lag for
+the ranking. None of these modules does I/O.
 """

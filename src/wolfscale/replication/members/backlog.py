@@ -1,6 +1,6 @@
-"""Measures how far a replica is behind in seconds, and estimates how long it would take to catch up. Pure.
+"""The backlog gives a replica's lag in seconds, and an estimate of the time that it needs to catch up.
 
-No clock of another machine is used: a member notes when it learns of each commit.
+The module does no I/O and uses no other machine's clock: a member notes when it learns of each commit.
 """
 
 import bisect
@@ -9,11 +9,11 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 USUAL_ENTRIES_PER_SECOND = 2000.0
-"""A replica that keeps up is taken to apply at least so many entries of the log."""
+"""A replica that keeps up is assumed to apply at least this many log entries a second."""
 RATE_SECONDS = 3.0
-"""The measured rate follows a change within about this time."""
+"""The measured apply rate follows a change within about this time."""
 MAX_SAMPLES = 2000
-"""Beyond this number every other sample is dropped, so that a clone of many hours needs no more memory."""
+"""Beyond this many samples, every other one is dropped, so that a clone of many hours uses no more memory."""
 
 
 class _Sample(NamedTuple):
@@ -22,11 +22,11 @@ class _Sample(NamedTuple):
 
 
 class Applied(NamedTuple):
-    """The newest group that a replica has applied.
+    """A replica's progress is given by the newest event group that it has applied.
 
     Attributes:
-        sequence: its GTID sequence.
-        log_index: its place in the log, where a large group has an entry for each MiB.
+        sequence: the group's GTID sequence number.
+        log_index: the group's index in the log, where a large group has an entry for each MiB.
     """
 
     sequence: int
@@ -34,17 +34,18 @@ class Applied(NamedTuple):
 
 
 class Backlog:
-    """The groups that are committed and that one replica has yet to apply.
+    """A backlog tracks the event groups that are committed and that one replica has yet to apply.
 
     Args:
-        seconds_on_leader: tells how long the DDL of a GTID sequence ran on the leader; 0 for other groups.
+        seconds_on_leader: returns how long the DDL with a GTID sequence number ran on the leader; 0 for other
+            groups.
     """
 
     def __init__(self, seconds_on_leader: Callable[[int], float]) -> None:
         self._seconds_on_leader = seconds_on_leader
         self._samples: list[_Sample] = []
         self._rate = USUAL_ENTRIES_PER_SECOND
-        self._measured_seconds = 0.0  # the weight of `_rate`: none while it is only assumed
+        self._measured_seconds = 0.0  # the weight of `_rate`; 0 while the rate is only assumed
         self._applied: Applied | None = None
         self._goal = 0
         self._busy_since: float | None = None
@@ -52,20 +53,20 @@ class Backlog:
         self._was_locked = False
 
     def note_committed(self, now: float, sequence: int) -> None:
-        """Note that the cluster has committed up to this sequence, and no further."""
+        """Note that the cluster has committed up to this GTID sequence number, and no further."""
         if self._samples and sequence < self._samples[-1].committed_sequence:
-            return  # a member that has just started does not know all that was committed
+            return  # a member that has just started does not know everything that was committed
         if len(self._samples) >= MAX_SAMPLES:
             del self._samples[1:-1:2]
         self._samples.append(_Sample(sequence, now))
 
     def note_applied(self, now: float, applied: Applied | None, *, locked: bool = False) -> None:
-        """Note how far the replica is.
+        """Note how far the replica has applied the log.
 
         Args:
-            now: the time, in seconds.
-            applied: None while the server is no replica.
-            locked: whether it waits for a session's lock, which a new leader would end.
+            now: the current time, in seconds.
+            applied: the newest applied group; None while the server is not a replica.
+            locked: whether the replica waits for the lock of a session, which a new leader would kill.
         """
         before, self._applied = self._applied, applied
         if applied is None:
@@ -87,7 +88,7 @@ class Backlog:
         del self._samples[: max(0, self._first_after(applied.sequence) - 1)]
 
     def _measure(self, entries: int, seconds: float) -> None:
-        """Take a time in which the replica was never idle into the rate, unless DDL or a lock explains it."""
+        """Update the apply rate from a period without idle time, unless DDL or a lock slowed it."""
         if entries > 0 and seconds > 0 and not (self._expected_seconds or self._was_locked):
             earlier = self._measured_seconds * math.exp(-seconds / RATE_SECONDS)
             self._measured_seconds = earlier + seconds
@@ -95,25 +96,25 @@ class Backlog:
 
     @property
     def committed_sequence(self) -> int:
-        """The newest GTID sequence that was noted as committed."""
+        """Return the newest GTID sequence number that was noted as committed."""
         return self._samples[-1].committed_sequence if self._samples else 0
 
     def lag_seconds(self, now: float, applied_sequence: int) -> float:
-        """Return how long ago the oldest group was committed that follows this sequence."""
+        """Return how long ago the first group after `applied_sequence` was committed."""
         place = self._first_after(applied_sequence)
         if place == len(self._samples):
             return 0.0
         later, earlier = self._samples[place], self._samples[max(0, place - 1)]
-        # Two samples may be hours apart, when the member was away: the commits are spread evenly in between.
+        # Two samples may be hours apart if the member was down, so assume evenly spread commits in between.
         between = later.committed_sequence - earlier.committed_sequence
         share = (later.committed_sequence - applied_sequence - 1) / between if between else 0.0
         return max(0.0, now - later.at + share * (later.at - earlier.at))
 
     def catch_up_seconds(self, now: float, applied: Applied, entries: int) -> float:
-        """Return how long the replica would take for so many entries that follow what it has applied.
+        """Estimate how long the replica needs to apply the next `entries` log entries.
 
-        DDL takes as long as it took on the leader. Whatever takes longer than expected is overdue by as much
-        again.
+        DDL is expected to take as long as it took on the leader. A group that is overdue is expected to need
+        as long again as it is overdue.
         """
         seconds = entries / self._rate
         if applied != self._applied or self._busy_since is None or self._expected_seconds is None:

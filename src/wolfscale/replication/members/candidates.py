@@ -1,6 +1,6 @@
-"""Who among the other members can give a copy of its data. Pure.
+"""These pure functions choose the donor of a clone among the other members.
 
-A server need not understand a newer one's data, so data goes from older to newer ones only.
+A server may not understand a newer version's data, so a donor is never newer than the recipient.
 """
 
 from collections.abc import Iterable
@@ -13,11 +13,11 @@ _GIVES_DATA = frozenset({DatabaseState.REPLICA, DatabaseState.PRIMARY})
 
 
 def donor(peers: Iterable[Peer], version: str) -> Peer | None:
-    """Whose data to copy: a replica's rather than the primary's, which has clients to serve.
+    """Choose the donor of a clone, preferring a replica to the primary, which has clients to serve.
 
     Args:
-        peers: the members heard from.
-        version: of the server that is to open the copy.
+        peers: the members with a recent status.
+        version: the version of the server that will open the cloned data.
     """
     able = [
         peer
@@ -32,7 +32,7 @@ def donor(peers: Iterable[Peer], version: str) -> Peer | None:
 
 
 def version_for_data(peers: Iterable[Peer], version: str) -> str:
-    """The oldest version that could open a member's data where this one is too old; empty: there is none."""
+    """Return the oldest MariaDB version among the donors that are newer than `version`, or "" if none is."""
     newer = [
         peer.notice.server_version
         for peer in peers
@@ -42,11 +42,11 @@ def version_for_data(peers: Iterable[Peer], version: str) -> str:
 
 
 def are_stranded(peers: Iterable[Peer]) -> bool:
-    """Whether others need a copy, and none of them can give one."""
+    """Return whether some peers need a clone and no peer can be its donor."""
     states = {peer.notice.state for peer in peers}
     return DatabaseState.CLONE_NEEDED in states and not states & _GIVES_DATA
 
 
 def newest_lineage(peers: Iterable[Peer]) -> int:
-    """The term of the last choice among doubtful data that somebody's descends from; 0: there was none."""
+    """Return the latest term in which data that a peer descends from was chosen as a last resort, or 0."""
     return max((peer.notice.lineage or 0 for peer in peers), default=0)

@@ -1,4 +1,4 @@
-"""The cluster as replication sees it: a narrow view that the composition root fills."""
+"""Replication sees the cluster through this narrow interface, which the composition root implements."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -13,14 +13,14 @@ from wolfscale.replication.members.notice import MemberNotice
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Peer:
-    """A member whose notice is fresh.
+    """A peer is a member whose status (its notice) was received recently.
 
     Attributes:
-        id: its member id.
-        name: its configured name.
-        address: "host:port" of its peer port.
-        votes: it is a voter (and no witness).
-        notice: what it says of its database.
+        id: the member's id.
+        name: the member's configured name.
+        address: "host:port" of the member's peer port.
+        votes: whether the member is a voter and not a witness.
+        notice: the status that the member reports for its database.
     """
 
     id: str
@@ -31,73 +31,73 @@ class Peer:
 
 
 class Cluster(Protocol):
-    """What the lifecycle needs of the node it lives in."""
+    """The database's lifecycle uses its Raft node and the other members through this interface."""
 
     @property
     def changes(self) -> Changes:
-        """Notified when role, term, commit index, membership or a notice moves."""
+        """Return the notifier for changes of role, term, commit index, membership or a member's status."""
 
     @property
     def log(self) -> ReplicatedLog:
-        """The replicated log."""
+        """Return the replicated log."""
 
     @property
     def name(self) -> str:
-        """This member's name."""
+        """Return this member's name."""
 
     @property
     def number(self) -> int:
-        """This member's number; 0 while it is not in the membership yet."""
+        """Return this member's number, or 0 until it is in the membership."""
 
     @property
     def is_leader(self) -> bool:
-        """Whether this node leads in `term`."""
+        """Return whether this node is the leader of the current term."""
 
     @property
     def is_voter(self) -> bool:
-        """Whether this node has a vote."""
+        """Return whether this node is a voter."""
 
     @property
     def term(self) -> int:
-        """The node's Raft term."""
+        """Return the node's current Raft term."""
 
     @property
     def term_start_committed(self) -> bool:
-        """Whether this leader's first entry of `term` is committed."""
+        """Return whether this leader's first entry of the current term is committed."""
 
     @property
     def is_transferring(self) -> bool:
-        """Whether this leader is handing its leadership over, and takes no proposals."""
+        """Return whether this leader is transferring leadership, and so accepts no proposals."""
 
     @property
     def own(self) -> Peer:
-        """This member as its peers see it, by the notice that it has published last."""
+        """Return this member as its peers see it, with the status that it last published."""
 
     @property
     def wants_vote(self) -> bool:
-        """Whether this member is to have a vote."""
+        """Return whether this member is meant to be a voter."""
 
     @property
     def votes_elsewhere(self) -> int:
-        """How many other voters the membership has, connected or not."""
+        """Return the number of other voters in the membership, connected or not."""
 
     def peers(self) -> Sequence[Peer]:
-        """The other members heard from recently."""
+        """Return the other members whose status was received recently."""
 
     def transfer_leadership(self, to: str | None = None) -> None:
-        """Ask Raft to hand leadership to a member (None: the most caught-up voter)."""
+        """Ask Raft to transfer leadership to a member, by default the most up-to-date voter."""
 
     def campaign_late(self, late: bool) -> None:
-        """Say whether this member lets the others go first in an election."""
+        """Set whether this member lets the others campaign first in an election."""
 
     def publish(self, notice: MemberNotice) -> None:
-        """Tell the peers about this member's database."""
+        """Send the status of this member's database to the peers."""
 
     async def open_clone(self, donor: Peer, *, checkpoint: bool = False) -> trio.abc.Stream:
-        """Ask a peer for a copy of its data, after a checkpoint if need be; the stream carries it."""
+        """Request a clone from a donor, optionally after an InnoDB checkpoint, and return its stream."""
 
     async def has_whole_log(self) -> bool:
-        """Ask the leader what is committed, wait until it is committed here; False when nobody answered."""
+        """Wait until this node has reached the leader's commit index; return False if no leader responds."""
 
     async def report_ready(self) -> None:
-        """Tell the leader that this member's data is complete, so that a learner becomes a voter."""
+        """Report to the leader that this learner's data is complete, so that it becomes a voter."""

@@ -1,4 +1,4 @@
-"""What a member tells its peers about its database: the notice that travels beside Raft's messages."""
+"""A notice is the status of a member's database, which the member sends to its peers beside Raft messages."""
 
 from enum import IntEnum
 
@@ -8,12 +8,12 @@ from wolfscale.replication.members.steps import DatabaseState
 
 
 class CloneProgress(msgspec.Struct, frozen=True, kw_only=True):
-    """How far a clone is.
+    """A member reports the progress of a running clone to its peers.
 
     Attributes:
-        donor: name of the member that the data comes from.
-        phase: what is being done, in words ("receiving", "preparing", "swapping").
-        received_bytes: bytes of the stream received so far.
+        donor: the name of the member that the data comes from.
+        phase: the current phase, in words ("receiving", "preparing", "swapping").
+        received_bytes: the bytes of the clone's stream received so far.
     """
 
     donor: str
@@ -22,41 +22,43 @@ class CloneProgress(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Doubt(IntEnum):
-    """What data that must be cloned is worth; more is better."""
+    """Data that needs a clone is graded by how usable it is as a last resort; higher is better."""
 
     HOPELESS = 0
-    """It diverged, is missing or of unknown position: nothing to go on with."""
+    """The data has diverged, is missing or has an unknown position; the cluster cannot continue from it."""
     UNNAMED = 1
-    """It was a primary's and may hold, half done, what nothing in the log names."""
+    """The data is a former primary's, and may hold a half-executed statement that the log does not record."""
     NAMED = 2
-    """It was a replica's and may hold, half done, a group that the log has: that can be done again."""
+    """The data is a replica's, and may hold a half-applied group that can be replayed from the log."""
 
 
 class Salvage(IntEnum):
-    """What hopeless data could still do where all members' is hopeless; more is better."""
+    """Hopeless data is graded further, in case every member's data is hopeless; higher is better."""
 
     NOTHING = 0
-    """There is none, the server does not start on it, or the log lacks what comes next."""
+    """The data is missing, the server does not start on it, or the log lacks the next group."""
     CONFLICTS = 1
-    """A group of the log could not be applied to it."""
+    """A group of the log could not be applied to the data."""
     SURPLUS = 2
-    """It has something that the log does not hold; the log has all that it lacks."""
+    """The data has changes that are not in the log, and the log has every change that the data lacks."""
 
 
 class HostNotice(msgspec.Struct, frozen=True, kw_only=True):
-    """The machine and the process that a member runs on.
+    """A member reports these facts about its machine and its process.
 
     Attributes:
         version: WolfScale's version; empty when unknown.
-        clock: the machine's clock when this was said, in seconds since 1970; 0 when unknown.
-        disk_total_bytes: size of the file system that holds the data directory, or of the log's or MariaDB's
-            own one if less of that is left; 0 when unknown.
-        disk_free_bytes: what is left of it.
-        log_problem: why its log cannot be written at the moment; empty when it can.
-        fsync: the log is synced before anything is promised.
-        certificate_ends: when its first given certificate expires, in seconds since 1970; 0 without any.
-        certificate_due: from when on that one should have been replaced; likewise.
-        certificate_file: its path.
+        clock: the machine's clock when the status was sent, in seconds since 1970; 0 when unknown.
+        disk_total_bytes: the size of the file system that holds the data directory, or of the log's or
+            MariaDB's own file system if that has less free space; 0 when unknown.
+        disk_free_bytes: the free space on that file system.
+        log_problem: the reason why the member's log cannot be written now; empty when it can.
+        fsync: whether the log is synced before anything is acknowledged.
+        certificate_ends: the earliest expiry of the configured certificates, in seconds since 1970; 0 without
+            any.
+        certificate_due: the time by which that certificate should be replaced, in seconds since 1970; 0
+            without any.
+        certificate_file: the path of that certificate.
     """
 
     version: str = ""
@@ -71,11 +73,11 @@ class HostNotice(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Pace(msgspec.Struct, frozen=True, kw_only=True):
-    """How long commits took a leader in the last second; None where it made none.
+    """A leader reports its commit latency over the last second; a percentile is None without commits.
 
     Attributes:
-        commit_p50_ms: from the log to the commit, the median.
-        commit_p99_ms: what 99 of 100 stayed below.
+        commit_p50_ms: the median time from entering the log to being committed.
+        commit_p99_ms: the 99th percentile of that time.
         flow_control_share: the share of the last ten seconds for which flow control kept commits waiting.
     """
 
@@ -85,13 +87,13 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class LockNotice(msgspec.Struct, frozen=True, kw_only=True):
-    """A session whose lock a MariaDB waits for.
+    """A member reports the session that holds a lock which its MariaDB is waiting for.
 
     Attributes:
-        connection_id: its id on that server; 0 when the server cannot tell.
-        user: its account's name; empty when unknown.
-        host: where its client is; likewise.
-        seconds: for how long it has been in the way.
+        connection_id: the session's id on that server; 0 when the server cannot identify the session.
+        user: the session's user name; empty when unknown.
+        host: the host of the session's client; empty when unknown.
+        seconds: the time for which the session has been blocking the server.
     """
 
     connection_id: int = 0
@@ -101,44 +103,48 @@ class LockNotice(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
-    """One member's database as its peers see it.
+    """A notice is the status of one member's database, as its peers see it.
+
+    The node adds the fields from `api_url` on; the database's lifecycle does not know them.
 
     Attributes:
         state: a `DatabaseState` value.
-        writable: it is the primary of `term` and takes writes.
-        term: the term that `writable` speaks of.
-        ending: it is about to stop taking writes, as planned: no transaction shall begin on it.
-        applied_sequence: GTID sequence that its MariaDB has applied; 0 when nothing.
-        applied_index: log index of that group.
-        committed_sequence: GTID sequence of the newest group that it knows to be committed.
-        lag_seconds: how long ago the oldest group was committed that its MariaDB has yet to apply; 0: there
-            is none; None: it is no replica, or an old version does not say.
-        catch_up_seconds: how long its MariaDB would take, by estimate, to apply all that is committed if
-            writes ended now; None: likewise.
-        settled_index: log index up to which its data survives a power cut.
-        reason: why it is not serving; empty when it is.
-        doubt: what could be done with data that must be cloned, if nobody's is any better.
-        salvage: likewise, if everybody's is hopeless: a `Salvage`.
-        lineage: term of the last choice among doubtful data that this member's descends from; 0: none;
-            None: an old version does not say.
-        clone: progress while it clones.
+        writable: whether the server is the primary of `term` and accepts writes.
+        term: the term to which `writable` refers.
+        ending: whether the primary is about to stop accepting writes as planned, so that no transaction
+            should begin on it.
+        applied_sequence: the GTID sequence number that the server has applied; 0 when it has applied nothing.
+        applied_index: the log index of that group.
+        committed_sequence: the GTID sequence number of the newest group that the member knows to be
+            committed.
+        lag_seconds: the time since the oldest unapplied group was committed; 0 if all are applied; None if
+            the server is not a replica, or an old version does not report it.
+        catch_up_seconds: the estimated time to apply everything committed if writes stopped now; None in the
+            same cases as `lag_seconds`.
+        settled_index: the log index up to which the server's data survives a power cut.
+        reason: the reason why the server is not serving; empty when it is.
+        doubt: the grade of data that needs a clone, in case no member has better data.
+        salvage: the `Salvage` grade of that data, in case every member's data is hopeless.
+        lineage: the latest term in which data that this member descends from was chosen as a last resort; 0
+            if there was no such choice; None if an old version does not report it.
+        clone: the progress of a running clone.
         server_version: MariaDB's version; empty when unknown.
-        needs_version: the version of MariaDB that it needs to go on, since a newer server than its own wrote
-            what comes next, or has the only data to copy; empty when its own will do.
-        retiring: it is about to stop and does not want to lead.
-        priority: of the members that can lead, one with the highest shall.
-        wants_vote: it is to have a vote once its data is complete.
-        time_zone: its global time zone, in words; empty when unknown.
+        needs_version: the MariaDB version that the member needs to continue, because a newer server wrote the
+            next group or is the only donor; empty when its own version suffices.
+        retiring: whether the member is about to stop and does not want to lead.
+        priority: the member's priority; among the members that can lead, the highest is preferred.
+        wants_vote: whether the member should become a voter once its data is complete.
+        time_zone: the server's global time zone, in words; empty when unknown.
         process_id: MariaDB's process id; 0 when it does not run.
-        lock: whose lock keeps its writes waiting, on a replica those that it applies; None: nobody's.
-        api_url: where its HTTP side can be reached; empty when nowhere. The node adds it, the database
-            knows nothing of it.
-        leader: likewise, the id of the member that leads; empty when it knows none; None: an old version
-            does not say.
-        mysql_address: likewise, where applications can connect.
-        host: likewise, the machine that it runs on.
-        pace: likewise, how fast it commits while it leads.
-        hears: likewise, whether it gets the notices of each other member, by id; an old version names none.
+        lock: the session whose lock blocks the server's writes, or on a replica its applier; None if no
+            session does.
+        api_url: the URL of the member's HTTP API; empty when it has none.
+        leader: the id of the leader; empty when the member knows none; None if an old version does not report
+            it.
+        mysql_address: the address at which applications can connect.
+        host: the facts about the member's machine.
+        pace: the member's commit latency while it leads.
+        hears: whether the member receives each other member's notices, by id; empty for an old version.
     """
 
     state: DatabaseState = DatabaseState.STOPPED
@@ -177,12 +183,12 @@ _decoder = msgspec.msgpack.Decoder(MemberNotice)
 
 
 def encode_notice(notice: MemberNotice) -> bytes:
-    """Return the notice as it travels (MessagePack)."""
+    """Encode a member's status as MessagePack."""
     return _encoder.encode(notice)
 
 
 def decode_notice(data: bytes) -> MemberNotice:
-    """Return the notice in `data`; anything unreadable counts as a member that says nothing."""
+    """Decode a member's status; unreadable data yields a default status with an explanatory reason."""
     try:
         return _decoder.decode(data)
     except msgspec.MsgspecError:

@@ -1,8 +1,8 @@
-"""Ranks the members by the time that they need to become writable. Pure.
+"""These pure functions rank the members by the time that each needs to become writable.
 
-Raft elects by the log alone, and a member may have the whole log while its MariaDB is hours behind. This
-order decides who campaigns first, to whom a leader hands over, when `priority` applies, and whom a
-switch-over picks.
+Raft elects by the log alone, and a member may have the whole log while its MariaDB is hours behind. The
+ranking decides which member campaigns first, to which member a leader transfers leadership, when `priority`
+applies, and which member a switchover picks.
 """
 
 import math
@@ -18,14 +18,14 @@ from wolfscale.replication.members.steps import DatabaseState
 CURRENT_SECONDS = 0.5
 """Members that are writable within this time rank alike, so that their priority decides."""
 OLDER_SECONDS = 10.0
-"""An older server is waited for this long, since it could not follow a newer one; nobody writes meanwhile."""
+"""The cluster waits this long, without writes, for an older server, which could not follow a newer one."""
 
 
 def seconds_to_writable(notice: MemberNotice) -> float:
     """Return how long a member would take to accept writes if it were elected now.
 
-    It is infinite for one that cannot lead, and for one that is no replica: how long a recovery or a clone
-    takes is not known before it has ended.
+    The time is infinite for a member that cannot lead or is not a replica, because the duration of a recovery
+    or a clone is unknown until it has ended.
     """
     if notice.state is not DatabaseState.REPLICA or notice.retiring or notice.host.log_problem:
         return math.inf
@@ -37,8 +37,8 @@ def seconds_to_writable(notice: MemberNotice) -> float:
 def ranked(members: Iterable[Peer]) -> list[Peer]:
     """Return the voters that can lead, the best first.
 
-    That is the one that is writable soonest, where a newer server counts `OLDER_SECONDS` more. Of those that
-    are current it is one of the highest priority, and of these the most advanced.
+    The best voter is the one that is writable soonest, where a newer server counts `OLDER_SECONDS` more.
+    Among up-to-date voters the highest priority wins, and then the most advanced position.
     """
     members = list(members)
     lineage = newest_lineage(members)
@@ -62,10 +62,10 @@ def ranked(members: Iterable[Peer]) -> list[Peer]:
 
 
 def successor(peers: Iterable[Peer], wanted: str | None = None) -> Peer | None:
-    """Return the voter that is best placed to lead; None when none can.
+    """Return the voter that is best placed to lead, or None if no voter can lead.
 
     Args:
-        peers: the members heard from.
-        wanted: only the one with this id will do.
+        peers: the members with a recent status.
+        wanted: the id of the only acceptable member; None accepts any.
     """
     return next((peer for peer in ranked(peers) if wanted in (None, peer.id)), None)

@@ -1,9 +1,9 @@
-"""Decides what a node's MariaDB should do next. Pure: state in, one step out, no clock and no socket.
+"""A pure function decides the next step of a node's MariaDB from its state, without a clock or a socket.
 
-The design's rule is "one way in, one way out": a server always boots as a replica at a position that is
-exactly InnoDB's, becomes primary only when its node leads and it has applied everything before the
-leader's own first entry, and leaves that role by being drained (planned) or killed and recovered. Whether
-another member should lead is decided beside these steps, in `succession`.
+Each role has one way in and one way out. A server always boots as a replica, at exactly InnoDB's position. It
+becomes primary only when its node leads and it has applied everything before the leader's first entry. It
+leaves that role by a planned drain, or by being killed and recovered. `succession` decides separately whether
+another member should lead.
 """
 
 from dataclasses import dataclass
@@ -11,7 +11,7 @@ from enum import Enum
 
 
 class DatabaseState(Enum):
-    """What the MariaDB beside the node is doing."""
+    """The node's MariaDB is always in one of these states."""
 
     STOPPED = "stopped"
     RECOVERING = "recovering"
@@ -27,32 +27,32 @@ class DatabaseState(Enum):
 
 
 class Step(Enum):
-    """What the lifecycle does next."""
+    """The database's lifecycle takes one of these steps next."""
 
     WAIT = "wait"
-    """Nothing to do until something changes."""
+    """The lifecycle has nothing to do until something changes."""
     RECOVER = "recover"
-    """Make sure that no server runs, recover its data, boot it as a replica."""
+    """The lifecycle makes sure that no server runs, recovers the data, and boots the server as a replica."""
     CLONE = "clone"
-    """Replace the data by a peer's."""
+    """The lifecycle replaces the data with a clone from a peer."""
     PROMOTE = "promote"
-    """Make the replica the primary of the current term."""
+    """The lifecycle promotes the replica to primary of the current term."""
     FENCE = "fence"
-    """Kill a primary whose term is over; recovery follows."""
+    """The lifecycle kills a primary whose term is over; recovery follows."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Situation:
-    """All that the decision depends on.
+    """The choice of the lifecycle's next step depends on these facts alone.
 
     Attributes:
-        state: what the database is doing now.
+        state: the database's current state.
         is_leader: whether this node leads in `term`.
         term: the node's Raft term.
         term_start_committed: whether the leader's own first entry of `term` is committed.
-        tenure: the term in which the database became primary; None when it is not.
-        stepping_down: a planned hand-over is under way.
-        outdated: a newer MariaDB wrote what comes next in the log, which this replica must not apply.
+        tenure: the term in which the server became primary; None when it is not primary.
+        stepping_down: whether a planned leadership transfer is under way.
+        outdated: whether a newer MariaDB wrote the next group in the log, which this replica must not apply.
     """
 
     state: DatabaseState
@@ -65,10 +65,10 @@ class Situation:
 
 
 def next_step(situation: Situation) -> Step:
-    """Return the one thing to do in this situation.
+    """Return the step that the database's lifecycle takes next in this situation.
 
-    Losing the term comes before everything else: a primary of an older term may hold commits that wait
-    for an acknowledgement that must never come.
+    A lost term is handled before everything else, because a primary of an older term may hold commits that
+    wait for an acknowledgement which must never come.
     """
     s = situation
     if s.tenure is not None and (not s.is_leader or s.tenure != s.term):

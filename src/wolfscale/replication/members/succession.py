@@ -1,7 +1,8 @@
-"""Decides whether a member campaigns late, and whether a leader that is not yet writable gives way. Pure.
+"""Succession decides whether a member campaigns late, and whether a new leader transfers leadership.
 
-The decision is made again at every notice for as long as nobody takes writes, whatever the member's MariaDB
-is doing meanwhile. So a wrong estimate costs nothing: whoever has really caught up first gets the leadership.
+The module does no I/O. While no member accepts writes, the decision is repeated at every status update,
+whatever the member's MariaDB is doing. A wrong estimate therefore costs nothing: the member that really
+catches up first gets the leadership.
 """
 
 import math
@@ -19,13 +20,13 @@ from wolfscale.replication.members.ranking import (
 from wolfscale.replication.members.steps import DatabaseState
 
 TIMEOUT_SECONDS = 1.0
-"""A new leader that is not ready after this time gives way to a current member, whatever it has estimated."""
+"""A new leader that is not ready after this time yields to an up-to-date member, whatever it estimated."""
 
 _COMING_UP = frozenset(
     {
         DatabaseState.STOPPED,
         DatabaseState.RECOVERING,
-        # A primary whose term is over does not know it yet.
+        # A primary whose term is over may not know it yet.
         DatabaseState.PROMOTING,
         DatabaseState.PRIMARY,
         DatabaseState.DEMOTING,
@@ -35,18 +36,18 @@ _COMING_UP = frozenset(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Outlook:
-    """The cluster as one member sees it at one moment.
+    """An outlook is a snapshot of the cluster as one member sees it.
 
     Attributes:
-        now: the time, in seconds.
-        own: this member, with its latest notice.
-        peers: the members heard from, without those whose server is too old for what the log holds.
+        now: the current time, in seconds.
+        own: this member, with its latest status.
+        peers: the members with a recent status, except those whose server is too old for the log's contents.
         term: this member's Raft term.
-        is_leader: whether it leads in `term`.
-        term_start_committed: whether its first entry of `term` is committed.
-        is_transferring: whether Raft is handing its leadership over.
-        is_ready: whether its server has just shown that it has applied everything.
-        is_bound: whether it has begun what only a leader can finish, such as a promotion.
+        is_leader: whether this member leads in `term`.
+        term_start_committed: whether this leader's first entry of `term` is committed.
+        is_transferring: whether Raft is transferring this member's leadership.
+        is_ready: whether this member's server has just shown that it has applied everything.
+        is_bound: whether this member has begun work that only a leader can finish, such as a promotion.
     """
 
     now: float
@@ -61,7 +62,7 @@ class Outlook:
 
     @property
     def takes_writes(self) -> bool:
-        """Whether the leader of `term` is known to take writes."""
+        """Return whether the leader of the current term is known to accept writes."""
         return any(
             member.notice.writable and member.notice.term == self.term for member in (self.own, *self.peers)
         )
@@ -69,12 +70,12 @@ class Outlook:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Choice:
-    """What a member does about the leadership.
+    """A choice says whether a member campaigns late, transfers leadership or promotes its server.
 
     Attributes:
-        campaigns_late: another member should win an election.
-        heir: the member to which the leadership is to be transferred now.
-        may_promote: this member leads, and nobody shall do so in its place.
+        campaigns_late: whether this member should let another one win an election.
+        heir: the member to which leadership should be transferred now.
+        may_promote: whether this member leads and no other member should lead in its place.
     """
 
     campaigns_late: bool = False
@@ -83,36 +84,36 @@ class Choice:
 
 
 class Succession:
-    """One member's part in having the right one lead; it remembers what it has tried."""
+    """Each member helps the best-placed one become leader, and remembers which transfers it has tried."""
 
     def __init__(self) -> None:
         self._term = 0
         self._elected_at = self._committed_at = math.inf
         self._tried: set[str] = set()
-        self._patience = TIMEOUT_SECONDS
+        self._timeout = TIMEOUT_SECONDS
 
     def choose(self, outlook: Outlook) -> Choice:
-        """Return what to do now; the caller carries it out."""
+        """Decide what this member does about the leadership now; the caller executes the choice."""
         if outlook.takes_writes:
-            self._patience = TIMEOUT_SECONDS
+            self._timeout = TIMEOUT_SECONDS
         if not outlook.is_leader:
             return Choice(campaigns_late=_is_outranked(outlook.own, outlook.peers))
         self._note_term(outlook)
         if outlook.is_bound:
-            # After a switchover that nobody took, its server is promoted again and needs its time again.
+            # After a failed switchover the server is promoted again, so its timeout starts again.
             self._committed_at = math.inf
         if outlook.is_bound or outlook.is_transferring:
             return Choice()
         peers = [peer for peer in outlook.peers if peer.id not in self._tried]
         expected = _expected([outlook.own, *peers]) if outlook.now < self._elected_at + OLDER_SECONDS else []
-        # Who says that it follows this member can be reached both ways, and has spoken since the election.
+        # A peer that names this member as leader is reachable both ways and has reported since the election.
         following = [peer for peer in peers if peer.notice.leader in (None, outlook.own.id)]
         heir = self._heir(outlook, [peer for peer in following if not _would_strand(peer, expected)])
         if heir is not None:
             self._tried.add(heir.id)
             return Choice(heir=heir)
         if seconds_to_writable(outlook.own.notice) > CURRENT_SECONDS:
-            self._tried.clear()  # asking again those who did not take over costs nothing then
+            self._tried.clear()  # retrying the failed transfers costs nothing while this member lags
         return Choice(may_promote=not _would_strand(outlook.own, expected))
 
     def _note_term(self, outlook: Outlook) -> None:
@@ -133,19 +134,20 @@ class Succession:
             return best if order[0] is best else None
         if outlook.is_ready:
             return None
-        # The margin keeps two members whose estimates waver from handing the leadership to and fro.
+        # The margin keeps two members with fluctuating estimates from passing leadership back and forth.
         if 2 * seconds + CURRENT_SECONDS < own_seconds:
             return best
         is_current = best.notice.applied_sequence >= own.notice.committed_sequence
-        if is_current and outlook.now > self._committed_at + self._patience:
-            # This server is slower than it says, or hangs. If all are slow, one must get its time in the end.
-            self._patience *= 2
+        if is_current and outlook.now > self._committed_at + self._timeout:
+            # This server is slower than it estimates, or hangs. If all are slow, one must get enough time
+            # eventually.
+            self._timeout *= 2
             return best
         return None
 
 
 def _is_outranked(own: Peer, peers: Sequence[Peer]) -> bool:
-    """Whether another member ranks higher by more than the few transactions that change with each notice."""
+    """Return whether another member outranks this one by more than a few transactions of lag."""
     order = ranked([own, *peers])
     if not order or order[0] is own:
         return False
@@ -159,7 +161,7 @@ def _is_outranked(own: Peer, peers: Sequence[Peer]) -> bool:
 
 
 def _expected(members: Sequence[Peer]) -> list[Peer]:
-    """Return the voters that will be able to lead in a moment, or can already."""
+    """Return the voters that can lead now or will be able to in a moment."""
     return [
         member
         for member in members
@@ -170,7 +172,7 @@ def _expected(members: Sequence[Peer]) -> list[Peer]:
 
 
 def _would_strand(leader: Peer, members: Sequence[Peer]) -> bool:
-    """Whether one of these members has a server that could not follow this leader's."""
+    """Return whether any of these members has a server that is too old to follow this leader's."""
     return any(is_newer(leader.notice.server_version, member.notice.server_version) for member in members)
 
 
