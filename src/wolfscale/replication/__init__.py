@@ -1,14 +1,15 @@
-"""Between MariaDB and the replicated log: how commits get into the log, and from there to the other servers.
+"""Replication moves commits from the primary MariaDB into the Raft log, and from the log to the replicas.
 
-Knows MariaDB's protocol, processes and files, and the log only through the Protocols that it declares itself
-(`log.interface.ReplicatedLog`, `members.cluster.Cluster`). It knows nothing of Raft, of peers' connections,
-or of clients.
+The package knows MariaDB's protocol, processes and files. It knows the log only through the Protocols that it
+declares itself (`log.interface.ReplicatedLog`, `members.cluster.Cluster`), and knows nothing of Raft's
+internals, peer connections or clients.
 
-The way of a commit: a primary's event group is cut into fragments by `capture` and proposed to the log; once
-the log has committed the last one, the capture acknowledges it, and only then does the primary commit. On
-every other node `feed` plays a primary for the MariaDB beside it and serves what the log has committed.
+`capture` cuts each of the primary's event groups into fragments and proposes them to the log. Once the log
+has committed the last fragment, the capture acknowledges the group, and only then does the primary commit. On
+every other node, `feed` acts as a binlog server and sends the committed groups to the local MariaDB.
 
-Each folder imports from those below it only:
+The folders are layers, and each imports only from those after it: `lifecycle`, `feed`, `recovery`, `mariadb`,
+`capture` and `members`, `log`.
 
-`errors` and `server_errors` have what can go wrong. Importing this package imports none of them.
+`errors` and `server_errors` define the exceptions. Importing this package imports none of its modules.
 """

@@ -1,4 +1,4 @@
-"""What can go wrong between a MariaDB server and the log."""
+"""These exceptions report failures of replication between a MariaDB server and the Raft log."""
 
 from pathlib import Path
 
@@ -7,14 +7,14 @@ from wolfscale.mysql.binlog.gtid import Gtid
 
 
 class ReplicationError(WolfScaleError):
-    """The root of the errors between MariaDB and the log."""
+    """Every error of replication between MariaDB and the Raft log derives from this class."""
 
 
 class Diverged(ReplicationError):
     """A server has a transaction that the log does not have, and never will.
 
     Attributes:
-        gtid: that transaction.
+        gtid: the transaction's GTID.
     """
 
     def __init__(self, gtid: Gtid, why: str) -> None:
@@ -42,7 +42,7 @@ class BinlogGap(ReplicationError):
 
 
 class LeadershipLost(ReplicationError):
-    """The log takes nothing from this node's MariaDB any more: the term is over.
+    """The leader's term is over, so the log accepts nothing more from this node's MariaDB.
 
     Attributes:
         term: the term in which the MariaDB was primary.
@@ -57,10 +57,10 @@ class LeadershipLost(ReplicationError):
 
 
 class DatabaseUnavailable(ReplicationError):
-    """The MariaDB beside the node does not do what is asked of it.
+    """The node's MariaDB is down, hangs, or is in the wrong state for the request.
 
     Attributes:
-        state: what it is doing instead, in words.
+        state: a description of what the server is doing instead.
     """
 
     def __init__(self, state: str) -> None:
@@ -69,11 +69,11 @@ class DatabaseUnavailable(ReplicationError):
 
 
 class FragmentDamaged(ReplicationError):
-    """An entry of the log is no fragment of an event group; all nodes must run compatible versions."""
+    """A log entry is not a valid fragment of an event group; all nodes must run compatible versions."""
 
 
 class Superseded(ReplicationError):
-    """The cluster goes on with other data than this member's, which was chosen while it was away."""
+    """While this member was down, the cluster chose another member's data as a last resort."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -83,9 +83,10 @@ class Superseded(ReplicationError):
 
 
 class WritebackLost(ReplicationError):
-    """The disk lost writes of MariaDB's data: nothing that is in it can be vouched for.
+    """The disk lost writes to MariaDB's data directory, so none of the data can be trusted.
 
-    The kernel tells of it once, drops what was lost, and later syncs succeed as if nothing had been.
+    The kernel reports the error once and drops the lost pages; later syncs succeed as if nothing had
+    happened.
 
     Attributes:
         directory: MariaDB's data directory.

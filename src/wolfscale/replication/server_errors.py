@@ -1,4 +1,4 @@
-"""What can go wrong with the MariaDB server beside a node."""
+"""These exceptions report failures to start, stop, adopt or clone a node's MariaDB server."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -7,18 +7,18 @@ from wolfscale.replication.errors import ReplicationError
 
 
 class ServerUnsupported(ReplicationError):
-    """The server's program is missing, is no MariaDB, or is too old."""
+    """The server's program is missing, is not MariaDB, or is too old."""
 
 
 class ServerStartFailed(ReplicationError):
-    """The server did not come up.
+    """The MariaDB server did not start.
 
     Attributes:
-        log: what it wrote to its error log since this start; may be empty.
+        log: the server's error log since this start; may be empty.
     """
 
     data_may_be_why = True
-    """Whether another server's data may help."""
+    """The flag is true if the data may be the cause, so that a clone may help."""
 
     def __init__(self, what: str, log: str = "") -> None:
         super().__init__(what)
@@ -26,29 +26,29 @@ class ServerStartFailed(ReplicationError):
 
 
 class ServerHindered(ServerStartFailed):
-    """Something else than its data keeps the server from starting: its options, a port, memory, the disk."""
+    """The server cannot start because of its options, a port, memory or the disk, not because of its data."""
 
     data_may_be_why = False
 
 
 class AccountRefused(ServerStartFailed):
-    """The server runs and does not let the node's account in."""
+    """The server runs but refuses the login of the node's account."""
 
     data_may_be_why = False
 
 
 class ServerElsewhere(ServerStartFailed):
-    """The server that runs is not where the configuration says."""
+    """The running server does not use the configured socket or data directory."""
 
     data_may_be_why = False
 
 
 class ServerFilesRefused(ReplicationError):
-    """A server's program cannot make sense of its option files."""
+    """The server's program rejects its option files."""
 
 
 class TakeOverRefused(ReplicationError):
-    """An external server cannot become the node's yet; it runs on as before."""
+    """The node cannot take an external server over yet; the server keeps running as before."""
 
 
 class SettingsRefused(ReplicationError):
@@ -76,7 +76,7 @@ class DataDirectoryUnusable(ReplicationError):
 
 
 class RecordDamaged(ReplicationError):
-    """The node's own record of its database cannot be read."""
+    """The node's state file for its database cannot be read."""
 
     def __init__(self, path: Path, why: str) -> None:
         super().__init__(
@@ -87,4 +87,4 @@ class RecordDamaged(ReplicationError):
 
 
 class CloneFailed(ReplicationError):
-    """A copy of a peer's data did not come about; it may be tried again."""
+    """A clone from a peer failed; it may be retried."""
