@@ -3,11 +3,13 @@
 import pytest
 
 from tests.support.cluster.comparing import assert_identical
+from tests.support.cluster.logs import logged
 from tests.support.cluster.under_test import ClusterUnderTest
 from wolfscale.demo.cluster import Part
 
 pytestmark = pytest.mark.cluster
 
+INDEXING = "making an index: the table has no key to find rows by"
 ROWS = 50_000
 """Without an index followers search for longer than anything here waits."""
 
@@ -31,6 +33,11 @@ async def test_successor_is_there_soon_after_a_change_of_many_rows_without_a_key
         cursor.execute("COMMIT")
         # Has the definition that the server shows while it applies this.
         cursor.execute("CREATE OR REPLACE TABLE demo.like_keyless LIKE demo.keyless")
+    # The successor changes its role between the first table's index and the second's.
+    await cluster.wait_for(
+        lambda _: all(logged(cluster, number, INDEXING) for number in cluster.followers(leader)),
+        "the followers to index the first table",
+    )
     cluster.kill(leader, Part.BOTH)
     await cluster.wait_successor(leader)
     cluster.launch(leader)

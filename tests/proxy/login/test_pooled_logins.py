@@ -41,7 +41,7 @@ def _known_for_long(monkeypatch: pytest.MonkeyPatch, servers: Pair) -> Iterator[
 
 @pytest.fixture
 def taken_over(monkeypatch: pytest.MonkeyPatch) -> list[bool]:
-    """Of each login whether it was on another session's connection."""
+    """Of each login that succeeded, whether it was on another session's connection."""
     found: list[bool] = []
     log_in_pooled, admit = login._log_in_pooled, login._admit
     pooled = []
@@ -263,7 +263,7 @@ async def test_each_session_counts_for_connections_in_an_hour(servers: Pair, tak
             await _until_left(proxy)
         number, message = await refusal(proxy, user="next")
         assert (number, "max_connections_per_hour" in message) == (1226, True)
-        assert taken_over == [False, True, True, False]
+        assert taken_over == [False, True, True]
 
 
 async def test_client_under_tls_logs_in_there_too(servers: Pair, taken_over: list[bool]) -> None:

@@ -44,6 +44,7 @@ class Replica:
         self._context = context
         self._condition = condition
         self._settings = settings
+        self._row_searches = RowSearches(context.database, context.barriers)
 
     async def attach(self) -> None:
         """Start replication from the feed at the server's own position, and let clients read from it.
@@ -78,7 +79,7 @@ class Replica:
         """Keep a replica's tasks running inside the context; see `ReplicaRole.running`."""
         context, condition = self._context, self._condition
         assert condition.tracker is not None, "`start` comes first"
-        role = ReplicaRole(context, condition.committed, condition.tracker)
+        role = ReplicaRole(context, condition.committed, condition.tracker, self._row_searches)
         context.barriers.settle_by(role.settler)
         condition.changes.notify()
         try:
@@ -97,7 +98,11 @@ class ReplicaRole:
     """
 
     def __init__(
-        self, context: DatabaseContext, committed: CommittedSequence, tracker: AppliedTracker
+        self,
+        context: DatabaseContext,
+        committed: CommittedSequence,
+        tracker: AppliedTracker,
+        row_searches: RowSearches,
     ) -> None:
         cluster, database = context.cluster, context.database
         self.tracker = tracker
@@ -109,7 +114,7 @@ class ReplicaRole:
         self._committed = committed
         self._held_up = context.held_up
         self._emptied_tables = context.emptied_tables
-        self._row_searches = RowSearches(database, context.barriers, self.tracker.is_behind)
+        self._row_searches = row_searches
         self._parallel_apply = ParallelApply(database, context.feed, self.tracker)
 
     @asynccontextmanager
@@ -131,7 +136,7 @@ class ReplicaRole:
             nursery.start_soon(self._forward, applied)
             nursery.start_soon(self._watch_locks)
             nursery.start_soon(self._emptied_tables.find)
-            nursery.start_soon(self._row_searches.run)
+            nursery.start_soon(self._row_searches.run, self.tracker.is_behind)
             nursery.start_soon(watch_process, self._database)
             nursery.start_soon(watch_responses, self._database)
             if watch:

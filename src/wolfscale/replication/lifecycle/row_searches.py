@@ -50,40 +50,44 @@ _BY_PREFIX: Final = frozenset(
 class RowSearches:
     """The node watches a replica for slow row searches in tables without a key, and adds an index."""
 
-    def __init__(self, database: Database, barriers: FeedBarriers, is_behind: Callable[[], bool]) -> None:
+    def __init__(self, database: Database, barriers: FeedBarriers) -> None:
         """Set up the watch for slow row searches without starting it.
 
         Args:
             database: the server.
             barriers: the feed's barriers, which hold DDL back.
-            is_behind: returns whether the log has a group that is not known to be applied.
         """
         self._database = database
         self._barriers = barriers
-        self._is_behind = is_behind
         self._indexed_after: str | None = None
         self._refused: set[tuple[str, str]] = set()
 
-    async def run(self) -> None:
+    async def run(self, is_behind: Callable[[], bool]) -> None:
         """Add temporary indexes for slow row searches, and drop them afterwards, until cancelled.
+
+        Args:
+            is_behind: returns whether the log has a group that is not known to be applied.
 
         Raises:
             ServerError, ConnectionLost: the server refused a statement, or is gone.
         """
-        await self._drop_indexes()  # An earlier role may have left an index behind.
+        # An earlier role may have left an index. While its transaction is still applied, DROP INDEX would
+        # wait for the end of that, and no further table of it would get an index.
+        if self._indexed_after != str(await self._database.position()):
+            await self._drop_indexes()
         try:
-            await self._watch()
+            await self._watch(is_behind)
         finally:
             with trio.move_on_after(_END_SECONDS, shield=True), suppress(ServerError, ConnectionLost):
                 # A primary must not expose the index, but a transaction that is still being applied needs it.
                 if self._indexed_after not in {None, str(await self._database.position())}:
                     await self._drop_indexes()
 
-    async def _watch(self) -> None:
+    async def _watch(self, is_behind: Callable[[], bool]) -> None:
         before, since = "", trio.current_time()
         while True:
             await sleep_aligned(POLL_SECONDS if self._indexed_after is None else POLL_SECONDS / 10)
-            if self._indexed_after is None and not self._is_behind():
+            if self._indexed_after is None and not is_behind():
                 before = ""
                 continue
             position = str(await self._database.position())
