@@ -1,10 +1,11 @@
-"""Raft without clock, socket or disk: one member as a state machine that its owner drives.
+"""This package implements one Raft member as a state machine without clock, socket or disk.
 
-Knows: terms, votes, the order of the log, what is committed, who belongs to the cluster. Does not know: what
-an entry's data means, how it becomes durable, how a message travels, how long a tick is.
+A member knows terms, votes, the order of the log, the commit index and the membership. The code that drives
+the member is its *owner*. Only the owner knows the meaning of an entry's data, how entries become durable,
+how messages travel and how long a tick is.
 
-The owner calls `Raft.tick`, `step`, `propose` and the other inputs, takes `ready` until it is None, and does
-what each `Ready` says, in the order it says. `DESIGN.md` beside this file tells why.
+The owner calls `Raft.tick`, `step`, `propose` and the other inputs, calls `ready` until it returns None, and
+performs the duties of each `Ready` in order. `DESIGN.md` beside this file gives the reasons.
 """
 
 from wolfscale.raft.codec import decode_membership, decode_message, encode_membership, encode_message

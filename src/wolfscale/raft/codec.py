@@ -1,4 +1,6 @@
-"""Messages and memberships as bytes. Whatever bytes come in, the outcome is a value or `BadMessage`.
+"""The codec converts Raft messages and memberships to and from bytes.
+
+Decoding any input either returns a value or raises `BadMessage`.
 
 All integers are big-endian. A message is one type byte, then:
 
@@ -13,9 +15,9 @@ All integers are big-endian. A message is one type byte, then:
     9 HeartbeatResponse  term u64, round u64
     10 TimeoutNow        term u64
 
-    entry       term u64, kind u8, length u32, data; its index follows from prev_index and its place
+    entry       term u64, kind u8, length u32, data; its index follows from prev_index and its position
     membership  version u8 (1), next_number u32, count u16, then each member
-    member      number u32, suffrage u8, id, name, address; each text is length u16 and UTF-8
+    member      number u32, suffrage u8, id, name, address; each string is length u16 and UTF-8
 """
 
 import struct
@@ -59,7 +61,7 @@ _FLAGS = {0: False, 1: True}
 
 
 def encode_message(message: Message) -> bytes:
-    """The message's bytes."""
+    """Encode a Raft message as bytes."""
     match message:
         case Append():
             parts = [
@@ -104,10 +106,10 @@ def encode_message(message: Message) -> bytes:
 
 
 def decode_message(data: bytes) -> Message:
-    """The message that these bytes are.
+    """Decode a Raft message from bytes.
 
     Raises:
-        BadMessage: they are none, or something follows it.
+        BadMessage: the bytes are malformed, or extra bytes follow the encoded value.
     """
     if not data:
         raise BadMessage("it is empty")
@@ -118,7 +120,7 @@ def decode_message(data: bytes) -> Message:
 
 
 def encode_membership(membership: Membership) -> bytes:
-    """The membership's bytes, as stored in `MEMBERSHIP` entries and beside a log's base."""
+    """Encode a membership in the form stored in `MEMBERSHIP` entries and with the log's base."""
     parts = [_MEMBERSHIP.pack(MEMBERSHIP_VERSION, membership.next_number, len(membership.members))]
     for member in membership.members:
         parts.append(_MEMBER.pack(member.number, member.suffrage))
@@ -129,10 +131,10 @@ def encode_membership(membership: Membership) -> bytes:
 
 
 def decode_membership(data: bytes) -> Membership:
-    """The membership that these bytes are.
+    """Decode a membership from bytes.
 
     Raises:
-        BadMessage: they are none, or something follows it.
+        BadMessage: the bytes are malformed, or extra bytes follow the encoded value.
     """
     version, next_number, count = _unpack(_MEMBERSHIP, data, 0)
     if version != MEMBERSHIP_VERSION:

@@ -1,4 +1,4 @@
-"""One member of a Raft group, without clock, socket, disk or randomness of its own."""
+"""The Raft core implements one member, and has no clock, socket, disk or randomness of its own."""
 
 from collections.abc import Sequence
 from random import Random
@@ -36,14 +36,14 @@ from wolfscale.raft.types import (
 )
 
 MAX_TERM = (1 << 62) - 1
-"""Terms beyond it are no member's: counting there takes longer than anybody waits."""
+"""A message with a higher term is ignored, since no real cluster can hold that many elections."""
 
 
 class Raft:
-    """One member: inputs are method calls, everything that must be done about them comes out of `ready`.
+    """A Raft member takes its inputs as method calls and returns the resulting work from `ready`.
 
-    Not thread-safe, and never blocks but for the owner's `LogReader`. An `InvariantError` from any method
-    means that a promise of Raft is broken: the owner stops.
+    The class is not thread-safe, and blocks only in the owner's `LogReader`. An `InvariantError` from any
+    method means that a safety property of Raft is violated, and the owner must stop.
     """
 
     def __init__(
@@ -55,19 +55,20 @@ class Raft:
         random: Random,
         memberships: Sequence[tuple[Index, Membership]] | None = None,
     ) -> None:
-        """Continue from what is durable.
+        """Start a member from its durable log, term and vote.
 
         Args:
-            config: what this member is told at its start.
-            log: its log; a cluster's first member begins with a base of index 0 whose membership is itself.
-            hard_state: its term and vote.
+            config: the member's identity, timeouts and limits.
+            log: the member's log. A cluster's first member begins with a base at index 0 whose membership
+                contains only that member.
+            hard_state: the member's stored term and vote.
             random: the only source of randomness; equal seeds and inputs give equal outputs.
-            memberships: all `MEMBERSHIP` entries of the log, oldest first, where the owner knows them;
-                otherwise the whole log is read for them.
+            memberships: all `MEMBERSHIP` entries of the log, oldest first, if the owner knows them; otherwise
+                the whole log is scanned for them.
         """
         last_term = log.term(log.last_index)
         if last_term > hard_state.term:
-            # The entries were made durable, the term was not: then no vote of that term has left either.
+            # The entries became durable but their term did not, so no vote was sent in that term either.
             hard_state = HardState(term=last_term, vote=None)
         if memberships is None:
             memberships = find_memberships(log)
@@ -82,15 +83,15 @@ class Raft:
         self._following = Following(self._state)
         self._leadership: Leadership | None = None
         self._number = 0
-        self._own_answers: list[tuple[int, Message]] = []
-        self._told_hard_state = hard_state
-        self._told_commit = self._state.commit_index
-        self._told_role = self._role_summary()
+        self._own_responses: list[tuple[int, Message]] = []
+        self._reported_hard_state = hard_state
+        self._reported_commit = self._state.commit_index
+        self._reported_role = self._role_summary()
 
     # Inputs
 
     def tick(self) -> None:
-        """Let one tick of time pass."""
+        """Advance the member's logical clock by one tick."""
         self._state.now += 1
         if self._leadership is None:
             self._following.tick()
@@ -100,16 +101,20 @@ class Raft:
 
     @property
     def quiet_ticks(self) -> int:
-        """So many ticks will send nothing unless there is an input: they may be given late, before that."""
+        """Return how many of the next ticks will send nothing unless an input arrives.
+
+        The owner may deliver these ticks late, as long as it does so before the next input.
+        """
         if self._leadership is not None:
             return self._leadership.quiet_ticks
         return 0 if self._following.owes_response else self._election.quiet_ticks
 
     def step(self, sender: NodeId, message: Message) -> None:
-        """Take a message; what makes no sense is dropped and counted, never an error.
+        """Process a message from a peer; an invalid message is dropped and counted.
 
         Raises:
-            InvariantError: it proves that two members lead one term, or that a committed entry was lost.
+            InvariantError: the message shows that two members lead one term, or that a committed entry was
+                lost.
         """
         state = self._state
         if sender == state.id or message.term > MAX_TERM:
@@ -124,20 +129,20 @@ class Raft:
                 if message.term > state.term and not self._follow_later_term(sender, message):
                     return
                 if message.term < state.term:
-                    self._answer_earlier_term(sender, message)
+                    self._reject_earlier_term(sender, message)
                 else:
                     self._dispatch(sender, message)
 
     def propose(self, datas: Sequence[bytes], *, term: Term | None = None) -> Index:
-        """Append events in this order; returns the last one's index.
+        """Append one `EVENTS` entry for each item, in order, and return the last entry's index.
 
         Args:
             datas: the entries' data.
-            term: append only while leading this very term.
+            term: if given, the entries are appended only while this member leads that term.
 
         Raises:
             NotLeader: this member does not lead.
-            ProposalDropped: it leads another term, or leadership is being handed over.
+            ProposalDropped: this member leads another term, or leadership is being transferred.
         """
         leadership = self._leading()
         if term is not None and term != self._state.term:
@@ -145,19 +150,19 @@ class Raft:
         return leadership.propose(datas)
 
     def change_membership(self, membership: Membership) -> Index:
-        """Put another membership in force, one step from the present one; returns its entry's index.
+        """Append a membership that differs by one member at most, and return its entry's index.
 
         Raises:
             NotLeader: this member does not lead.
-            MembershipRefused: that step must not be made, or not now.
-            ProposalDropped: leadership is being handed over.
+            MembershipRefused: the change is not allowed, or not allowed yet.
+            ProposalDropped: leadership is being transferred.
         """
         return self._leading().change_membership(membership)
 
     def transfer_leadership(self, to: NodeId | None = None) -> None:
-        """Hand leadership to a voter, the most caught-up one unless named.
+        """Transfer leadership to the given voter, or by default to the most up-to-date voter.
 
-        Proposals are refused until it is done, or given up after an election timeout.
+        Proposals are refused until the transfer completes, or is aborted after an election timeout.
 
         Raises:
             NotLeader: this member does not lead.
@@ -166,16 +171,17 @@ class Raft:
         self._leading().transfer(to)
 
     def campaign_late(self, late: bool) -> None:
-        """Say whether this member lets the others ask for votes first, since one of them should lead.
+        """Set whether this member delays its campaigns, so that another member wins the election.
 
-        It still stands a few ticks later, and at once where its log is the longer one.
+        A delayed member still campaigns a few ticks later, and at once if its log is longer than the
+        candidate's.
         """
         self._election.is_late = late
 
     def read_index(self, context: bytes) -> None:
-        """Ask for an index that covers everything committed until now; it comes in `Ready.reads`.
+        """Request a read index that covers all entries committed so far; it arrives in `Ready.reads`.
 
-        A member that stops leading forgets its waiting reads: its owner sees the role change.
+        A leader that steps down drops its pending reads. The owner learns this from the role change.
 
         Raises:
             NotLeader: this member does not lead.
@@ -183,12 +189,12 @@ class Raft:
         self._leading().read(context)
 
     def link_lost(self, peer: NodeId) -> None:
-        """A peer's link was reset. If it leads, do not wait for its silence to prove what that says."""
+        """Handle a lost link to a peer: if the peer is the leader, skip the election timeout."""
         if peer == self._state.leader and peer != self._state.id:
             self._election.leader_lost()
 
     def link_up(self, peer: NodeId) -> None:
-        """There is a new link to a peer: say again at once what may have been lost with the old one."""
+        """Handle a new link to a peer by resending messages that the old link may have lost."""
         if self._leadership is not None:
             self._leadership.link_up(peer)
         else:
@@ -196,30 +202,30 @@ class Raft:
             self._election.link_up(peer)
 
     def persisted(self, number: int) -> None:
-        """The Readys up to this number are durable."""
+        """Record that all Readys up to `number` are durable."""
         moved = self._state.log.persisted(number)
-        while self._own_answers and self._own_answers[0][0] <= number:
-            _, message = self._own_answers.pop(0)
+        while self._own_responses and self._own_responses[0][0] <= number:
+            _, message = self._own_responses.pop(0)
             if message.term == self._state.term:
                 self._dispatch(self._state.id, message)
         if moved and self._leadership is not None:
             self._leadership.maybe_commit()
 
     def compact(self, base_index: Index) -> None:
-        """The owner has dropped the entries up to the base's; `LogReader.base` says so already."""
+        """Record that the owner has compacted the log; `LogReader.base` already shows the new base."""
         self._state.memberships.compact(base_index)
 
     # Outputs
 
     def ready(self) -> Ready | None:
-        """What there is to do now, or None.
+        """Return the next batch of work for the owner, or None if there is no work.
 
-        May be called while earlier Readys are still being made durable.
+        The owner may call this method while earlier Readys are still being persisted.
         """
         state, log = self._state, self._state.log
         if self._leadership is not None:
             self._leadership.flush()
-        hard_state = state.hard_state if state.hard_state is not self._told_hard_state else None
+        hard_state = state.hard_state if state.hard_state is not self._reported_hard_state else None
         role = self._role_summary()
         if not (
             hard_state is not None
@@ -227,8 +233,8 @@ class Raft:
             or state.messages
             or state.after_persist
             or state.reads
-            or (state.config.reports_commits and state.commit_index != self._told_commit)
-            or role != self._told_role
+            or (state.config.reports_commits and state.commit_index != self._reported_commit)
+            or role != self._reported_role
         ):
             return None
         self._number += 1
@@ -237,7 +243,7 @@ class Raft:
         if hard_state is not None or base is not None or entries:
             log.awaiting(self._number)
         elif not log.has_unpersisted:
-            # Everything that these promise is durable already.
+            # The state that these messages acknowledge is already durable.
             messages += after_persist
             after_persist = []
         ready = Ready(
@@ -247,24 +253,24 @@ class Raft:
             entries=entries,
             messages=tuple(messages),
             messages_after_persist=tuple(after_persist),
-            commit_index=state.commit_index if state.commit_index != self._told_commit else None,
+            commit_index=state.commit_index if state.commit_index != self._reported_commit else None,
             reads=tuple(state.reads),
-            role_changed=role != self._told_role,
+            role_changed=role != self._reported_role,
         )
         state.reads = []
-        self._told_hard_state = state.hard_state
-        self._told_commit = state.commit_index
-        self._told_role = role
+        self._reported_hard_state = state.hard_state
+        self._reported_commit = state.commit_index
+        self._reported_role = role
         return ready
 
     def _take_messages(self) -> tuple[list[tuple[NodeId, Message]], list[tuple[NodeId, Message]]]:
-        """What there is to say; a member's answers to itself stay here until they are true."""
+        """Take the outgoing messages; hold back the member's vote for itself until it is durable."""
         state = self._state
         messages, state.messages = state.messages, []
         after_persist = []
         for to, message in state.after_persist:
             if to == state.id:
-                self._own_answers.append((self._number, message))
+                self._own_responses.append((self._number, message))
             else:
                 after_persist.append((to, message))
         state.after_persist = []
@@ -276,75 +282,81 @@ class Raft:
 
     @property
     def id(self) -> NodeId:
-        """This member."""
+        """Return this member's id."""
         return self._state.id
 
     @property
     def role(self) -> Role:
-        """What this member does in its term."""
+        """Return this member's role in the current term."""
         return self._state.role
 
     @property
     def term(self) -> Term:
-        """The current term."""
+        """Return the current term."""
         return self._state.term
 
     @property
     def leader(self) -> NodeId | None:
-        """Who leads the current term, as far as this member knows."""
+        """Return the leader of the current term, or None if this member knows of no leader."""
         return self._state.leader
 
     @property
     def is_leader(self) -> bool:
-        """Whether this member leads the current term."""
+        """Return whether this member leads the current term."""
         return self._leadership is not None
 
     @property
     def commit_index(self) -> Index:
-        """Everything up to it is committed, here durable or not."""
+        """Return the index of the last committed entry, which may not be durable on this member yet."""
         return self._state.commit_index
 
     @property
     def last_index(self) -> Index:
-        """The last entry's index, handed out or not."""
+        """Return the index of the last log entry, even if no Ready has contained it yet."""
         return self._state.log.last_index
 
     @property
     def persisted_index(self) -> Index:
-        """The last entry that is durable here."""
+        """Return the index of the last entry that is durable on this member."""
         return self._state.log.persisted_index
 
     @property
     def awaits_disk(self) -> bool:
-        """Whether anybody waits for what this member makes durable now: else a majority has it first."""
+        """Return whether a commit may be waiting for this member's disk.
+
+        The result is False on a leader that has other voters, none of which is ahead of its disk.
+        """
         return self._leadership is None or self._leadership.awaits_disk
 
     @property
     def membership(self) -> Membership:
-        """The membership in force, committed or not."""
+        """Return the current membership, which may not be committed yet."""
         return self._state.membership
 
     @property
     def membership_index(self) -> Index:
-        """The entry of the membership in force; it is committed when the commit index has reached it."""
+        """Return the index of the entry that holds the current membership.
+
+        The membership is committed once the commit index reaches that entry.
+        """
         return self._state.memberships.current_index
 
     def membership_at(self, index: Index) -> Membership:
-        """The membership in force at an entry, for a base there."""
+        """Return the membership in force at `index`, which a log base at that index must store."""
         return self._state.memberships.at(index)
 
     @property
     def term_start_committed(self) -> bool:
-        """Whether this member leads and has committed an entry of its term."""
+        """Return whether this member leads and has committed an entry of its term."""
         return self._leadership is not None and self._leadership.term_start_committed
 
     @property
     def is_transferring(self) -> bool:
-        """Whether this member leads and is handing that over."""
+        """Return whether this member is transferring its leadership."""
         return self._leadership is not None and self._leadership.transfer_to is not None
 
     def status(self) -> RaftStatus:
-        """The member's state at this moment."""
+        """Return a snapshot of the member's state."""
         state = self._state
         leadership = self._leadership
         return RaftStatus(
@@ -385,15 +397,15 @@ class Raft:
         self._election.stepped_down(stood=stood)
 
     def _follow_later_term(self, sender: NodeId, message: Message) -> bool:
-        """Move to a message's later term; False when the message is from someone who must not disturb."""
+        """Become a follower in a message's later term; return False for a disruptive vote request."""
         if isinstance(message, RequestVote) and not message.transfer and self._election.defends_leader:
             return False
         leads = isinstance(message, (Append, Heartbeat, InstallBase, TimeoutNow))
         self._become_follower(message.term, sender if leads else None)
         return True
 
-    def _answer_earlier_term(self, sender: NodeId, message: Message) -> None:
-        """Tell a leader or candidate of an earlier term that it is over, by the term of the answer."""
+    def _reject_earlier_term(self, sender: NodeId, message: Message) -> None:
+        """Reject a message of an earlier term, so that its sender learns the current term."""
         state = self._state
         match message:
             case RequestVote():
@@ -411,7 +423,7 @@ class Raft:
                 )
 
     def _dispatch(self, sender: NodeId, message: Message) -> None:
-        """Take a message of the current term."""
+        """Pass a message of the current term to its handler."""
         match message:
             case Append():
                 self._hear_leader(sender)
@@ -438,7 +450,7 @@ class Raft:
                 self._election.on_timeout_now(sender, message)
 
     def _hear_leader(self, sender: NodeId) -> None:
-        """The sender leads the current term; candidates give way."""
+        """Accept the sender as leader of the current term; a candidate becomes a follower."""
         state = self._state
         if state.role is Role.LEADER or state.leader not in {None, sender}:
             raise InvariantError(f"{state.leader} and {sender} both lead term {state.term}")

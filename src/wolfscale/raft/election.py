@@ -1,13 +1,13 @@
-"""Who stands when, and who votes for whom.
+"""Leader election decides when a member campaigns and which candidate gets its vote.
 
-Before it stands, a member asks whether it would win (pre-vote, thesis 9.6): a term is only spent on an
-election that can succeed, and a member that comes back from a partition disturbs nobody. Members defend a
-leader that they hear: they answer no vote request then, unless that leader asked for it (thesis 4.2.3).
+Before a member becomes a candidate, it asks whether it would win (pre-vote, thesis 9.6). The term therefore
+grows only for an election that can succeed, and a member that returns from a partition disrupts nobody. A
+member that still hears its leader ignores vote requests, unless the leader itself started the election
+(thesis 4.2.3).
 
-Two waits exist. The long one, an election timeout and a few ticks, is for a leader that has fallen silent;
-the voters' turns come one after the other, so that none is in another's way. The short one, a few ticks that
-double with every failure, is for a leader that is *known* to be gone and for candidates that were in each
-other's way.
+The timer has two waits. The long wait, an election timeout plus a few ticks, detects a silent leader; it is
+staggered among the voters to avoid split votes. The short wait, a few ticks that double with every failure,
+applies after a split vote and when the leader is *known* to be gone.
 """
 
 from collections.abc import Callable
@@ -24,20 +24,23 @@ from wolfscale.raft.state import State
 from wolfscale.raft.types import NodeId, Role, Suffrage, Term
 
 TURN_TICKS = 2
-"""So much later than one voter the next one asks, which has heard the leader's last word as late."""
+"""The election timeouts of successive voters are staggered by this many ticks."""
 
 SHORT_WAIT_TICKS = 3
-"""The longest first wait of a candidate that failed; each further failure doubles it."""
+"""A failed candidate first waits at most this many ticks; each further failure doubles the limit."""
 
 WITNESS_DELAY_TICKS = 2
-"""What a witness adds to its short waits, so that a voter that can win is faster."""
+"""A witness adds this many ticks to its short waits, so that a voter that can win campaigns first."""
 
 LATE_TICKS = 2
-"""A member that campaigns late adds this to its short waits, and a turn of each voter to the long one."""
+"""A member that campaigns late adds this many ticks to its short waits.
+
+To its long wait it adds `TURN_TICKS` for each other voter.
+"""
 
 
 class Election:
-    """One member's election timer, candidacy and votes."""
+    """This class runs one member's election timer and campaigns, and casts and counts votes."""
 
     __slots__ = (
         "_elapsed",
@@ -53,7 +56,7 @@ class Election:
 
     def __init__(self, state: State, won: Callable[[], None]) -> None:
         self.is_late = False
-        """The owner wants another member to win."""
+        """When this flag is set, the member campaigns late so that another member wins."""
         self._state = state
         self._won = won
         self._votes: dict[NodeId, bool] = {}
@@ -62,7 +65,7 @@ class Election:
         self._timeout = 0
         self._waits_long = False
         self._silent: NodeId | None = None
-        """The leader for whose silence the long wait is."""
+        """The current long wait detects the silence of this leader."""
         self.wait_long()
         if self._is_alone():
             self._timeout = 1
@@ -74,7 +77,7 @@ class Election:
 
     @property
     def defends_leader(self) -> bool:
-        """Whether this member leads, or has heard its leader within the election timeout."""
+        """Return whether this member leads, or has heard its leader within the election timeout."""
         state = self._state
         if state.role is Role.LEADER:
             return True
@@ -82,14 +85,14 @@ class Election:
 
     @property
     def quiet_ticks(self) -> int:
-        """Those up to the leader's next heartbeat, while the timeout is further away than two of them."""
+        """Return the ticks of one heartbeat interval if no timeout is due within two, otherwise 0."""
         config = self._state.config
         left = min(self._timeout, config.election_ticks) - self._elapsed
         is_far = self._state.leader is not None and left > 2 * config.heartbeat_ticks
         return config.heartbeat_ticks if is_far else 0
 
     def tick(self) -> None:
-        """Count one tick of a member that does not lead."""
+        """Advance the election timer of a non-leader by one tick, and campaign when it expires."""
         self._elapsed += 1
         if self._elapsed >= self._timeout + self._lateness():
             if self._state.may_stand:
@@ -103,26 +106,28 @@ class Election:
         return TURN_TICKS * (len(self._state.membership.voters()) - 1) if self._waits_long else LATE_TICKS
 
     def wait_long(self) -> None:
-        """Begin the wait for a leader that may fall silent."""
+        """Restart the election timer with the long wait, which detects a silent leader."""
         state = self._state
         election = state.config.election_ticks
         self._waits_long = True
         self._elapsed = 0
         self._silent = state.leader
-        # One tick more: others that heard its last word at the same time may not have counted as far.
-        self._timeout = 1 + election + TURN_TICKS * self._turn() + state.random.randrange(TURN_TICKS)
+        # Add one tick: voters that heard the leader's last message at the same time may be a tick behind.
+        self._timeout = (
+            1 + election + TURN_TICKS * self._stagger_position() + state.random.randrange(TURN_TICKS)
+        )
         if state.is_witness:
             self._timeout += election
 
-    def _turn(self) -> int:
-        """This member's place among those that could follow the leader."""
+    def _stagger_position(self) -> int:
+        """Return this member's position among the voters that could succeed the leader."""
         state = self._state
         others = [member.number for member in state.membership.voters() if member.id != state.leader]
         own = state.membership.get(state.id)
         return sum(number < own.number for number in others) if own is not None else len(others)
 
     def _wait_briefly(self) -> None:
-        """Begin the wait of a candidate that failed, or expects a better one."""
+        """Restart the election timer with the short wait, after a failed or abandoned campaign."""
         state = self._state
         longest = min(SHORT_WAIT_TICKS << min(self._failures, 16), state.config.election_ticks)
         self._failures += 1
@@ -133,21 +138,21 @@ class Election:
             self._timeout += WITNESS_DELAY_TICKS
 
     def leader_heard(self) -> None:
-        """The leader of this term has spoken."""
+        """Reset the election timer after a message from the current leader."""
         self._failures = 0
         self._elapsed = 0
         if not self._waits_long or self._silent != self._state.leader:
             self.wait_long()
 
     def stepped_down(self, *, stood: bool) -> None:
-        """This member follows again; one that stood is without a leader and tries again soon."""
+        """Restart the election timer on becoming a follower; a former candidate retries soon."""
         if stood:
             self._wait_briefly()
         else:
             self.wait_long()
 
     def leader_lost(self) -> None:
-        """The leader's link is gone: stop defending it, and ask now or at the next tick."""
+        """Forget the leader after its link is lost, and start a pre-vote now or at the next tick."""
         state = self._state
         state.leader = None
         self._failures = 0
@@ -162,7 +167,7 @@ class Election:
             self.ask()
 
     def link_up(self, peer: NodeId) -> None:
-        """A peer can be reached: it may not have got what this candidate asked."""
+        """Resend this candidate's vote or pre-vote request to a peer that has just connected."""
         member = self._state.membership.get(peer)
         if member is None or not member.votes or peer in self._votes:
             return
@@ -172,7 +177,7 @@ class Election:
             self._state.send_after_persist(peer, self._vote_request(transfer=False))
 
     def ask(self) -> None:
-        """Ask the other voters whether this member would win."""
+        """Start a pre-vote, which asks the other voters whether this member would win."""
         state = self._state
         state.role = Role.PRE_CANDIDATE
         state.leader = None
@@ -185,7 +190,7 @@ class Election:
             state.send(peer, self._pre_vote_request())
 
     def stand(self, *, transfer: bool) -> None:
-        """Begin a candidacy in a new term. Even the own vote counts only when it is on disk."""
+        """Become a candidate in a new term; the member's own vote counts only once it is on disk."""
         state = self._state
         state.enter_term(Term(state.term + 1))
         state.cast_vote(state.id)
@@ -216,14 +221,14 @@ class Election:
         return tally((member.id for member in self._state.membership.voters()), self._votes)
 
     def on_request_pre_vote(self, sender: NodeId, request: RequestPreVote) -> None:
-        """Say whether this member would vote for the sender."""
+        """Respond to a pre-vote request with whether this member would vote for the sender."""
         state = self._state
         covered = state.is_covered_by(request.last_term, request.last_index)
         if request.term <= state.term or self.defends_leader or not covered:
             state.send(sender, PreVoteResponse(term=state.term, granted=False))
             if not covered and state.leader is None and state.role is Role.FOLLOWER:
                 if state.may_stand and not self._waits_long:
-                    self.ask()  # the leader is known to be gone, and this one has more of its log
+                    self.ask()  # the leader is known to be gone, and this member's log is newer
                 else:
                     self._expect_to_be_better()
             return
@@ -232,17 +237,17 @@ class Election:
             state.role is Role.PRE_CANDIDATE and self._rank(sender, request) > self._own_rank()
         ):
             state.role = Role.FOLLOWER
-            # Or it would defend the silent one against the vote that it has just promised.
+            # Otherwise this member would ignore the vote request that it has just promised to grant.
             state.leader = None
             self._wait_briefly()
 
     def _expect_to_be_better(self) -> None:
-        """A member with an older log stands: it cannot win, this one might."""
+        """Campaign soon, because the current candidate has an older log than this member."""
         if self._state.may_stand and self._timeout - self._elapsed > SHORT_WAIT_TICKS:
             self._wait_briefly()
 
     def _rank(self, sender: NodeId, request: RequestPreVote) -> tuple[int, int, bool, NodeId]:
-        """Who of two members that ask at once goes on; the other one lets it pass."""
+        """Return the key that ranks simultaneous pre-candidates; the lower one withdraws."""
         member = self._state.membership.get(sender)
         is_voter = member is not None and member.suffrage is Suffrage.VOTER
         return request.last_term, request.last_index, is_voter, sender
@@ -251,7 +256,7 @@ class Election:
         return self._rank(self._state.id, self._pre_vote_request())
 
     def on_pre_vote_response(self, sender: NodeId, response: PreVoteResponse) -> None:
-        """Count what the sender would vote."""
+        """Count the sender's pre-vote, and become a candidate on reaching a majority."""
         state = self._state
         if state.role is not Role.PRE_CANDIDATE:
             return
@@ -262,7 +267,7 @@ class Election:
             self.stand(transfer=False)
 
     def on_request_vote(self, sender: NodeId, request: RequestVote) -> None:
-        """Vote for the sender, or not; the request is of this member's term."""
+        """Grant or refuse a vote request of the current term."""
         state = self._state
         free = state.vote == sender or (state.vote is None and state.leader is None)
         covered = state.is_covered_by(request.last_term, request.last_index)
@@ -277,7 +282,7 @@ class Election:
         state.send_after_persist(sender, VoteResponse(term=state.term, granted=granted))
 
     def on_vote_response(self, sender: NodeId, response: VoteResponse) -> None:
-        """Count the sender's vote; the response is of this member's term."""
+        """Count a vote of the current term, and become leader on reaching a majority."""
         if self._state.role is not Role.CANDIDATE:
             return
         self._record(sender, response.granted)
@@ -285,14 +290,14 @@ class Election:
             self._won()
 
     def _record(self, sender: NodeId, granted: bool) -> None:
-        """Note a vote. The first refusal of a candidacy shortens the wait for the next attempt."""
+        """Record a vote; the first refusal in a campaign shortens the wait for the next attempt."""
         refused_before = False in self._votes.values()
         self._votes.setdefault(sender, granted)
         if not granted and not refused_before:
             self._wait_briefly()
 
     def on_timeout_now(self, sender: NodeId, message: TimeoutNow) -> None:
-        """The leader hands its leadership to this member."""
+        """Start an election at once, because the leader is transferring leadership to this member."""
         state = self._state
         if state.may_stand and state.role is not Role.LEADER and state.leader in {None, sender}:
             self.stand(transfer=True)

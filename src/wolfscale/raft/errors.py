@@ -1,15 +1,15 @@
-"""What can go wrong with a request to a Raft member, or with bytes that claim to be a message."""
+"""These errors report a failed request to a Raft member, or a malformed Raft message."""
 
 from wolfscale.errors import WolfScaleError
 from wolfscale.raft.types import Index, NodeId, Term
 
 
 class RaftError(WolfScaleError):
-    """The root of Raft's errors."""
+    """All errors of the Raft package derive from this class."""
 
 
 class NotLeader(RaftError):
-    """This member does not lead; `leader` is the member to ask instead, where known."""
+    """The request reached a member that is not the leader; `leader` names the leader, if known."""
 
     def __init__(self, leader: NodeId | None) -> None:
         self.leader = leader
@@ -18,7 +18,7 @@ class NotLeader(RaftError):
 
 
 class ProposalDropped(RaftError):
-    """Nothing was appended; the proposal may be made again."""
+    """The leader did not append the proposal, so the caller may retry it."""
 
     def __init__(self, reason: str) -> None:
         self.reason = reason
@@ -26,7 +26,7 @@ class ProposalDropped(RaftError):
 
 
 class ProposalUncertain(RaftError):
-    """An appended entry was lost sight of: it may or may not become committed, so it must not be repeated."""
+    """Leadership ended before the entry was seen committed; it may still commit, so do not retry it."""
 
     def __init__(self, index: Index, term: Term) -> None:
         self.index = index
@@ -38,7 +38,7 @@ class ProposalUncertain(RaftError):
 
 
 class LogCompacted(RaftError):
-    """An entry was asked for that the log no longer holds."""
+    """The requested entry has been compacted out of the log."""
 
     def __init__(self, index: Index, base: Index) -> None:
         self.index = index
@@ -47,7 +47,7 @@ class LogCompacted(RaftError):
 
 
 class MembershipRefused(RaftError):
-    """A change of the membership that must not be made, or not now."""
+    """The leader refused a membership change that is not allowed, or not allowed yet."""
 
     def __init__(self, reason: str) -> None:
         self.reason = reason
@@ -55,7 +55,7 @@ class MembershipRefused(RaftError):
 
 
 class TransferRefused(RaftError):
-    """Leadership cannot be handed to that member."""
+    """Leadership cannot be transferred to the requested member."""
 
     def __init__(self, reason: str) -> None:
         self.reason = reason
@@ -63,7 +63,7 @@ class TransferRefused(RaftError):
 
 
 class BadMessage(RaftError):
-    """Bytes that are not a message, or not a membership, of this version."""
+    """The bytes are not a valid message or membership in this version's format."""
 
     def __init__(self, reason: str) -> None:
         self.reason = reason

@@ -1,4 +1,4 @@
-"""What a member does with what its leader sends."""
+"""A follower handles its leader's Append, Heartbeat and InstallBase messages here."""
 
 from wolfscale.errors import InvariantError
 from wolfscale.raft.codec import decode_membership
@@ -11,35 +11,35 @@ _MEMBERSHIP = EntryKind.MEMBERSHIP
 
 
 class Following:
-    """The receiving half of replication."""
+    """This class implements the follower's side of log replication."""
 
-    __slots__ = ("_repeated", "_state", "_told")
+    __slots__ = ("_last_ack", "_repeated", "_state")
 
     def __init__(self, state: State) -> None:
         self._state = state
-        self._told: tuple[NodeId, AppendResponse] | None = None
-        """The last acceptance, and to whom."""
+        self._last_ack: tuple[NodeId, AppendResponse] | None = None
+        """The follower remembers its last successful AppendResponse and the leader that it went to."""
         self._repeated = False
-        """Whether it was asked for again, and is owed."""
+        """This flag is set when a duplicate of the last AppendResponse is deferred to the next tick."""
 
     @property
     def owes_response(self) -> bool:
-        """Whether the next tick has something to send."""
+        """Return whether the next tick has a deferred AppendResponse to send."""
         return self._repeated
 
     def tick(self) -> None:
-        """Let one tick of time pass."""
+        """Send the deferred AppendResponse, if there is one and its term is still current."""
         if self._repeated:
             self._repeated = False
-            if self._told is not None and self._told[1].term == self._state.term:
-                self._state.send_after_persist(*self._told)
+            if self._last_ack is not None and self._last_ack[1].term == self._state.term:
+                self._state.send_after_persist(*self._last_ack)
 
     def link_up(self) -> None:
-        """There is a new link: what was said on the old one may be lost."""
-        self._told = None
+        """Forget the last AppendResponse, since it may have been lost with the old link."""
+        self._last_ack = None
 
     def on_append(self, leader: NodeId, append: Append) -> None:
-        """Take the leader's entries, if the log is the leader's up to where they begin (thesis 3.5)."""
+        """Append the leader's entries if the log matches at the preceding index (thesis 3.5)."""
         state, log = self._state, self._state.log
         memberships = _memberships(append)
         if memberships is None:
@@ -51,7 +51,7 @@ class Following:
             if end < state.commit_index:
                 self._accept(leader, state.commit_index)
                 return
-            # What is committed is the leader's already; only what follows is news.
+            # Committed entries already match the leader's, so only later entries need checking.
             known = state.commit_index - prev_index
             prev_index, prev_term, entries = state.commit_index, entries[known - 1].term, entries[known:]
         if prev_index > log.last_index or log.term(prev_index) != prev_term:
@@ -62,38 +62,39 @@ class Following:
                 )
             self._refuse(leader, prev_index, prev_term)
             return
-        news = self._news(entries)
-        if news:
-            if news[0].index <= log.last_index:
-                state.memberships.truncate(news[0].index)
-            log.append(news)
+        new_entries = self._news(entries)
+        if new_entries:
+            if new_entries[0].index <= log.last_index:
+                state.memberships.truncate(new_entries[0].index)
+            log.append(new_entries)
             for index, membership in memberships:
-                if index >= news[0].index:
+                if index >= new_entries[0].index:
                     state.memberships.append(index, membership)
         state.commit(Index(min(append.commit_index, end)))
         self._accept(leader, end)
 
     def _news(self, entries: tuple[Entry, ...]) -> tuple[Entry, ...]:
-        """The entries from the first one on that the log does not hold.
+        """Return the entries from the first one that the log does not already hold.
 
-        What the log holds is left alone: an Append that comes late must not cut off what a later one
-        brought (thesis 3.5).
+        Matching entries are left alone, because a delayed Append must not truncate entries that a later
+        Append delivered (thesis 3.5).
         """
         log = self._state.log
-        for place, entry in enumerate(entries):
+        for position, entry in enumerate(entries):
             if entry.index > log.last_index or log.term(entry.index) != entry.term:
-                return entries[place:]
+                return entries[position:]
         return ()
 
     def on_heartbeat(self, leader: NodeId, heartbeat: Heartbeat) -> None:
-        """The leader lives, and says how far what it knows to be here is committed.
+        """Adopt the commit index of the leader's heartbeat, and respond to the heartbeat.
 
         Raises:
-            InvariantError: it was told, in its term, of entries that are not here any more.
+            InvariantError: the log has lost entries that this member acknowledged to the leader in this term.
         """
         state = self._state
         if heartbeat.commit_index > state.log.last_index:
-            # The leader counts on them, and may have committed by them: this log's vote could lose them.
+            # The leader may have committed on that acknowledgement; this member's vote could lose the
+            # entries.
             raise InvariantError(
                 f"{state.id} had acknowledged {heartbeat.commit_index} to its leader {leader}, "
                 f"and the log ends at {state.log.last_index}: "
@@ -105,7 +106,7 @@ class Following:
         state.send(leader, HeartbeatResponse(term=state.term, round=heartbeat.round))
 
     def on_install_base(self, leader: NodeId, install: InstallBase) -> None:
-        """Drop the log for the leader's base, unless the log already reaches it."""
+        """Replace the log with the leader's base, unless the log already contains the base's entry."""
         state, log, base = self._state, self._state.log, install.base
         if base.term > install.term:
             state.ignored_messages += 1
@@ -122,19 +123,20 @@ class Following:
         self._accept(leader, base.index)
 
     def _accept(self, leader: NodeId, index: Index) -> None:
-        """Say that the log is the leader's up to an index.
+        """Acknowledge that the log matches the leader's up to `index`.
 
-        An Append that brings only a commit index needs no answer if the last one said the same. It may have
-        got lost, so it is said again, but with the next tick, unless there is something new to say by then.
+        An Append that brings only a commit index would get the same response as the previous Append. That
+        response may have been lost, so the duplicate is sent with the next tick, unless a newer response
+        replaces it.
         """
         response = AppendResponse(
             term=self._state.term, accepted=True, index=index, hint_index=Index(0), hint_term=Term(0)
         )
-        told = leader, response
-        self._repeated = told == self._told
+        ack = leader, response
+        self._repeated = ack == self._last_ack
         if not self._repeated:
-            self._told = told
-            self._state.send_after_persist(*told)
+            self._last_ack = ack
+            self._state.send_after_persist(*ack)
 
     def _refuse(self, leader: NodeId, prev_index: Index, prev_term: Term) -> None:
         hint_index, hint_term = self._state.log.find_agreement(prev_index, prev_term)
@@ -151,7 +153,7 @@ class Following:
 
 
 def _memberships(append: Append) -> list[tuple[Index, Membership]] | None:
-    """The memberships among the entries; None when the entries are not ones that a leader could send."""
+    """Return the memberships in an Append, or None if no correct leader could have sent its entries."""
     index, term = append.prev_index, append.prev_term
     found = []
     for entry in append.entries:

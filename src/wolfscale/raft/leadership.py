@@ -1,7 +1,7 @@
-"""A leader's work: replicate, commit, confirm reads, change the membership, hand leadership over.
+"""A leader replicates and commits entries, confirms reads, changes the membership and transfers leadership.
 
-Inputs only note what has changed; `flush`, called for each Ready, decides what to send. So however many
-proposals and answers came in between, each follower gets few and full messages.
+Inputs only record changes; `flush`, which runs for each Ready, builds the messages. Each follower therefore
+gets a few full messages, however many proposals and responses arrived in between.
 """
 
 from collections.abc import Iterator, Sequence
@@ -26,7 +26,7 @@ from wolfscale.raft.types import Entry, EntryKind, Index, Membership, NodeId, Su
 
 
 class Leadership:
-    """What a member knows only while it leads one term."""
+    """This class holds the state and logic that a member needs only while it leads one term."""
 
     __slots__ = (
         "_heartbeat_elapsed",
@@ -53,32 +53,33 @@ class Leadership:
         self._follow_membership()
         self._append(EntryKind.NOOP, [b""])
 
-    # What the owner asks for
+    # Requests from the owner
 
     @property
     def term_start_committed(self) -> bool:
-        """Whether an entry of this term is committed, and with it everything before (thesis 3.6.2)."""
+        """Return whether an entry of this term, and so every earlier one, is committed (thesis 3.6.2)."""
         return self._state.commit_index >= self.term_start
 
     def propose(self, datas: Sequence[bytes]) -> Index:
-        """Append events; returns the last one's index.
+        """Append one `EVENTS` entry for each item, and return the last entry's index.
 
         Raises:
-            ProposalDropped: leadership is being handed over.
+            ProposalDropped: leadership is being transferred.
         """
-        self._refuse_while_handing_over()
+        self._refuse_while_transferring()
         return self._append(EntryKind.EVENTS, datas)
 
     def change_membership(self, membership: Membership) -> Index:
-        """Put another membership in force, one step from the present one; returns its entry's index.
+        """Append a membership that differs by one member at most, and return its entry's index.
 
         Raises:
-            MembershipRefused: it is no single step, an earlier one is not committed, or nothing of this term
-                is (without that rule two leaders' changes could lose each other's majority).
-            ProposalDropped: leadership is being handed over.
+            MembershipRefused: the change is not a single step, the previous change is not committed, or no
+                entry of this term is committed (without that rule, the changes of two leaders could have
+                disjoint majorities).
+            ProposalDropped: leadership is being transferred.
         """
         state = self._state
-        self._refuse_while_handing_over()
+        self._refuse_while_transferring()
         if not self.term_start_committed:
             raise MembershipRefused(
                 "this leader has committed nothing of its term yet, try again in a moment"
@@ -95,11 +96,11 @@ class Leadership:
         return index
 
     def read(self, context: bytes) -> None:
-        """Take a read that must see everything committed until now, by this leader or any other."""
+        """Queue a read that must see all entries committed so far, by this leader or any other."""
         self._reads.add(context, self._state.commit_index if self.term_start_committed else None)
 
     def transfer(self, to: NodeId | None) -> None:
-        """Hand leadership to a voter as soon as its log is level; None: to the one that is nearest to it.
+        """Transfer leadership to a voter once its log has caught up; None picks the most up-to-date.
 
         Raises:
             TransferRefused: there is no such voter.
@@ -118,9 +119,9 @@ class Leadership:
             raise TransferRefused(f"{to} has not been heard from, name another voter")
         self.transfer_to = to
         self._transfer_elapsed = 0
-        self._maybe_hand_over(to)
+        self._maybe_transfer(to)
 
-    def _refuse_while_handing_over(self) -> None:
+    def _refuse_while_transferring(self) -> None:
         if self.transfer_to is not None:
             raise ProposalDropped(f"leadership is being handed to {self.transfer_to}")
         if self._is_witness:
@@ -139,7 +140,7 @@ class Leadership:
         return state.log.last_index
 
     def _follow_membership(self) -> None:
-        """Keep a `Progress` for exactly the other members."""
+        """Keep one `Progress` for each other member of the current membership, and drop the rest."""
         state = self._state
         others = {member.id for member in state.membership.members} - {state.id}
         for id in self._progress.keys() - others:
@@ -150,7 +151,7 @@ class Leadership:
             )
         if self.transfer_to is not None and self.transfer_to not in others:
             self.transfer_to = None
-        # Of the others whose acknowledgements count.
+        # Only the acknowledgements of these followers count towards a majority.
         self._voting = [
             self._progress[voter.id] for voter in state.membership.voters() if voter.id in self._progress
         ]
@@ -162,14 +163,14 @@ class Leadership:
 
     @property
     def quiet_ticks(self) -> int:
-        """Those before the next heartbeat, unless a hand-over waits for one."""
+        """Return the number of ticks before the next heartbeat, or 0 during a leadership transfer."""
         state = self._state
         if self.transfer_to is not None:
             return 0
         return state.config.heartbeat_ticks - self._heartbeat_elapsed - 1
 
     def tick(self) -> bool:
-        """Count one tick; False when no majority has been heard from for an election timeout."""
+        """Advance the leader's timers; return False if no majority responded for an election timeout."""
         state = self._state
         if not self._hears_majority():
             return False
@@ -178,7 +179,7 @@ class Leadership:
             self._heartbeat_elapsed = 0
             self._send_heartbeats()
             for peer in self._progress:
-                self._maybe_hand_over(peer)
+                self._maybe_transfer(peer)
         if self.transfer_to is not None:
             self._transfer_elapsed += 1
             if self._transfer_elapsed >= state.config.election_ticks:
@@ -202,10 +203,10 @@ class Leadership:
             commit = Index(min(progress.match_index, state.commit_index))
             state.send(id, Heartbeat(term=state.term, commit_index=commit, round=self._reads.round))
 
-    # What the followers answer
+    # Responses from the followers
 
     def on_append_response(self, sender: NodeId, response: AppendResponse) -> None:
-        """The sender's log is the leader's up to an index, or does not fit."""
+        """Update a follower's progress from its AppendResponse, and advance the commit index."""
         state = self._state
         progress = self._progress.get(sender)
         if progress is None:
@@ -220,10 +221,10 @@ class Leadership:
             return
         if progress.accepted(response.index) and response.index > state.commit_index:
             self.maybe_commit()
-        self._maybe_hand_over(sender)
+        self._maybe_transfer(sender)
 
     def on_heartbeat_response(self, sender: NodeId, response: HeartbeatResponse) -> None:
-        """The sender still follows; whatever it has not acknowledged may have been lost."""
+        """Record that a follower is alive, and check whether its unacknowledged entries were lost."""
         state = self._state
         progress = self._progress.get(sender)
         if progress is None:
@@ -239,13 +240,13 @@ class Leadership:
             self._release_reads()
 
     def link_up(self, peer: NodeId) -> None:
-        """A new link to a member: what was on the old one is lost."""
+        """Probe a follower after a new link, since messages in flight on the old link are lost."""
         progress = self._progress.get(peer)
         if progress is not None:
             progress.probe()
 
     def maybe_commit(self) -> None:
-        """Commit what a majority has on disk, this member included, if it is of this term (thesis 3.6.2)."""
+        """Commit up to the last entry that a majority has on disk, if it is of this term (thesis 3.6.2)."""
         state, index = self._state, self._majority_index()
         if index > state.commit_index and index >= self.term_start:
             had_term_start = self.term_start_committed
@@ -255,7 +256,7 @@ class Leadership:
 
     @property
     def awaits_disk(self) -> bool:
-        """Whether this member's own disk may be what the next commit waits for."""
+        """Return whether the next commit may be waiting for the leader's own disk."""
         persisted = self._state.log.persisted_index
         for progress in self._voting:
             if progress.match_index > persisted:
@@ -271,7 +272,7 @@ class Leadership:
         round = reached_by_majority([self._reads.round, *acked])
         self._state.reads += self._reads.confirmed(round)
 
-    # Handing over
+    # Leadership transfer
 
     def _most_caught_up_voter(self) -> NodeId | None:
         candidates = [
@@ -283,10 +284,10 @@ class Leadership:
         ]
         return max(candidates)[1] if candidates else None
 
-    def _maybe_hand_over(self, peer: NodeId) -> None:
-        """Tell a member to stand if it is the one to follow and has the whole log.
+    def _maybe_transfer(self, peer: NodeId) -> None:
+        """Send TimeoutNow to a peer if it is the transfer's target and has the whole log.
 
-        A leader that is a witness takes the first voter that is level, which is the most caught-up one.
+        A witness that leads picks the first voter to catch up, which is the most up-to-date voter.
         """
         state = self._state
         if self.transfer_to is None and self._is_witness:
@@ -332,7 +333,7 @@ class Leadership:
         self._shared.clear()
 
     def _stream_to(self, id: NodeId, progress: Progress, last_index: Index, *, is_owed: bool) -> None:
-        """Send what the window lets through; if that is nothing, an Append that `is_owed` has no entries."""
+        """Send a follower all entries that its window allows; if none, an empty Append when `is_owed`."""
         while progress.next_index <= last_index and not progress.full:
             self._send_append(id, progress, last_index)
             is_owed = False
@@ -346,9 +347,9 @@ class Leadership:
         progress.sent_base(base.index)
 
     def _send_append(self, id: NodeId, progress: Progress, last_index: Index) -> None:
-        """Send what there is up to an index, or an Append without entries.
+        """Send a follower one Append with entries up to `last_index` at most; it may be empty.
 
-        Members that are level get the same object, so that it is encoded once.
+        Followers at the same index get the same message object, so that the owner encodes it once.
         """
         state, log = self._state, self._state.log
         prev_index = Index(progress.next_index - 1)
@@ -374,7 +375,7 @@ class Leadership:
             progress.sent(Index(append.prev_index + len(append.entries)), size)
 
     def peers(self) -> Iterator[PeerStatus]:
-        """Every other member, as this leader knows it."""
+        """Yield the replication status of every other member."""
         for id, progress in self._progress.items():
             yield PeerStatus(
                 id=id,

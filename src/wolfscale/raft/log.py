@@ -1,8 +1,8 @@
-"""The log as the core sees it: what it has handed out, read back through the owner, and a short tail on top.
+"""The Raft core sees the log as the entries that its owner stores, plus a short tail in memory.
 
-The core keeps an entry only until the next `Ready`; from then on the owner shows it through `LogReader`,
-durable or not. What *is* durable is tracked here, Ready by Ready, because an overwritten entry takes back
-the durability of everything after it.
+The core keeps an entry only until the next `Ready` hands it out. From then on the owner provides the entry
+through `LogReader`, durable or not. Durability is tracked here for each Ready, because overwriting an entry
+cancels the durability of all entries from that index on.
 """
 
 from bisect import bisect_right
@@ -16,32 +16,32 @@ from wolfscale.raft.types import Entry, Index, LogBase, Term, data_bytes
 
 
 class LogReader(Protocol):
-    """The log that the owner keeps: everything durable, and everything handed out to become so."""
+    """A log reader gives the Raft core all entries that its owner has stored or is about to store."""
 
     @property
     def base(self) -> LogBase:
-        """What stands before the first entry."""
+        """Return the log's base, which precedes the first entry."""
         ...
 
     @property
     def last_index(self) -> Index:
-        """The last entry's index, or the base's."""
+        """Return the index of the last entry, or of the base if the log is empty."""
         ...
 
     def term(self, index: Index) -> Term:
-        """The term of an entry from the base to the last."""
+        """Return the term at `index`, which must lie between the base and the last entry."""
         ...
 
     def entries(self, first: Index, last: Index, max_bytes: int) -> Sequence[Entry]:
-        """The entries from `first` on, to `last` at most: one at least, more while their data fits."""
+        """Return entries from `first` up to `last` that fit in `max_bytes`, but at least one entry."""
         ...
 
 
 class RaftLog:
-    """One member's log; positions and order are its concern, roles and commits are not.
+    """A member's log tracks indexes, terms and durability, but knows nothing of roles or commits.
 
-    `_tail` holds the entries from `_offset` on that no Ready has handed out. `_run_first` is the first index
-    from which every entry has the last term: most questions about a term are answered by it.
+    `_tail` holds the entries from `_offset` on, which no Ready has handed out yet. Every entry from
+    `_run_first` on has the last term, so most term lookups need no read.
     """
 
     __slots__ = (
@@ -69,11 +69,11 @@ class RaftLog:
 
     @property
     def base(self) -> LogBase:
-        """What stands before the first entry."""
+        """Return the log's base, which precedes the first entry."""
         return self._base or self._reader.base
 
     def term(self, index: Index) -> Term:
-        """The term of an entry from the base to the last.
+        """Return the term at `index`, which must lie between the base and the last entry.
 
         Raises:
             LogCompacted: the entry is below the base.
@@ -93,7 +93,7 @@ class RaftLog:
         return self._reader.term(index)
 
     def entries(self, first: Index, last: Index, max_bytes: int) -> tuple[Entry, ...]:
-        """The entries from `first` on, to `last` at most: one at least, more while their data fits."""
+        """Return entries from `first` up to `last` that fit in `max_bytes`, but at least one entry."""
         if first < self._offset:
             handed_out = self._reader.entries(first, Index(min(last, self._offset - 1)), max_bytes)
             if not handed_out or handed_out[0].index != first:
@@ -107,14 +107,14 @@ class RaftLog:
 
     def _tail_from(self, first: int, last: int, max_bytes: int, *, at_least: int) -> list[Entry]:
         wanted = self._tail[first - self._offset : last - self._offset + 1]
-        for place, entry in enumerate(wanted):
+        for position, entry in enumerate(wanted):
             max_bytes -= len(entry.data)
-            if max_bytes < 0 and place >= at_least:
-                return wanted[:place]
+            if max_bytes < 0 and position >= at_least:
+                return wanted[:position]
         return wanted
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """Put entries at the end, or over the end: the first one's index says where they begin."""
+        """Append entries, first truncating the log at the first entry's index if that index exists."""
         first = entries[0].index
         if first != self.last_index + 1:
             self._truncate(first)
@@ -147,7 +147,7 @@ class RaftLog:
         self._in_flight = deque((number, Index(min(last, kept))) for number, last in self._in_flight)
 
     def install(self, base: LogBase) -> None:
-        """Drop everything and begin after `base`."""
+        """Drop all entries and restart the log after `base`."""
         self._base = base
         self._tail.clear()
         self._offset = base.index + 1
@@ -158,10 +158,10 @@ class RaftLog:
         self._in_flight = deque((number, Index(0)) for number, _ in self._in_flight)
 
     def find_agreement(self, index: Index, term: Term) -> tuple[Index, Term]:
-        """The last place, `index` at most, where this log's term is `term` or older, and the term there.
+        """Return the index and term of the last entry up to `index` whose term is at most `term`.
 
-        A log of the other side that has `term` at `index` cannot agree with this one beyond it. Terms never
-        fall along a log, so the place is found by bisection. The base is never passed.
+        A peer's log that has `term` at `index` cannot match this log beyond that entry. Terms never decrease
+        along a log, so a binary search finds the entry. The result is never below the base.
         """
         base = self.base
         low = base.index
@@ -175,16 +175,16 @@ class RaftLog:
 
     @property
     def has_unpersisted(self) -> bool:
-        """Whether a Ready that must be made durable is not yet so."""
+        """Return whether any Ready is still waiting to become durable."""
         return bool(self._in_flight)
 
     @property
     def has_news(self) -> bool:
-        """Whether there is anything to hand out."""
+        """Return whether the log has new entries or a new base for the next Ready."""
         return bool(self._tail) or self._base is not None
 
     def hand_out(self) -> tuple[LogBase | None, tuple[Entry, ...]]:
-        """Give the base and the entries to the owner, who shows them from now on."""
+        """Return the new base and entries; the owner's `LogReader` must provide them from now on."""
         base, self._base = self._base, None
         entries = tuple(self._tail)
         self._tail.clear()
@@ -192,11 +192,11 @@ class RaftLog:
         return base, entries
 
     def awaiting(self, number: int) -> None:
-        """Ready `number` has something to be made durable, with the log as it is now."""
+        """Record that the log as it is now will be durable once Ready `number` is persisted."""
         self._in_flight.append((number, self.last_index))
 
     def persisted(self, number: int) -> bool:
-        """Everything up to Ready `number` is durable; whether that is more of the log than before."""
+        """Record that all Readys up to `number` are durable; return whether `persisted_index` grew."""
         before = self.persisted_index
         while self._in_flight and self._in_flight[0][0] <= number:
             self.persisted_index = Index(max(self.persisted_index, self._in_flight.popleft()[1]))

@@ -1,7 +1,7 @@
-"""Which membership is in force, and which may follow it.
+"""This module tracks the current membership and validates membership changes.
 
-A membership is in force from the moment its entry is appended, committed or not (thesis 4.1); an entry that
-is truncated takes its membership with it.
+A membership is in force from the moment its entry is appended, committed or not (thesis 4.1). Truncating the
+entry restores the previous membership.
 """
 
 from collections.abc import Iterable
@@ -15,7 +15,7 @@ _SCAN_BYTES = 4 << 20
 
 
 class MembershipHistory:
-    """The memberships of the log, oldest first; the oldest one is the base's or older."""
+    """The history lists the log's memberships, oldest first, beginning at or before the log's base."""
 
     __slots__ = ("_entries",)
 
@@ -24,18 +24,18 @@ class MembershipHistory:
 
     @property
     def current(self) -> Membership:
-        """The membership in force."""
+        """Return the membership in force."""
         return self._entries[-1][1]
 
     @property
     def current_index(self) -> Index:
-        """Where the membership in force was appended, or the base's index."""
+        """Return the index of the entry that holds the current membership, or the base's index."""
         return self._entries[-1][0]
 
     def at(self, index: Index) -> Membership:
-        """The membership that was in force at an entry: what a base there must carry."""
+        """Return the membership in force at `index`, which a log base at that index must store."""
         return next(
-            (membership for place, membership in reversed(self._entries) if place <= index),
+            (membership for position, membership in reversed(self._entries) if position <= index),
             self._entries[0][1],
         )
 
@@ -44,7 +44,7 @@ class MembershipHistory:
         self._entries.append((index, membership))
 
     def truncate(self, first: Index) -> None:
-        """Take back every membership appended at `first` or later."""
+        """Remove every membership appended at index `first` or later."""
         while len(self._entries) > 1 and self._entries[-1][0] >= first:
             self._entries.pop()
 
@@ -54,19 +54,19 @@ class MembershipHistory:
             del self._entries[0]
 
     def install(self, base: LogBase) -> None:
-        """Begin again after a base."""
+        """Restart the history with the membership of a newly installed base."""
         self._entries = [(base.index, base.membership)]
 
 
 def check_single_step(old: Membership, new: Membership, leader: NodeId) -> None:
-    """Make sure that every majority of `new` shares a member with every majority of `old`.
+    """Check that every majority of the `new` membership overlaps every majority of the `old` one.
 
-    That holds when at most one member differs (thesis 4.1). The leader itself must stay a voter: it hands
-    leadership over before it is removed.
+    The majorities overlap when at most one member differs (thesis 4.1). The leader itself must stay a voter,
+    so it has to transfer leadership before it is removed.
 
-    A member loses its vote only with its membership, since then it is not sent the entry. One that stayed
-    would be. If the leader then lost that entry or died, this member could have the longest log: it would
-    refuse the others its vote, and not stand itself.
+    A voter may be removed but not demoted. A removed member is not sent the entry that removes it, whereas a
+    demoted member would receive its demotion. If the leader then lost that entry or died, the demoted member
+    could have the longest log: it would refuse its vote to the others, and could not campaign itself.
 
     Raises:
         MembershipRefused: `new` may not follow `old`.
@@ -107,16 +107,16 @@ def check_single_step(old: Membership, new: Membership, leader: NodeId) -> None:
 
 
 def find_memberships(log: LogReader) -> list[tuple[Index, Membership]]:
-    """The `MEMBERSHIP` entries of a log, oldest first; reads all of it.
+    """Scan the whole log and return its `MEMBERSHIP` entries, oldest first.
 
-    The newest one is not enough: if it is truncated, the one before it is in force again, and a base between
-    two of them needs the older.
+    The newest membership is not enough: if it is truncated, the previous one is in force again, and a base
+    between two memberships needs the older one.
     """
     found = []
-    place = Index(log.base.index + 1)
-    while place <= log.last_index:
-        for entry in log.entries(place, log.last_index, _SCAN_BYTES):
-            place = Index(entry.index + 1)
+    position = Index(log.base.index + 1)
+    while position <= log.last_index:
+        for entry in log.entries(position, log.last_index, _SCAN_BYTES):
+            position = Index(entry.index + 1)
             if entry.kind is EntryKind.MEMBERSHIP:
                 found.append((entry.index, decode_membership(entry.data)))
     return found

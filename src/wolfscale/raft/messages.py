@@ -1,7 +1,7 @@
-"""What members say to each other; who said it comes with the link, not in the message.
+"""Raft members exchange these messages; the link identifies the sender, so no message names it.
 
-Every message carries a term. In `RequestPreVote`, and in a `PreVoteResponse` that grants one, it is the
-term that the asker *would* stand in; everywhere else it is the sender's own.
+Every message carries a term. In `RequestPreVote`, and in a `PreVoteResponse` that grants one, it is the term
+in which the requester *would* campaign. Everywhere else it is the sender's current term.
 """
 
 import msgspec
@@ -10,7 +10,7 @@ from wolfscale.raft.types import Entry, Index, LogBase, Term
 
 
 class RequestPreVote(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """Would you vote for me in `term`? Binds nobody, changes no term (thesis 9.6)."""
+    """A member asks whether it would get a vote in `term`; no term or vote changes (thesis 9.6)."""
 
     term: Term
     last_index: Index
@@ -18,31 +18,31 @@ class RequestPreVote(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class PreVoteResponse(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """Granted: `term` is the one asked for. Refused: it is the answerer's own."""
+    """A pre-vote response carries the requested term if granted, and the responder's term if refused."""
 
     term: Term
     granted: bool
 
 
 class RequestVote(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """Vote for me in `term` (thesis 3.4)."""
+    """A candidate requests a vote in `term` (thesis 3.4)."""
 
     term: Term
     last_index: Index
     last_term: Term
     transfer: bool
-    """The leader itself asked me to stand, so do not defend it (thesis 4.2.3)."""
+    """The leader asked for this election, so voters must not ignore the request (thesis 4.2.3)."""
 
 
 class VoteResponse(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """The answer to `RequestVote`; a granted one leaves only when the vote is on disk."""
+    """A member responds to `RequestVote`; it sends a granted vote only once the vote is on disk."""
 
     term: Term
     granted: bool
 
 
 class Append(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """Entries after `prev_index`, or none: then only the commit index (thesis 3.5)."""
+    """The leader sends the entries after `prev_index`, if any, and its commit index (thesis 3.5)."""
 
     term: Term
     prev_index: Index
@@ -52,44 +52,47 @@ class Append(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class AppendResponse(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """The answer to `Append` and `InstallBase`."""
+    """A follower accepts or refuses an `Append` or `InstallBase` with this response."""
 
     term: Term
     accepted: bool
     index: Index
-    """Accepted: the log is the leader's up to here, and on disk. Refused: the `prev_index` refused."""
+    """On acceptance, the follower's log is durable and matches the leader's up to this index.
+
+    On refusal, the field repeats the `prev_index` of the refused Append.
+    """
     hint_index: Index
-    """Refused: the logs may agree here, and cannot beyond."""
+    """On refusal, this is the highest index at which the two logs can match."""
     hint_term: Term
-    """Refused: the follower's term at `hint_index`."""
+    """On refusal, this is the follower's term at `hint_index`."""
 
 
 class InstallBase(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """The entries that you miss are gone: drop your log and begin after `base`."""
+    """The leader has compacted entries that a follower lacks, so the follower restarts its log at `base`."""
 
     term: Term
     base: LogBase
 
 
 class Heartbeat(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """I lead `term`; an answer of the same `round` proves that I did when the round began."""
+    """The leader asserts its term; a response confirms that it still led when the `round` began."""
 
     term: Term
     commit_index: Index
-    """Never beyond what the receiver has acknowledged."""
+    """The commit index in a heartbeat never exceeds the last index that the receiver has acknowledged."""
     round: int
-    """Counts the leader's rounds of read confirmation (thesis 6.4); 0 before the first."""
+    """The leader numbers its rounds of read confirmation (thesis 6.4); 0 precedes the first round."""
 
 
 class HeartbeatResponse(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """The answer to `Heartbeat`, with its round."""
+    """A follower responds to a `Heartbeat` and echoes its round."""
 
     term: Term
     round: int
 
 
 class TimeoutNow(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """Stand at once: I hand leadership to you (thesis 3.10)."""
+    """The leader transfers leadership by asking the receiver to start an election at once (thesis 3.10)."""
 
     term: Term
 

@@ -1,4 +1,4 @@
-"""How far a leader has brought one other member, and how much it may send it now."""
+"""The leader tracks how far each follower's log matches, and how much more it may send the follower."""
 
 from collections import deque
 from enum import Enum
@@ -7,21 +7,22 @@ from wolfscale.raft.types import Index, RaftConfig
 
 
 class Stream(Enum):
-    """How a leader sends to a member."""
+    """The leader replicates to each follower in one of these modes."""
 
     PROBE = "probe"
-    """It is not known where the logs agree: one message, then wait for the answer."""
+    """The leader does not know where the logs match, so it sends one message and awaits the response."""
     REPLICATE = "replicate"
-    """The logs agree up to `match_index`: a stream of messages, as far as the window goes."""
+    """The logs match up to `match_index`, so the leader pipelines messages until the window is full."""
     INSTALL = "install"
-    """What it needs is below the base: the base was sent, wait for the answer."""
+    """The follower needs compacted entries, so the leader sends the base and awaits the response."""
 
 
 class Progress:
-    """One member, seen from the leader.
+    """The leader keeps this replication state for each follower.
 
-    Everything up to `match_index` is known to be durable there; `next_index` is what is sent next, ahead of
-    the answers while in `REPLICATE`. A learner, which is no voter (`votes`), gets what is committed only.
+    All entries up to `match_index` are known to be durable on the follower. `next_index` is the next entry to
+    send; in `REPLICATE` it runs ahead of the responses. A learner (`votes` is False) is sent only committed
+    entries.
     """
 
     __slots__ = (
@@ -57,11 +58,11 @@ class Progress:
 
     @property
     def full(self) -> bool:
-        """Whether the window is used up: nothing more is sent before an answer."""
+        """Return whether the window is full, so that the leader must wait for a response."""
         return self.inflight_bytes >= self._max_bytes or len(self._inflight) >= self._max_messages
 
     def sent(self, last: Index, size: int) -> None:
-        """Entries up to `last`, with `size` bytes of data, are on their way."""
+        """Record that entries up to `last`, with `size` bytes of data, were sent to the follower."""
         if self.stream is Stream.REPLICATE:
             self._inflight.append((last, size))
             self.inflight_bytes += size
@@ -70,7 +71,7 @@ class Progress:
             self.paused = True
 
     def accepted(self, index: Index) -> bool:
-        """The member's log is durable and the leader's up to `index`; returns whether that is news."""
+        """Record that the follower acknowledged `index`; return whether `match_index` advanced."""
         while self._inflight and self._inflight[0][0] <= index:
             self.inflight_bytes -= self._inflight.popleft()[1]
         moved = index > self.match_index
@@ -83,7 +84,7 @@ class Progress:
         return moved
 
     def rejected(self, prev_index: Index, agreement: Index) -> None:
-        """An Append after `prev_index` did not fit; the logs agree at `agreement` or before."""
+        """Handle a refused Append after `prev_index`; the logs match at `agreement` or earlier."""
         if prev_index <= self.match_index:
             return
         if self.stream is Stream.REPLICATE:
@@ -93,19 +94,19 @@ class Progress:
             self.paused = False
 
     def probe(self) -> None:
-        """What is on its way must be taken for lost: begin again after what is known, or ask again."""
+        """Treat the messages in flight as lost: restart after `match_index`, or repeat the probe."""
         if self.stream is Stream.PROBE:
-            # Nothing is known yet, and the whole log would be sent: where the logs may agree is asked on.
+            # Keep `next_index`: no match is known yet, so a restart would resend the whole log.
             self.paused = False
         else:
             self._restart(Stream.PROBE)
 
     def need_base(self) -> None:
-        """What it needs is below the base."""
+        """Switch to sending the base, because the follower needs compacted entries."""
         self._restart(Stream.INSTALL)
 
     def sent_base(self, base_index: Index) -> None:
-        """The base is on its way; wait for the answer, or for a heartbeat's before it is sent again."""
+        """Record that the base was sent, and pause until the follower responds to it or a heartbeat."""
         self.next_index = Index(base_index + 1)
         self.paused = True
 

@@ -1,4 +1,4 @@
-"""Counting majorities; nothing here knows what is counted."""
+"""These functions compute majorities, for votes and for acknowledged indexes alike."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum
@@ -8,7 +8,7 @@ Voter = TypeVar("Voter")
 
 
 class Tally(Enum):
-    """How an election stands."""
+    """An election is pending, won or lost."""
 
     PENDING = "pending"
     WON = "won"
@@ -16,19 +16,19 @@ class Tally(Enum):
 
 
 def majority(voters: int) -> int:
-    """The smallest number of members that is more than half of them."""
+    """Return the smallest number of voters that forms a majority."""
     return voters // 2 + 1
 
 
 def reached_by_majority(values: Sequence[int]) -> int:
-    """The largest value that a majority has reached, one value for each voter; 0 without voters."""
+    """Return the largest value that a majority has reached, given one value per voter; 0 if none."""
     if not values:
         return 0
     return sorted(values, reverse=True)[majority(len(values)) - 1]
 
 
 def tally(voters: Iterable[Voter], votes: Mapping[Voter, bool]) -> Tally:
-    """How the votes of these voters stand; votes of anybody else are not counted."""
+    """Return the state of an election, counting only the votes of the given voters."""
     total = granted = refused = 0
     for voter in voters:
         total += 1

@@ -1,4 +1,4 @@
-"""What the core asks of its owner after some input, with the order of the duties made explicit as data."""
+"""The Raft core gives its owner work as a `Ready`, and reports its state as a `RaftStatus`."""
 
 from dataclasses import dataclass
 
@@ -9,60 +9,60 @@ from wolfscale.raft.types import Entry, HardState, Index, LogBase, Membership, N
 
 
 class Ready(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """The owner's duties, in this order.
+    """A Ready is a batch of work from the Raft core, which the owner performs in this order.
 
     1. Make `base` and `entries` visible to the core's `LogReader`, before any other call of the core.
-    2. Send `messages`; tell whoever waits about `role_changed`, `commit_index` and `reads`.
+    2. Send `messages`, and notify the tasks that wait for `role_changed`, `commit_index` and `reads`.
     3. Make `hard_state`, `base` and `entries` durable, in that order and after those of earlier Readys.
        Several Readys may be made durable by one write.
     4. Call `Raft.persisted(number)`, then send `messages_after_persist`.
     """
 
     number: int
-    """One more for each Ready."""
+    """Readys are numbered consecutively."""
     hard_state: HardState | None
-    """The new term and vote, when they changed."""
+    """The owner must store this term and vote; the field is None if they are unchanged."""
     base: LogBase | None
-    """Drop the whole log and begin after this base."""
+    """If a base is given, the owner must drop the whole log and restart it after that base."""
     entries: tuple[Entry, ...]
-    """Consecutive; the first one's index may lie within the log, which then ends before it."""
+    """The owner appends these consecutive entries, replacing any entries from the first one's index on."""
     messages: tuple[tuple[NodeId, Message], ...]
-    """To be sent at once; a leader's Appends are among them (thesis 10.2.1)."""
+    """The owner sends these messages at once; they include a leader's Appends (thesis 10.2.1)."""
     messages_after_persist: tuple[tuple[NodeId, Message], ...]
-    """Promises: sent only when this Ready and all before it are durable."""
+    """The owner sends these messages only when this Ready and all earlier Readys are durable."""
     commit_index: Index | None
-    """The commit index, when it moved. It may be ahead of what is durable here."""
+    """The commit index is given if it has advanced; it may be ahead of this member's durable log."""
     reads: tuple[tuple[bytes, Index], ...]
-    """Confirmed reads: the state at that index, or later, may be shown."""
+    """Each confirmed read may be served from the state at its index or later."""
     role_changed: bool
-    """Role, term, leader or membership differ from the previous Ready's."""
+    """This flag is set if the role, term, leader or membership changed since the previous Ready."""
 
     @property
     def needs_persist(self) -> bool:
-        """Whether there is anything to write."""
+        """Return whether the Ready has anything to write to disk."""
         return bool(self.entries) or self.hard_state is not None or self.base is not None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerStatus:
-    """What a leader knows of another member."""
+    """The leader reports this replication status for each other member."""
 
     id: NodeId
     match_index: Index
-    """Known to be durable there."""
+    """The follower's log is known to be durable up to this index."""
     next_index: Index
-    """The next entry to be sent."""
+    """The leader sends the entry at this index next."""
     state: str
-    """`probe`, `replicate` or `install`."""
+    """The replication mode is `probe`, `replicate` or `install`."""
     active: bool
-    """Heard from within the election timeout."""
+    """A follower is active if the leader has heard from it within the election timeout."""
     inflight_bytes: int
-    """Sent and not yet acknowledged."""
+    """The leader has sent this many bytes that the follower has not acknowledged yet."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RaftStatus:
-    """A member's state at one moment, for people and metrics."""
+    """A status is a snapshot of a Raft member's state, for operators and metrics."""
 
     id: NodeId
     role: Role
@@ -74,8 +74,8 @@ class RaftStatus:
     base_index: Index
     membership: Membership
     transfer_to: NodeId | None
-    """Leader: the member that is being handed leadership."""
+    """The leader is transferring leadership to this member; the field is None outside a transfer."""
     ignored_messages: int
-    """Messages that made no sense and were dropped, since the start."""
+    """The member has dropped this many invalid messages since it started."""
     peers: tuple[PeerStatus, ...]
-    """Leader: every other member."""
+    """A leader lists every other member here; a non-leader lists none."""

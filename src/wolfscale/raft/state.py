@@ -1,4 +1,4 @@
-"""What one member knows, and what it has to say: shared by the core's parts, ruled by none of them."""
+"""The election, leader and follower code share one member's state and its outgoing messages."""
 
 from random import Random
 
@@ -19,7 +19,7 @@ from wolfscale.raft.types import (
 
 
 class State:
-    """A member's state; the parts of the core change it, `Raft.ready` reads off what has changed."""
+    """The parts of the Raft core modify this shared state, and `Raft.ready` collects the changes."""
 
     __slots__ = (
         "after_persist",
@@ -64,60 +64,60 @@ class State:
 
     @property
     def term(self) -> Term:
-        """The current term."""
+        """Return the current term."""
         return self.hard_state.term
 
     @property
     def vote(self) -> NodeId | None:
-        """Whom this member has voted for in its term."""
+        """Return the candidate that this member voted for in the current term, if any."""
         return self.hard_state.vote
 
     @property
     def membership(self) -> Membership:
-        """The membership in force."""
+        """Return the membership in force."""
         return self.memberships.current
 
     @property
     def may_stand(self) -> bool:
-        """Whether this member may be elected: it is a voter or a witness of the membership in force."""
+        """Return whether this member may be elected, as a voter or witness of the current membership."""
         member = self.membership.get(self.id)
         return member is not None and member.votes
 
     @property
     def is_witness(self) -> bool:
-        """Whether this member is a witness."""
+        """Return whether this member is a witness."""
         member = self.membership.get(self.id)
         return member is not None and member.suffrage is Suffrage.WITNESS
 
     def send(self, to: NodeId, message: Message) -> None:
-        """Say something that promises nothing."""
+        """Queue a message that may be sent without waiting for the disk."""
         self.messages.append((to, message))
 
     def send_after_persist(self, to: NodeId, message: Message) -> None:
-        """Say something that must be true after a crash too."""
+        """Queue a message that may be sent only once the member's current state is durable."""
         self.after_persist.append((to, message))
 
     def enter_term(self, term: Term) -> None:
-        """Move to a later term, in which nobody has this member's vote yet."""
+        """Advance to `term`, and clear the vote if the term is new."""
         if term < self.term:
             raise InvariantError(f"{self.id} would go back from term {self.term} to {term}")
         if term > self.term:
             self.hard_state = HardState(term=term, vote=None)
 
     def cast_vote(self, vote: NodeId) -> None:
-        """Vote, once a term."""
+        """Vote for a candidate; a member may vote for only one candidate in each term."""
         if self.vote not in {None, vote}:
             raise InvariantError(f"{self.id} would vote for {vote} after {self.vote} in term {self.term}")
         if self.vote is None:
             self.hard_state = HardState(term=self.term, vote=vote)
 
     def commit(self, index: Index) -> None:
-        """Everything up to `index` is committed; never goes back."""
+        """Advance the commit index to `index`; the commit index never decreases."""
         if index > self.commit_index:
             if index > self.log.last_index:
                 raise InvariantError(f"{self.id} would commit {index}, its log ends at {self.log.last_index}")
             self.commit_index = index
 
     def is_covered_by(self, last_term: Term, last_index: Index) -> bool:
-        """Whether a log that ends so is at least as up to date as this one (thesis 3.6.1)."""
+        """Return whether a log with this last entry is at least as up to date as ours (thesis 3.6.1)."""
         return (last_term, last_index) >= (self.log.last_term, self.log.last_index)

@@ -1,4 +1,4 @@
-"""The values that Raft speaks of: terms, entries, members and what must survive a crash."""
+"""This module defines Raft's value types: terms, entries, members and persistent state."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -8,39 +8,39 @@ from typing import NewType
 import msgspec
 
 Term = NewType("Term", int)
-"""A Raft term: 0 before the first election, then one more for each candidacy."""
+"""A Raft term is 0 before the first election and grows by one with each candidacy."""
 
 Index = NewType("Index", int)
-"""A position in the log; the first entry ever has index 1."""
+"""An index is a position in the log; the cluster's first entry has index 1."""
 
 NodeId = NewType("NodeId", str)
-"""A member's identity, made once at its first start and never used by another."""
+"""A node id is generated once, at a member's first start, and is never reused."""
 
 
 class EntryKind(IntEnum):
-    """What an entry's data is; the numbers are stored and sent."""
+    """An entry's kind says how to interpret its data; the numbers are used on disk and on the wire."""
 
     NOOP = 0
-    """Empty: a leader's first entry, which lets it commit what earlier terms left (thesis 3.6.2)."""
+    """A new leader appends this empty entry so that it can commit earlier terms' entries (thesis 3.6.2)."""
     MEMBERSHIP = 1
-    """A whole `Membership`, in force from the moment it is appended (thesis 4.1)."""
+    """The entry holds a whole `Membership`, which is in force as soon as it is appended (thesis 4.1)."""
     EVENTS = 2
-    """Opaque data of the owner."""
+    """The entry holds the owner's data, which Raft does not interpret."""
 
 
 class Suffrage(IntEnum):
-    """What a member may do; the numbers are stored and sent."""
+    """A member's suffrage says whether it votes and leads; the numbers are used on disk and on the wire."""
 
     VOTER = 0
-    """Votes, counts for commits, may lead."""
+    """A voter votes in elections, counts towards commits and may lead."""
     LEARNER = 1
-    """Receives the log only (thesis 4.2.1)."""
+    """A learner receives the log but does not vote (thesis 4.2.1)."""
     WITNESS = 2
-    """Votes and keeps the log; if it must lead it hands leadership to a voter at once."""
+    """A witness votes and stores the log; if elected, it transfers leadership to a voter at once."""
 
 
 class Role(Enum):
-    """What a member is doing in its term."""
+    """A Raft member is in exactly one of these roles at a time."""
 
     FOLLOWER = "follower"
     PRE_CANDIDATE = "pre-candidate"
@@ -49,7 +49,7 @@ class Role(Enum):
 
 
 class Entry(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """One entry of the log."""
+    """A Raft log entry holds data, together with its index, term and kind."""
 
     index: Index
     term: Term
@@ -58,54 +58,54 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 def data_bytes(entries: Iterable[Entry]) -> int:
-    """How much data the entries have together."""
+    """Return the total size of the entries' data in bytes."""
     size = 0
-    for entry in entries:  # faster than `sum` for the one or two of a commit
+    for entry in entries:  # faster than `sum` for the one or two entries of a typical commit
         size += len(entry.data)
     return size
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Member:
-    """One member of the cluster, as the log knows it."""
+    """A membership describes each node of the cluster with this record."""
 
     id: NodeId
     name: str
-    """The operator's name for the node; a replaced node keeps the name, not the id."""
+    """The operator chooses the node's name; a replacement node keeps the name but gets a new id."""
     address: str
-    """`host:port` of its peer port."""
+    """Peers connect to the member at this `host:port`."""
     number: int
-    """At least 1; given by the cluster, never used again."""
+    """The cluster gives each member a number, from 1 up, and never reuses it."""
     suffrage: Suffrage
 
     @property
     def votes(self) -> bool:
-        """Whether the member counts in elections and commits: voters and witnesses."""
+        """Return whether the member counts in elections and commits, as voters and witnesses do."""
         return self.suffrage is not Suffrage.LEARNER
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Membership:
-    """Who belongs to the cluster; a value, changed by making another."""
+    """A membership is an immutable list of the cluster's members."""
 
     members: tuple[Member, ...] = ()
     next_number: int = 1
-    """The number that the next new member gets."""
+    """The next member to join gets this number."""
 
     def get(self, id: NodeId) -> Member | None:
-        """The member of that identity."""
+        """Return the member with the given id, or None."""
         return next((member for member in self.members if member.id == id), None)
 
     def by_name(self, name: str) -> Member | None:
-        """The member of that name."""
+        """Return the member with the given name, or None."""
         return next((member for member in self.members if member.name == name), None)
 
     def voters(self) -> tuple[Member, ...]:
-        """The members whose votes and acknowledgements count: voters and witnesses."""
+        """Return the members whose votes and acknowledgements count: voters and witnesses."""
         return tuple(member for member in self.members if member.votes)
 
     def with_member(self, member: Member) -> "Membership":
-        """This membership with the member added, or put in the place of the one of the same identity."""
+        """Return a membership in which `member` is added, or replaces the member with the same id."""
         if self.get(member.id) is None:
             members = (*self.members, member)
         else:
@@ -113,21 +113,21 @@ class Membership:
         return Membership(members=members, next_number=max(self.next_number, member.number + 1))
 
     def without(self, id: NodeId) -> "Membership":
-        """This membership without the member of that identity; its number stays used."""
+        """Return a membership without the given member, whose number is not reused."""
         return Membership(
             members=tuple(member for member in self.members if member.id != id), next_number=self.next_number
         )
 
 
 class HardState(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """What a member must have on disk before it answers (thesis 3.8): its term and its vote in it."""
+    """A member must have its term and vote on disk before it responds to a peer (thesis 3.8)."""
 
     term: Term = Term(0)
     vote: NodeId | None = None
 
 
 class LogBase(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """What stands before a log's first entry: the last entry dropped, and the membership in force there."""
+    """A log's base records the last compacted entry and the membership in force at that entry."""
 
     index: Index = Index(0)
     term: Term = Term(0)
@@ -136,21 +136,21 @@ class LogBase(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RaftConfig:
-    """What a member is told at its start."""
+    """A Raft member starts with this identity and these timeouts and limits."""
 
     id: NodeId
     election_ticks: int
-    """Ticks without a leader before a member stands; the first asks then, the next ones a few ticks later."""
+    """The first voter campaigns after this many ticks without a leader, the others a few ticks later."""
     heartbeat_ticks: int
-    """Ticks between a leader's heartbeats."""
+    """The leader sends a heartbeat once in this many ticks."""
     max_append_bytes: int = 1 << 20
-    """Data of the entries in one Append; a larger entry goes alone."""
+    """One Append carries at most this many bytes of entry data; a larger entry is sent alone."""
     max_inflight_bytes: int = 8 << 20
-    """Data sent to one follower and not yet acknowledged; beyond it the leader waits."""
+    """The leader stops sending to a follower while this many bytes are unacknowledged."""
     max_inflight_messages: int = 64
-    """Appends sent to one follower and not yet acknowledged."""
+    """The leader stops sending to a follower while this many Appends are unacknowledged."""
     reports_commits: bool = True
-    """Whether a new commit index alone makes a Ready. If not, the owner reads `Raft.commit_index`."""
+    """If True, a new commit index alone produces a Ready; otherwise the owner reads `Raft.commit_index`."""
 
     def __post_init__(self) -> None:
         if not 1 <= self.heartbeat_ticks < self.election_ticks:
