@@ -1,7 +1,7 @@
-"""The durable log: records by index, checksummed and compressed, one sync for each append.
+"""The write-ahead log stores checksummed, compressed records by index, with one sync per append.
 
-It knows indexes, terms, kinds and keys as numbers and data as bytes; it knows no rule of Raft, nothing of
-MariaDB and nothing of the network. How the bytes lie and what survives which crash is in DESIGN.md.
+The log treats indexes, terms, kinds and keys as numbers and data as bytes, and knows nothing of Raft's rules,
+MariaDB or the network. DESIGN.md describes the file formats and crash recovery.
 """
 
 from wolfscale.wal.errors import (

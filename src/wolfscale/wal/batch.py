@@ -1,14 +1,14 @@
-"""The bytes of a segment: its header, then batches, each with a header of its own. See DESIGN.md.
+"""A segment file consists of a header followed by batches, each with its own header. See DESIGN.md.
 
-All integers are little-endian. Checksums are CRC-32 (zlib's). A batch header's checksum begins with the
-segment's number and the batch's offset, so that bytes are a batch only in the place they were written for:
-neither a block that a file system put in another file nor a log stored as a record's data can pass for one.
+All integers are little-endian. Checksums are CRC-32 (zlib's). A batch header's checksum also covers the
+segment's number and the batch's offset, so a batch is valid only at the position that it was written for.
+Neither a block that the file system misplaced nor a log stored as a record's data can pass for a batch.
 
     segment header, 32 bytes   magic 8, checksum u32, version u16, 0 u16, number u64, created_ms u64
     batch header, 64 bytes     magic 4, checksum u32 (of number, offset and what follows), body checksum u32,
                                flags u8, 0 u8, 0 u16, stored_bytes u32, raw_bytes u32, count u32, kinds u32,
                                append u64, first_index u64, previous_key u64, last_key u64
-    body                       stored_bytes bytes, LZ4 block or plain
+    body                       stored_bytes bytes, LZ4 block or uncompressed
 """
 
 import struct
@@ -34,75 +34,77 @@ SEGMENT_HEADER_BYTES = _SEGMENT_HEADER.size
 BATCH_HEADER_BYTES = _BATCH_HEADER.size
 
 BATCH_RAW_BYTES = 256 << 10
-"""Records are put in one batch until their bodies reach this: reading one record costs decompressing its
-batch, and LZ4 gains little beyond 64 KiB."""
+"""A batch holds at most this many uncompressed bytes, unless it is a single larger record.
+
+Reading one record means decompressing its whole batch, and LZ4 gains little beyond 64 KiB.
+"""
 
 
 class BatchFlags(IntEnum):
-    """What a batch is: bits, which make plain integers together."""
+    """These flags describe a batch; combining them gives an ordinary integer."""
 
     COMPRESSED = 1
-    """The body is an LZ4 block."""
+    """The batch's body is an LZ4 block."""
     STARTS_APPEND = 2
-    """The first batch of its append: everything before it had been synced when it was written."""
+    """The batch is the first of its append, so all earlier bytes were synced before it was written."""
     SUMMARY = 4
-    """Not records but the segment's summary (`summary.py`), its last batch."""
+    """The batch is the segment's last, and holds the summary (`summary.py`) instead of records."""
 
 
 class BatchHeader(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """A batch's header, read from its place."""
+    """A batch header describes a batch's position, size and records."""
 
     offset: int
-    """Of the header in its segment."""
+    """The batch's header begins at this offset in its segment."""
     flags: int
     stored_bytes: int
-    """The body's length in the file."""
+    """The batch's body takes this many bytes in the file."""
     raw_bytes: int
-    """The body's length when decompressed."""
+    """The batch's body takes this many bytes after decompression."""
     body_checksum: int
     count: int
     kinds: int
-    """Bit k is set when a record of kind k is in it; bit 31 stands for all kinds from 31 on."""
+    """Bit k is set if the batch holds a record of kind k; bit 31 stands for all kinds from 31 on."""
     append: int
-    """The number of the append (one write, one sync) that it belongs to; consecutive along the log."""
+    """The batch belongs to this append (one write, one sync); appends are numbered consecutively."""
     first_index: int
     previous_key: int
-    """The greatest key of the records before it in the log, 0 when there is none."""
+    """This is the greatest key in the log before the batch, or 0 if there is none."""
     last_key: int
-    """The same, its own records included."""
+    """This is the greatest key in the log up to and including the batch."""
 
     @property
     def end(self) -> int:
-        """The offset of what follows the batch."""
+        """Return the offset of the first byte after the batch."""
         return self.offset + BATCH_HEADER_BYTES + self.stored_bytes
 
     @property
     def last_index(self) -> int:
-        """The index of its last record."""
+        """Return the index of the batch's last record."""
         return self.first_index + self.count - 1
 
     @property
     def is_summary(self) -> bool:
-        """Whether it closes the segment."""
+        """Return whether the batch is the summary that closes its segment."""
         return bool(self.flags & BatchFlags.SUMMARY)
 
 
 def kind_bit(kind: int) -> int:
-    """The bit of a kind in `BatchHeader.kinds`."""
+    """Return the bit that represents a record kind in `BatchHeader.kinds`."""
     return 1 << (kind if kind < 31 else 31)
 
 
 def encode_segment_header(number: int, created_ms: int) -> bytes:
-    """The header of segment `number`, made at that time (milliseconds since 1970)."""
+    """Encode the header of segment `number`, created at `created_ms` (milliseconds since 1970)."""
     checksum = crc32(_SEGMENT_HEADER.pack(SEGMENT_MAGIC, 0, VERSION, 0, number, created_ms))
     return _SEGMENT_HEADER.pack(SEGMENT_MAGIC, checksum, VERSION, 0, number, created_ms)
 
 
 def decode_segment_header(data: bytes, number: int) -> int:
-    """The time at which the segment was made, in milliseconds since 1970.
+    """Validate a segment's header and return its creation time in milliseconds since 1970.
 
     Raises:
-        ValueError: these bytes are not that segment's header; the message says why.
+        ValueError: the bytes are not a valid header of segment `number`; the message says why.
     """
     if len(data) < SEGMENT_HEADER_BYTES:
         raise ValueError(f"the segment ends after {len(data)} bytes, within its header")
@@ -132,7 +134,7 @@ def encode_batch(
     previous_key: int,
     last_key: int,
 ) -> tuple[BatchHeader, bytes]:
-    """A batch with that body, for its place at `offset` of segment `number`: its header, and its bytes."""
+    """Encode a batch for `offset` in segment `number`, and return its header and its bytes."""
     stored = raw
     if compress:
         compressed = lz4.block.compress(raw, store_size=False)
@@ -162,7 +164,7 @@ def encode_batch(
 
 
 def decode_batch_header(data: bytes | memoryview, at: int, number: int, offset: int) -> BatchHeader | None:
-    """The batch header at `data[at:]`, or None when there is no intact one for that place."""
+    """Decode the batch header at `data[at:]`; return None unless it is valid for this segment and offset."""
     if len(data) - at < BATCH_HEADER_BYTES or data[at : at + 4] != BATCH_MAGIC:
         return None
     checked = data[at + _CHECKED_FROM : at + BATCH_HEADER_BYTES]
@@ -187,10 +189,10 @@ def decode_batch_header(data: bytes | memoryview, at: int, number: int, offset: 
 
 
 def decode_batch_body(header: BatchHeader, stored: bytes) -> bytes:
-    """The body of a batch, checked and decompressed.
+    """Verify the checksum of a batch's body and return the body decompressed.
 
     Raises:
-        ValueError: it is not what the header says; the message says why.
+        ValueError: the body does not match its header; the message says why.
     """
     if len(stored) < header.stored_bytes:
         raise ValueError(f"a batch of {header.stored_bytes} bytes ends after {len(stored)}")
@@ -208,10 +210,10 @@ def decode_batch_body(header: BatchHeader, stored: bytes) -> bytes:
 
 
 def decode_batch(header: BatchHeader, stored: bytes) -> list[Record]:
-    """The records of a batch.
+    """Decode the records of a batch.
 
     Raises:
-        ValueError: the body is not what the header says; the message says why.
+        ValueError: the body does not match its header; the message says why.
     """
     return decode_body(decode_batch_body(header, stored), header.first_index, header.count)
 
@@ -219,10 +221,10 @@ def decode_batch(header: BatchHeader, stored: bytes) -> list[Record]:
 def encode_append(
     records: Sequence[Record], *, number: int, offset: int, append: int, previous_key: int, compress: bool
 ) -> tuple[list[BatchHeader], bytes]:
-    """The batches of one append, for their place from `offset` of segment `number` on.
+    """Encode the records of one append as batches that begin at `offset` in segment `number`.
 
     Returns:
-        their headers, and the bytes of all of them.
+        the batches' headers, and the concatenated bytes of all batches.
     """
     headers = []
     parts = []

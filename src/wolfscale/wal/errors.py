@@ -1,4 +1,4 @@
-"""What can go wrong with the durable log, and what to do about it."""
+"""These errors report failures of the write-ahead log, and their messages name the remedy."""
 
 import errno
 from pathlib import Path
@@ -7,11 +7,11 @@ from wolfscale.errors import WolfScaleError
 
 
 class WalError(WolfScaleError):
-    """The root of the log's errors."""
+    """All errors of the write-ahead log derive from this class."""
 
 
 class WalCorrupt(WalError):
-    """Bytes that had been synced are not there any more, or are others. Nothing was changed."""
+    """Synced bytes of the log are missing or damaged. The failed call changed nothing."""
 
     def __init__(self, file: Path, offset: int, why: str) -> None:
         self.file = file
@@ -24,7 +24,7 @@ class WalCorrupt(WalError):
 
 
 class WalFull(WalError):
-    """There is no room on the disk. Nothing was appended; the same call may succeed once there is room."""
+    """The disk is full. Nothing was appended, and the call may be retried once space is free."""
 
     def __init__(self, file: Path, cause: OSError) -> None:
         self.file = file
@@ -34,7 +34,7 @@ class WalFull(WalError):
 
 
 class WalWriteFailed(WalError):
-    """A write failed for another reason than room. Nothing was appended; the log is as before the call."""
+    """A write failed for a reason other than disk space. Nothing was appended, and the log is unchanged."""
 
     def __init__(self, file: Path, cause: OSError) -> None:
         self.file = file
@@ -42,11 +42,11 @@ class WalWriteFailed(WalError):
 
 
 class WalSyncFailed(WalError):
-    """The system could not say that something is on the disk: every later change of this log is refused.
+    """An fsync failed, so the log refuses all further changes.
 
-    A second fsync may succeed without having written anything, since the kernel forgets the pages whose
-    writing failed (LWN 752063, "PostgreSQL's fsync() surprise"). What is durable is found out by opening the
-    log again.
+    A second fsync may succeed without writing anything, since the kernel forgets the pages that it failed to
+    write (LWN 752063, "PostgreSQL's fsync() surprise"). Only reopening the log shows which records are
+    durable.
     """
 
     def __init__(self, file: Path, cause: OSError) -> None:
@@ -66,7 +66,7 @@ class WalBusy(WalError):
 
 
 class WalOutOfRange(WalError):
-    """Records were asked for that the log does not hold."""
+    """The requested record is not in the log."""
 
     def __init__(self, index: int, first_index: int, last_index: int) -> None:
         self.index = index
@@ -76,5 +76,5 @@ class WalOutOfRange(WalError):
 
 
 def is_full(cause: OSError) -> bool:
-    """Whether the system said that there is no room: the disk, a quota or a file size limit."""
+    """Return whether an error reports a full disk, an exceeded quota or a file size limit."""
     return cause.errno in {errno.ENOSPC, errno.EDQUOT, errno.EFBIG}

@@ -1,9 +1,9 @@
-"""The dozen file operations that the log needs, behind a protocol so that a faulty disk can stand in.
+"""The log accesses files through these protocols, so that tests can substitute a faulty disk.
 
-What the log counts on, and no more:
+The log relies only on these guarantees:
 
-* `write_at` and `truncate` change what `read_at` gives at once, and the disk at some later time, in any order
-  and any part of them, until `sync` returns; then everything written to that file before is on the disk.
+* `read_at` sees the effect of `write_at` and `truncate` at once. The changes reach the disk later, in any
+  order and possibly in part. When `sync` returns, all earlier writes to the file are on disk.
 * `create`, `rename` and `remove` change the directory at once, and the disk at some later time, in any order,
   until `sync_directory` returns. A rename is never half done.
 * `sync` of a file does not make its name durable.
@@ -18,75 +18,75 @@ from wolfscale.host import durability
 
 
 class File(Protocol):
-    """An open file. Reads may run beside a write; two writes may not."""
+    """An open file allows reads concurrently with a write, but only one write at a time."""
 
     def read_at(self, offset: int, size: int) -> bytes:
-        """The bytes there; fewer only at the end of the file."""
+        """Read `size` bytes at `offset`; the result is shorter only at the end of the file."""
         ...
 
     def write_at(self, offset: int, data: bytes) -> None:
-        """Write all of it, or raise OSError with any part of it written."""
+        """Write all of `data` at `offset`; after an OSError, any part of it may have been written."""
         ...
 
     def write_zeros(self, offset: int, size: int) -> None:
-        """The same for zeros, which keep the place of what is to be written there."""
+        """Write `size` zeros at `offset` to reserve space for later writes; failures are as in `write_at`."""
         ...
 
     def size(self) -> int:
-        """The file's length in bytes."""
+        """Return the file's length in bytes."""
         ...
 
     def truncate(self, size: int) -> None:
-        """Cut the file, or lengthen it with zeros."""
+        """Truncate the file to `size` bytes, or extend it with zeros."""
         ...
 
     def sync(self) -> None:
-        """Return when the content and the length are on the disk (fdatasync)."""
+        """Wait until the file's content and length are on disk (fdatasync)."""
         ...
 
     def lock(self) -> bool:
-        """Claim the file against other processes until it is closed; False when another has it."""
+        """Lock the file until it is closed; return False if another process holds the lock."""
         ...
 
     def close(self) -> None:
-        """Let go of the file."""
+        """Close the file."""
         ...
 
 
 class Files(Protocol):
-    """A file system."""
+    """A file system provides the directory operations that the log needs, and opens its files."""
 
     def make_directory(self, path: Path) -> None:
-        """Make the directory and its parents, durably; it may be there already."""
+        """Create the directory and its parents durably, unless they already exist."""
         ...
 
     def list(self, directory: Path) -> list[str]:
-        """The names in the directory, sorted; empty where there is no such directory."""
+        """Return the sorted names in a directory, or an empty list if the directory does not exist."""
         ...
 
     def create(self, path: Path) -> File:
-        """Open a new file for reading and writing; FileExistsError when there is one."""
+        """Create a file for reading and writing; raise FileExistsError if it exists."""
         ...
 
     def open(self, path: Path, *, writable: bool = False) -> File:
-        """Open a file that is there; FileNotFoundError otherwise."""
+        """Open an existing file; raise FileNotFoundError if it does not exist."""
         ...
 
     def rename(self, source: Path, target: Path) -> None:
-        """Put the file in the place of the target in one step."""
+        """Rename `source` to `target`, replacing the target atomically."""
         ...
 
     def remove(self, path: Path) -> None:
-        """Remove the name; files that are open stay readable."""
+        """Unlink a file; descriptors that are already open can still read it."""
         ...
 
     def sync_directory(self, directory: Path) -> None:
-        """Return when the directory's names are on the disk."""
+        """Wait until the directory's entries are on disk."""
         ...
 
 
 class OsFile:
-    """A file of the operating system."""
+    """This class implements `File` with a file descriptor of the operating system."""
 
     __slots__ = ("_descriptor",)
 
@@ -94,7 +94,7 @@ class OsFile:
         self._descriptor = descriptor
 
     def read_at(self, offset: int, size: int) -> bytes:
-        """See `File`."""
+        """Read `size` bytes at `offset`, continuing after short reads until the end of the file."""
         data = os.pread(self._descriptor, size, offset)
         if len(data) == size or not data:
             return data
@@ -107,29 +107,29 @@ class OsFile:
         return b"".join(parts)
 
     def write_at(self, offset: int, data: bytes) -> None:
-        """See `File`."""
+        """Write all of `data` at `offset`, continuing after short writes."""
         written = os.pwrite(self._descriptor, data, offset)
         while written < len(data):
             written += os.pwrite(self._descriptor, memoryview(data)[written:], offset + written)
 
     def write_zeros(self, offset: int, size: int) -> None:
-        """See `File`. Blocks that are only allocated would still need the journal at their first write."""
+        """Write real zeros, since merely allocated blocks would need the journal at their first write."""
         self.write_at(offset, bytes(size))
 
     def size(self) -> int:
-        """See `File`."""
+        """Return the file's length in bytes."""
         return os.fstat(self._descriptor).st_size
 
     def truncate(self, size: int) -> None:
-        """See `File`."""
+        """Truncate the file to `size` bytes, or extend it with zeros."""
         os.ftruncate(self._descriptor, size)
 
     def sync(self) -> None:
-        """See `File`."""
+        """Wait until the file's content and length are on disk."""
         durability.sync_file(self._descriptor)
 
     def lock(self) -> bool:
-        """See `File`."""
+        """Take an exclusive flock on the file; return False if another process holds it."""
         try:
             fcntl.flock(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
@@ -137,15 +137,15 @@ class OsFile:
         return True
 
     def close(self) -> None:
-        """See `File`."""
+        """Close the file descriptor."""
         os.close(self._descriptor)
 
 
 class OsFiles:
-    """The operating system's files; new ones are readable by their owner only."""
+    """This class implements `Files` with system calls; only their owner can read the new files."""
 
     def make_directory(self, path: Path) -> None:
-        """See `Files`."""
+        """Create the directory and its missing parents, and sync the parent of each."""
         missing = [path]
         while not missing[-1].exists():
             missing.append(missing[-1].parent)
@@ -154,38 +154,38 @@ class OsFiles:
             self.sync_directory(parent)
 
     def list(self, directory: Path) -> list[str]:
-        """See `Files`."""
+        """Return the sorted names in a directory, or an empty list if the directory does not exist."""
         try:
             return sorted(os.listdir(directory))
         except FileNotFoundError:
             return []
 
     def create(self, path: Path) -> File:
-        """See `Files`."""
+        """Create a file with mode 0600; raise FileExistsError if it exists."""
         return OsFile(os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600))
 
     def open(self, path: Path, *, writable: bool = False) -> File:
-        """See `Files`."""
+        """Open an existing file, read-only unless `writable` is set."""
         return OsFile(os.open(path, (os.O_RDWR if writable else os.O_RDONLY) | os.O_CLOEXEC))
 
     def rename(self, source: Path, target: Path) -> None:
-        """See `Files`."""
+        """Rename `source` to `target`, replacing the target atomically."""
         os.rename(source, target)
 
     def remove(self, path: Path) -> None:
-        """See `Files`."""
+        """Unlink the file at `path`."""
         os.unlink(path)
 
     def sync_directory(self, directory: Path) -> None:
-        """See `Files`."""
+        """Wait until the directory's entries are on disk."""
         durability.sync_directory(directory)
 
 
 def read_file(files: Files, path: Path) -> bytes:
-    """The whole content of a small file.
+    """Return the whole content of a small file.
 
     Raises:
-        FileNotFoundError: there is none.
+        FileNotFoundError: the file does not exist.
     """
     file = files.open(path)
     try:

@@ -1,7 +1,7 @@
-"""Looking into a log from outside: reads only, beside a running node or without one.
+"""These functions inspect a log read-only, whether or not a node has the log open.
 
-Everything is read as it lies in the files; nothing is cut and no lock is taken. What a running node appends
-or drops meanwhile may or may not be seen.
+The files are read as they are: no torn tail is truncated and no lock is taken. Records that a running node
+appends or drops meanwhile may or may not be seen.
 """
 
 from collections.abc import Iterator
@@ -24,7 +24,7 @@ from wolfscale.wal.stable import StableFile
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InspectedEntry:
-    """One record as it lies in the log."""
+    """An inspected entry is a log record together with its size and position in the files."""
 
     index: int
     term: int
@@ -32,19 +32,19 @@ class InspectedEntry:
     key: int
     data: bytes
     raw_bytes: int
-    """What it takes before compression, its head included."""
+    """The record takes this many bytes before compression, including its header."""
     stored_bytes: int
-    """Its share of what its batch takes in the file."""
+    """The record's proportional share of its batch's size on disk is this many bytes."""
     segment: Path
     offset: int
-    """Of its batch."""
+    """The record's batch begins at this offset in the segment."""
     overwritten: bool
-    """Whether a later append has taken its place: it is not part of the log any more."""
+    """An overwritten record was replaced by a later append, and is no longer part of the log."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InspectedBase:
-    """What stands before the log."""
+    """The base holds the index and term that precede the log's first record, and the owner's data."""
 
     index: int
     term: int
@@ -52,22 +52,22 @@ class InspectedBase:
 
 
 def read_base(directory: Path) -> InspectedBase:
-    """What stands before the log in that directory.
+    """Read the base of the log in `directory`.
 
     Raises:
-        WalCorrupt: its file is damaged, or there is no log.
+        WalCorrupt: the base file is damaged, or the directory holds no log.
     """
     base = _read_base(directory)
     return InspectedBase(index=base.index, term=base.term, data=base.data)
 
 
 def iterate_entries(directory: Path) -> Iterator[InspectedEntry]:
-    """The records of the log in that directory in the order of their writing, overwritten ones marked.
+    """Yield the records of the log in `directory` in write order, marking the overwritten ones.
 
-    Ends quietly where the last segment does, or where it is torn.
+    Iteration ends without an error at the end of the last segment, or at its torn tail.
 
     Raises:
-        WalCorrupt: something before the last segment's end is missing or damaged.
+        WalCorrupt: data before the end of the last segment is missing or damaged.
     """
     base = _read_base(directory)
     reader = SegmentReader(OsFiles(), directory)
@@ -84,7 +84,7 @@ def iterate_entries(directory: Path) -> Iterator[InspectedEntry]:
             except WalCorrupt:
                 if number >= _read_base(directory).number:
                     raise
-        # What a run holds from the first index of any later one on has been overwritten.
+        # A run's records are overwritten from the lowest first index of any later run onwards.
         limits: dict[tuple[int, int], int | None] = {}
         limit: int | None = None
         for number, offset, first_index in reversed(starts):

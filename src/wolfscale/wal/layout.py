@@ -1,6 +1,6 @@
-"""A log's directory: its file names, where the log begins, and how far it is known to be synced.
+"""A log's directory holds the segments, a base file and a mark of how far the log is synced.
 
-    base               a `StableFile`: what stands before the log, and where its first batch is
+    base               a `StableFile`: the index and term before the log, and the first batch's position
     synced             how far the log was synced at least: magic 8, CRC-32 u32, segment u64, offset u64
     <20 digits>.wal    the segments, numbered from 1 on; no number is used twice
 
@@ -30,40 +30,40 @@ _SEGMENT_NAME = re.compile(r"([0-9]{20})\.wal")
 
 
 def segment_name(number: int) -> str:
-    """The file name of a segment."""
+    """Return the file name of segment `number`."""
     return f"{number:020d}.wal"
 
 
 def segment_number(name: str) -> int | None:
-    """The number of the segment of that file name; None for other files."""
+    """Return the segment number in a file name, or None if the file is not a segment."""
     match = _SEGMENT_NAME.fullmatch(name)
     return int(match[1]) if match else None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Base:
-    """What stands before the log's first record."""
+    """The base describes the last record before the log, and where the log begins in the files."""
 
     index: int = 0
     term: int = 0
     key: int = 0
-    """The greatest key up to there, 0 when unknown or none."""
+    """This is the greatest key up to the base's index, or 0 if it is unknown or there is none."""
     number: int = 1
-    """The segment that the log begins in; older ones are left-overs. It may not have been made yet."""
+    """The log begins in this segment, which may not exist yet; older segments are leftovers."""
     offset: int = SEGMENT_HEADER_BYTES
-    """Where in it the first batch stands; batches before it had been overwritten."""
+    """The log's first batch begins at this offset; earlier batches in the segment were overwritten."""
     append: int = 0
-    """The number of the last append before that place."""
+    """The last append before the log's first batch had this number."""
     data: bytes = b""
-    """The owner's, stored with the base in one step."""
+    """The log's owner stores this data atomically with the base."""
 
     def encode(self) -> bytes:
-        """The payload of the base file."""
+        """Encode the base as the payload of the base file."""
         return _BASE.pack(self.index, self.term, self.key, self.number, self.offset, self.append) + self.data
 
     @classmethod
     def decode(cls, payload: bytes, path: Path) -> "Base":
-        """The base that was stored.
+        """Decode the base from the payload of the base file.
 
         Raises:
             WalCorrupt: the payload is too short.
@@ -83,17 +83,17 @@ class Base:
 
 
 class Place(msgspec.Struct, frozen=True, order=True, gc=False):
-    """A place in the log's files; what was written later is greater."""
+    """A place is a segment number and an offset; later writes have greater places."""
 
     number: int
     offset: int
 
 
 class SyncedMark:
-    """The file that says how far the log was synced: written after each sync, itself never waited for.
+    """The synced mark records how far the log is synced; appends update it but never wait to sync it.
 
-    So it may be behind after a power cut but is never ahead, and it cannot be torn, since it fits in a
-    sector. Without it, damage to the last append could not be told from an append that a power cut tore.
+    After a power cut the mark may lag, but it is never ahead. It fits in one sector, so it cannot be torn.
+    Without the mark, damage to the last append would look the same as an append torn by a power cut.
     """
 
     __slots__ = ("_file", "path")
@@ -103,10 +103,10 @@ class SyncedMark:
         self.path = path
 
     def read(self) -> Place:
-        """The place up to which everything had been synced.
+        """Return the position up to which the log is known to be synced.
 
         Raises:
-            WalCorrupt: the file is not as it was written.
+            WalCorrupt: the mark's file is damaged.
         """
         data = self._file.read_at(0, _SYNCED.size)
         if len(data) < _SYNCED.size:
@@ -117,34 +117,34 @@ class SyncedMark:
         return Place(number, offset)
 
     def write(self, place: Place) -> None:
-        """Say that everything up to there was synced."""
+        """Record that the log is synced up to `place`."""
         checksum = _checksum(place.number, place.offset)
         self._file.write_at(0, _SYNCED.pack(_SYNCED_MAGIC, checksum, place.number, place.offset))
 
     def sync(self) -> None:
-        """Make the mark itself durable."""
+        """Sync the file of the synced mark itself."""
         self._file.sync()
 
     def lock(self) -> bool:
-        """Claim the log for this process; False when another has it."""
+        """Lock the log for this process; return False if another process holds the lock."""
         return self._file.lock()
 
     def close(self) -> None:
-        """Let go of the file and of the claim."""
+        """Close the mark's file, which releases the lock on the log."""
         self._file.close()
 
 
 def open_mark(files: Files, directory: Path, *, fresh: bool) -> SyncedMark:
-    """Open a log's mark and claim the log by it.
+    """Open a log's synced mark, and lock the log through that file.
 
     Args:
         files: the file system.
-        directory: the log's.
-        fresh: the log has no base, so it is to be begun; a mark that is missing is made then.
+        directory: the log's directory.
+        fresh: True if the log has no base yet and is being created; a missing mark is then created too.
 
     Raises:
         WalBusy: another process has the log open.
-        WalCorrupt: the mark is missing, or the base is although there are segments.
+        WalCorrupt: the mark is missing, or segments exist without a base file.
         OSError: the directory cannot be read or written.
     """
     path = directory / SYNCED_NAME

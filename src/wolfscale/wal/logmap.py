@@ -1,4 +1,4 @@
-"""Which stretches of which segments make up the log now: in memory, a few bytes a segment."""
+"""The log map records in memory, in a few bytes per segment, which parts of the segments form the log."""
 
 from array import array
 from bisect import bisect_left, bisect_right
@@ -11,24 +11,24 @@ from wolfscale.wal.summary import SegmentRun
 
 @dataclass(slots=True, kw_only=True)
 class LiveRun:
-    """A run's part that has not been overwritten."""
+    """A live run is the part of a run (batches with consecutive indexes) that has not been overwritten."""
 
     number: int
-    """Of the segment."""
+    """The run lies in the segment with this number."""
     offset: int
     end: int
-    """Where the run's last batch ends, overwritten or not."""
+    """The run's last batch ends at this offset, even if that batch is overwritten."""
     first_index: int
     last_index: int
-    """The last one that is still in the log; batches up to `end` may hold more."""
+    """The run's live records end at this index; the batches up to `end` may hold overwritten records too."""
     previous_key: int
 
 
 class LogMap:
-    """The log as a list of runs, oldest first, and a table of its terms.
+    """The map describes the log as a list of runs, oldest first, and a table of terms.
 
-    An append whose first index lies within the log ends the runs before it there: replaying the batches in
-    the order of their writing gives the same map again, so overwriting needs no write of its own.
+    An append whose first index lies within the log ends the earlier runs at that index. Replaying the batches
+    in write order rebuilds the same map, so overwriting needs no extra write.
     """
 
     __slots__ = (
@@ -53,11 +53,11 @@ class LogMap:
         self._terms = array("Q")
 
     def fits(self, first_index: int) -> bool:
-        """Whether records from that index on can be put behind the base and leave no gap."""
+        """Return whether records from `first_index` on would lie after the base and leave no gap."""
         return self.base_index < first_index <= self.last_index + 1
 
     def add(self, number: int, header: BatchHeader, terms: Sequence[tuple[int, int]]) -> None:
-        """Put a batch at the end of the log, or over its end."""
+        """Add a batch to the map, replacing any records from its first index on."""
         run = self.runs[-1] if self.runs else None
         if run is None or run.number != number or header.first_index != self.last_index + 1:
             self._overwrite(header.first_index)
@@ -75,12 +75,12 @@ class LogMap:
         self.last_key = header.last_key
 
     def add_run(self, number: int, written: SegmentRun, last_key: int) -> None:
-        """Put a whole run of a segment that is not written any more at the end, or over the end.
+        """Add a whole run of a closed segment to the map, replacing any records from its first index on.
 
         Args:
-            number: the segment's.
+            number: the segment's number.
             written: the run as it was written.
-            last_key: the greatest key of the log after it, or before the next run where that is not known.
+            last_key: the log's greatest key after the run or, if that is unknown, before the next run.
         """
         self._overwrite(written.first_index)
         run = LiveRun(
@@ -114,17 +114,20 @@ class LogMap:
         self.last_index = min(self.last_index, first_index - 1)
 
     def term_at(self, index: int) -> int:
-        """The term of a record of the log, or of the base."""
+        """Return the term of the record, or of the base, at `index`."""
         if index == self.base_index:
             return self.base_term
         return self._terms[bisect_right(self._term_starts, index) - 1]
 
     def run_of_index(self, index: int) -> int:
-        """The place in `runs` of the one that holds a record of the log."""
+        """Return the position in `runs` of the run that holds the record at `index`."""
         return bisect_right(self.runs, index, key=_first_index) - 1
 
     def run_of_key(self, key: int) -> int:
-        """The place in `runs` of the one that holds the smallest key at least `key`, if any does; or -1."""
+        """Return the position in `runs` of the last run whose previous key is below `key`, or -1.
+
+        If the log has a key of at least `key`, that run holds the smallest such key.
+        """
         return bisect_left(self.runs, key, key=_previous_key) - 1
 
     def move_base(self, *, base_index: int, base_term: int, base_key: int) -> None:
@@ -136,7 +139,7 @@ class LogMap:
         while dropped < len(self.runs) and self.runs[dropped].last_index <= base_index:
             dropped += 1
         del self.runs[:dropped]
-        # The term of base_index + 1 may have begun earlier: its start stays.
+        # The term of record base_index + 1 may have begun earlier, so its start is kept.
         forgotten = max(0, bisect_right(self._term_starts, base_index + 1) - 1)
         del self._term_starts[:forgotten]
         del self._terms[:forgotten]

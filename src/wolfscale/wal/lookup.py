@@ -1,4 +1,4 @@
-"""Finding records by index, by key and by kind."""
+"""This module finds log records by index, by key and by kind."""
 
 from collections.abc import Container, Iterator
 
@@ -11,7 +11,7 @@ from wolfscale.wal.summary import SegmentIndex
 
 
 class LogView:
-    """The log as readers see it. Not thread-safe: the log's lock is held around every call."""
+    """Readers access the log through this view; it is not thread-safe, so callers hold the log's lock."""
 
     __slots__ = ("active", "map", "reader")
 
@@ -19,21 +19,21 @@ class LogView:
         self.reader = reader
         self.map = log
         self.active: tuple[int, SegmentIndex] | None = None
-        """The segment that has no summary yet, and what is in it."""
+        """The active segment has no summary yet, so its number and index are kept here."""
 
     def check_range(self, index: int) -> None:
-        """Raise `WalOutOfRange` when the log has no such record."""
+        """Raise `WalOutOfRange` if the log has no record at `index`."""
         if not self.map.base_index < index <= self.map.last_index:
             raise WalOutOfRange(index, self.map.base_index + 1, self.map.last_index)
 
     def term_at(self, index: int) -> int:
-        """See `Wal.term_at`."""
+        """Return the term of the record, or of the base, at `index`."""
         if index != self.map.base_index:
             self.check_range(index)
         return self.map.term_at(index)
 
     def read(self, first: int, last: int, max_bytes: int) -> list[Record]:
-        """See `Wal.read`."""
+        """Return the records from `first` to `last` that fit in `max_bytes`, but at least one record."""
         self.check_range(first)
         self.check_range(last)
         result: list[Record] = []
@@ -51,7 +51,7 @@ class LogView:
         return result
 
     def batch_until(self, index: int) -> list[Record]:
-        """The records of one batch that end at `index`, or at the log's end if that is less."""
+        """Return the records up to `index` of the batch that holds it; `index` is capped at the log's end."""
         index = min(index, self.map.last_index)
         if index <= self.map.base_index:
             return []
@@ -60,7 +60,7 @@ class LogView:
         return self.reader.records(run.number, header)[: index - header.first_index + 1]
 
     def newest_key(self, index: int) -> int:
-        """See `Wal.newest_key`."""
+        """Return the greatest key up to `index`, including keys before the base, or 0 if there is none."""
         if index >= self.map.last_index:
             return self.map.last_key
         if index <= self.map.base_index:
@@ -73,8 +73,8 @@ class LogView:
         return header.previous_key
 
     def floor(self, key: int) -> tuple[int, int] | None:
-        """The index and key of the record with the greatest key that is at most `key`."""
-        # If a batch has that key, it is the last one before which all keys are smaller.
+        """Return the index and key of the record with the greatest key that is at most `key`."""
+        # Only the last batch whose previous key is smaller than `key` can hold that key.
         while key > self.map.base_key:
             place = self.map.run_of_key(key)
             if place < 0:
@@ -95,7 +95,7 @@ class LogView:
         return None
 
     def of_kind(self, kind: int, numbers: Container[int]) -> list[Record]:
-        """The records of a kind in these segments, oldest first."""
+        """Return the records of one kind in the given segments, oldest first."""
         bit = kind_bit(kind)
         result = []
         for run in reversed(self.map.runs):
@@ -110,7 +110,7 @@ class LogView:
         return result[::-1]
 
     def header_of(self, run: LiveRun, index: int) -> BatchHeader:
-        """The header of the batch of that run that holds the record."""
+        """Return the header of the batch in `run` that holds the record at `index`."""
         start, end = self._index(run.number).stretch_of_index(index, run.offset, run.end)
         for header in self.reader.headers(run.number, start, end):
             if header.first_index <= index <= header.last_index:

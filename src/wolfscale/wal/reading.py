@@ -1,4 +1,4 @@
-"""Reading batches out of segments, with a few files, headers and decoded batches kept at hand."""
+"""This module reads batches from segments, and caches a few open files, headers and decoded batches."""
 
 from collections import OrderedDict
 from collections.abc import Iterator
@@ -27,10 +27,10 @@ _WALK_BYTES = 128 << 10
 
 
 class SegmentReader:
-    """Reads segments by number. Not thread-safe.
+    """A segment reader reads the log's segments by number; it is not thread-safe.
 
-    What has been written is never changed, so nothing kept gets stale. Damage raises `WalCorrupt` with the
-    file and the offset of the batch.
+    Written bytes never change, so the caches never become stale. Damage raises `WalCorrupt` with the file and
+    the offset of the batch.
     """
 
     def __init__(self, files: Files, directory: Path) -> None:
@@ -43,11 +43,11 @@ class SegmentReader:
         self._batches_bytes = 0
 
     def path(self, number: int) -> Path:
-        """The segment's file."""
+        """Return the path of a segment's file."""
         return self._directory / segment_name(number)
 
     def file(self, number: int) -> File:
-        """The segment's file, open for reading; it belongs to the reader."""
+        """Return a segment's file, open for reading; the reader closes it."""
         file = self._open.get(number)
         if file is None:
             if len(self._open) >= _OPEN_FILES:
@@ -62,7 +62,7 @@ class SegmentReader:
         return file
 
     def forget(self, number: int) -> None:
-        """Close the segment's file and keep nothing of it."""
+        """Close a segment's file and drop the segment from all caches."""
         file = self._open.pop(number, None)
         if file is not None:
             file.close()
@@ -73,19 +73,19 @@ class SegmentReader:
             self._batches_bytes -= _cost(self._batches.pop(batch))
 
     def close(self) -> None:
-        """Close all files."""
+        """Close all open segment files."""
         for number in list(self._open):
             self.forget(number)
 
     def created_ms(self, number: int) -> int:
-        """When the segment was made, from its header."""
+        """Return a segment's creation time from its header, in milliseconds since 1970."""
         try:
             return decode_segment_header(self.file(number).read_at(0, SEGMENT_HEADER_BYTES), number)
         except ValueError as error:
             raise WalCorrupt(self.path(number), 0, str(error)) from error
 
     def summary_header(self, number: int) -> BatchHeader:
-        """The header of the batch that closes the segment."""
+        """Return the header of the summary batch that closes a segment."""
         file = self.file(number)
         size = file.size()
         try:
@@ -98,7 +98,7 @@ class SegmentReader:
         return header
 
     def index(self, number: int) -> SegmentIndex:
-        """The index of a segment that has a summary."""
+        """Return the index of a closed segment, decoded from its summary."""
         index = self._indexes.get(number)
         if index is None:
             header = self.summary_header(number)
@@ -114,14 +114,14 @@ class SegmentReader:
         return index
 
     def headers(self, number: int, start: int, end: int) -> list[BatchHeader]:
-        """The headers of the batches of a stretch between two points."""
+        """Return the headers of the batches between two neighbouring points of a segment's index."""
         key = (number, start, end)
         headers = self._stretches.get(key)
         if headers is not None:
             self._stretches.move_to_end(key)
             return headers
         headers = []
-        # All of them begin within the spacing of points; only the last body may reach farther.
+        # All headers begin within the spacing of points; only the last batch's body may reach further.
         data = self.file(number).read_at(start, min(end - start, POINT_SPACING_BYTES + BATCH_HEADER_BYTES))
         offset = start
         while offset < end:
@@ -138,7 +138,7 @@ class SegmentReader:
         return headers
 
     def records(self, number: int, header: BatchHeader) -> list[Record]:
-        """All records of a batch, overwritten ones too; the list must not be changed."""
+        """Return all records of a batch, even overwritten ones; the caller must not modify the list."""
         key = (number, header.offset)
         records = self._batches.get(key)
         if records is not None:
@@ -163,13 +163,13 @@ def _cost(records: list[Record]) -> int:
 
 
 def walk_batches(file: File, number: int, offset: int, size: int) -> Iterator[tuple[BatchHeader, bytes]]:
-    """The batches of a segment one after the other, with their stored bodies, up to a header that is damaged.
+    """Yield the header and stored body of each batch in a segment, stopping at a damaged header.
 
     Args:
-        file: the segment.
-        number: its number.
-        offset: where the first batch stands.
-        size: how far to read.
+        file: the segment's file.
+        number: the segment's number.
+        offset: the offset of the first batch.
+        size: the offset at which reading stops.
     """
     buffer = b""
     buffer_start = offset

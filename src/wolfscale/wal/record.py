@@ -1,7 +1,8 @@
-"""A record of the log, and the body of a batch of them as bytes.
+"""This module defines a log record and the encoding of records in a batch's body.
 
-A batch's body, little-endian, before compression: for each record a head (term u64, key u64, length u32,
-kind u8: 21 bytes), then the data of all of them in the same order. Indexes follow from the batch's first.
+Before compression, a batch's body holds a little-endian header for each record (term u64, key u64, length
+u32, kind u8: 21 bytes), then the records' data in the same order. Indexes follow from the batch's first
+index.
 """
 
 import struct
@@ -12,27 +13,27 @@ import msgspec
 _HEAD = struct.Struct("<QQIB")
 
 HEAD_BYTES = _HEAD.size
-"""What a record costs in a body besides its data."""
+"""Each record takes this many bytes in a batch's body, in addition to its data."""
 
 MAX_DATA_BYTES = 1 << 30
-"""The largest record taken; Raft's entries stay far below."""
+"""The log accepts at most this many bytes of data in one record; Raft's entries are far smaller."""
 
 
 class Record(msgspec.Struct, frozen=True, gc=False):
-    """One record; what its kind, key and data mean is the owner's business."""
+    """A record is the log's unit of storage; only the log's owner interprets its kind, key and data."""
 
     index: int
-    """Consecutive along the log, at least 1."""
+    """Record indexes are consecutive along the log, and are at least 1."""
     term: int
     kind: int
-    """0 to 255; `Wal.of_kind` finds the records of a rare kind fast."""
+    """A record's kind is a number from 0 to 255; `Wal.of_kind` finds the records of a rare kind quickly."""
     key: int
-    """0: none. Others strictly increase along the log."""
+    """Keys strictly increase along the log, except that 0 means that the record has no key."""
     data: bytes
 
 
 def encode_body(records: Sequence[Record]) -> bytes:
-    """The body of a batch with these records, not compressed."""
+    """Encode records as the uncompressed body of a batch."""
     pack = _HEAD.pack
     parts = [pack(record.term, record.key, len(record.data), record.kind) for record in records]
     parts.extend([record.data for record in records])
@@ -40,10 +41,10 @@ def encode_body(records: Sequence[Record]) -> bytes:
 
 
 def term_changes(body: bytes, first_index: int, count: int) -> list[tuple[int, int]]:
-    """The index and term of a body's first record, and of each one whose term differs from the one before.
+    """Return the index and term of a batch's first record, and of each record that starts a new term.
 
     Raises:
-        ValueError: the lengths do not add up.
+        ValueError: the records' lengths do not add up to the body's length.
     """
     end = offset = count * HEAD_BYTES
     changes: list[tuple[int, int]] = []
@@ -59,10 +60,10 @@ def term_changes(body: bytes, first_index: int, count: int) -> list[tuple[int, i
 
 
 def decode_body(body: bytes, first_index: int, count: int) -> list[Record]:
-    """The records of a batch's body.
+    """Decode the records from the uncompressed body of a batch.
 
     Raises:
-        ValueError: the lengths do not add up.
+        ValueError: the records' lengths do not add up to the body's length.
     """
     offset = count * HEAD_BYTES
     if offset > len(body):

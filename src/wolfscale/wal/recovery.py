@@ -1,7 +1,7 @@
-"""What opening a log finds: the map of what is whole, the torn tail cut, or `WalCorrupt`. See DESIGN.md.
+"""Recovery maps a log's intact records and truncates its torn tail, or raises `WalCorrupt`. See DESIGN.md.
 
-All segments but the last are taken by their summaries; a batch in them is checked when it is read. The last
-one is read whole.
+For all segments but the last, recovery reads only the summary; their batches are verified when they are read.
+The last segment is read in full.
 """
 
 from dataclasses import dataclass
@@ -31,45 +31,48 @@ _SEARCH_BYTES = 1 << 20
 
 @dataclass(slots=True, kw_only=True)
 class Segment:
-    """What is always in memory of a segment."""
+    """The log keeps this metadata in memory for every segment."""
 
     number: int
     path: Path
     created_ms: int
     size: int
     kinds: int = 0
-    """The kinds of its records, overwritten ones too; as in `BatchHeader.kinds`."""
+    """This mask, as in `BatchHeader.kinds`, has the kinds of all the segment's records, live or not."""
     last_append: int
-    """The number of its last append, its summary counted; of the one before when it is empty."""
+    """The segment's last append, counting the summary, has this number.
+
+    An empty segment keeps the number of the last append before it.
+    """
     closed: bool = False
-    """Whether it has its summary."""
+    """A segment is closed once its summary is written."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Recovered:
-    """A log as it was found."""
+    """Recovery returns the map and the segments of the log that it found."""
 
     map: LogMap
     segments: list[Segment]
     writable: SegmentIndex | None
-    """The runs and points of the last segment, if that can be written to."""
+    """This index holds the runs and points of the last segment, if that segment is still writable."""
 
 
 def recover(
     files: Files, directory: Path, *, base: Base, synced: Place, reader: SegmentReader, fsync: bool
 ) -> Recovered:
-    """Find the log that begins at `base`, cut its torn tail and remove what no longer belongs to it.
+    """Recover the log that begins at `base`, truncate its torn tail and remove leftover segments.
 
     Args:
         files: the file system.
-        directory: the log's.
-        base: where the log begins.
-        synced: the place up to which everything had been synced.
-        reader: for the segments of that directory.
-        fsync: whether what is found is made durable: a process may have died between a write and its sync.
+        directory: the log's directory.
+        base: the log's base, which says where the log begins.
+        synced: the position up to which the log is known to be synced.
+        reader: the reader for the segments in that directory.
+        fsync: True to sync the recovered log, since a process may have died between a write and its sync.
 
     Raises:
-        WalCorrupt: what had been synced is not there.
+        WalCorrupt: synced data is missing or damaged.
     """
     if base.offset > SEGMENT_HEADER_BYTES:
         synced = max(synced, Place(base.number, base.offset))
@@ -156,7 +159,7 @@ def _gap(first_index: int, log: LogMap) -> str:
 
 
 def _sync_closed(files: Files, reader: SegmentReader, numbers: list[int], synced: Place) -> None:
-    # Each was synced before the next one was made, unless the log was written with fsync off.
+    # Each segment was synced before the next was created, unless the log was written with fsync off.
     for number in numbers:
         if number >= synced.number:
             file = files.open(reader.path(number), writable=True)
@@ -167,7 +170,7 @@ def _sync_closed(files: Files, reader: SegmentReader, numbers: list[int], synced
 
 
 class _Tail:
-    """The last segment while it is read, judged and cut."""
+    """This class reads the last segment, distinguishes a torn tail from damage, and truncates the tail."""
 
     def __init__(
         self, files: Files, path: Path, number: int, *, log: LogMap, base: Base, synced: Place
@@ -185,15 +188,15 @@ class _Tail:
         self._file.close()
 
     def take(self, append: int) -> Segment | None:
-        """Put what is whole on the map and cut the rest; None when the segment was never finished.
+        """Map the intact batches and truncate the rest; return None if the segment has no valid header.
 
         Args:
-            append: the number of the last append before what is read.
+            append: the number of the last append before the batches to be read.
         """
         try:
             created_ms = decode_segment_header(self._file.read_at(0, SEGMENT_HEADER_BYTES), self._number)
         except ValueError as error:
-            # The header is synced before the first append: without one, whatever is here was never synced.
+            # The header is synced before the first append, so nothing was synced in a file without one.
             self._refuse_what_was_synced(0, str(error))
             if self._search_batch(SEGMENT_HEADER_BYTES) is not None:
                 raise WalCorrupt(self.path, 0, str(error)) from error
@@ -248,7 +251,7 @@ class _Tail:
         self._refuse_what_was_synced(offset, why)
         later = self._search_batch(offset + 1)
         while later is not None:
-            # A batch of a later append was written after the sync of everything before that append.
+            # A batch of a later append was written only after all earlier appends were synced.
             if later.append > append + 1 or later.flags & BatchFlags.STARTS_APPEND:
                 raise WalCorrupt(self.path, offset, f"{why}, and what was written later follows it")
             later = self._search_batch(later.end)
@@ -268,10 +271,10 @@ class _Tail:
         return None
 
     def make_durable(self, size: int) -> None:
-        """Write again what may not have been synced, and sync it.
+        """Rewrite the part of the segment that may not have been synced, and sync it.
 
-        A sync alone would not do: after one that failed the kernel holds pages for clean that the disk does
-        not have.
+        A sync alone is not enough: after a failed sync, the kernel marks pages as clean although they never
+        reached the disk.
         """
         offset = self._synced_offset
         while offset < size:

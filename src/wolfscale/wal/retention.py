@@ -1,4 +1,4 @@
-"""Which segments go when the owner drops the log's beginning, and where the log begins then."""
+"""These functions choose the segments to drop from the start of the log, and compute the new base."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -13,20 +13,20 @@ from wolfscale.wal.recovery import Segment
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SegmentInfo:
-    """A segment as the log's owner sees it."""
+    """The log describes each segment to its owner with this record."""
 
     path: Path
     first: int
-    """The first record that is in it and in the log."""
+    """The segment's first live record has this index."""
     last: int
-    """The last one; `first - 1` when all of its records have been overwritten, or it has none yet."""
+    """The segment's last live record has this index, which is `first - 1` if it has no live records."""
     bytes: int
     created: float
-    """When it was made, in seconds since 1970: before any of its records was appended."""
+    """The segment was created at this time, in seconds since 1970, before any of its records was appended."""
 
 
 def describe_segments(segments: Sequence[Segment], log: LogMap) -> list[SegmentInfo]:
-    """What the log's owner needs to decide which segments may go, oldest first."""
+    """Describe the segments, oldest first, so that the log's owner can decide which ones to drop."""
     firsts: dict[int, int] = {}
     lasts: dict[int, int] = {}
     for run in log.runs:
@@ -51,7 +51,7 @@ def describe_segments(segments: Sequence[Segment], log: LogMap) -> list[SegmentI
 
 
 def droppable(segments: Sequence[Segment], log: LogMap, index: int) -> list[Segment]:
-    """The oldest segments whose records are all at `index` or before; never the one in use."""
+    """Return the oldest segments with no record after `index`, excluding the active segment."""
     last_of = {run.number: run.last_index for run in log.runs}
     dropped = []
     for segment in segments:
@@ -62,19 +62,19 @@ def droppable(segments: Sequence[Segment], log: LogMap, index: int) -> list[Segm
 
 
 def base_index_after(dropped: Sequence[Segment], log: LogMap) -> int:
-    """The index of the last record before the log, once these segments are gone."""
+    """Return the base index that the log will have once the given segments are dropped."""
     numbers = {segment.number for segment in dropped}
     return max((run.last_index for run in log.runs if run.number in numbers), default=log.base_index)
 
 
 def base_after(dropped: Sequence[Segment], segments: Sequence[Segment], view: LogView, data: bytes) -> Base:
-    """The base of the log without its oldest segments.
+    """Return the base that the log will have once its oldest segments are dropped.
 
     Args:
-        dropped: the segments that go, at least one.
-        segments: all segments, these included.
-        view: the log with them; its lock is held.
-        data: the owner's, for the new base.
+        dropped: the segments to drop, at least one.
+        segments: all segments, including the segments to drop.
+        view: the log before the drop; the caller holds its lock.
+        data: the owner's data for the new base.
     """
     index = base_index_after(dropped, view.map)
     numbers = {segment.number for segment in dropped}
@@ -83,7 +83,7 @@ def base_after(dropped: Sequence[Segment], segments: Sequence[Segment], view: Lo
     if first is not None:
         start, append = Place(first.number, first.offset), view.header_of(first, first.first_index).append - 1
     elif len(dropped) < len(segments):
-        # Only overwritten records are left: the log begins behind them.
+        # Only overwritten records are left, so the log begins after them.
         start, append = Place(last.number, last.size), last.last_append
     else:
         start, append = Place(last.number + 1, SEGMENT_HEADER_BYTES), last.last_append

@@ -1,9 +1,9 @@
-"""A small file whose content changes in one step: after a crash it is the old one or the new one.
+"""A stable file is replaced atomically, so after a crash it has either its old or its new content.
 
-Layout, little-endian: magic 8, CRC-32 of all that follows u32, length of the payload u32, payload; zeros up
-to a multiple of 4096. The new content is written to a file that stands ready with its blocks (`<name>.next`),
-synced, and renamed over the old one, then the directory is synced: so the change succeeds on a disk that has
-become full, and dropping old segments can make room again.
+The little-endian layout is: magic 8, CRC-32 of all that follows u32, length of the payload u32, payload;
+zeros up to a multiple of 4096. The new content is written to a preallocated file (`<name>.next`), synced, and
+renamed over the old file; then the directory is synced. The change therefore succeeds on a full disk, so that
+dropping old segments can free space.
 """
 
 import struct
@@ -16,21 +16,21 @@ from wolfscale.wal.files import File, Files, read_file
 _HEADER = struct.Struct("<8sII")
 _CHECKED_FROM = 12
 _BLOCK_BYTES = 4096
-_SPARE_BYTES = 4 * _BLOCK_BYTES
+_PREALLOCATED_BYTES = 4 * _BLOCK_BYTES
 
 
 class StableFile:
-    """A file of at most a few KiB that is replaced as a whole. Not for two threads at once."""
+    """A stable file holds a few KiB at most and is replaced as a whole; it is not thread-safe."""
 
     __slots__ = ("_files", "_magic", "_spare", "path")
 
     def __init__(self, files: Files, path: Path, *, magic: bytes) -> None:
-        """Say where the file is; nothing is read or written yet.
+        """Set the file's path without reading or writing anything.
 
         Args:
             files: the file system.
-            path: the file; its directory must be there.
-            magic: 8 bytes that say what it is.
+            path: the file's path; its directory must exist.
+            magic: 8 bytes that identify the type of file.
         """
         self._files = files
         self._magic = magic
@@ -38,10 +38,10 @@ class StableFile:
         self.path = path
 
     def read(self) -> bytes | None:
-        """The payload; None when there is no file.
+        """Return the file's payload, or None if the file does not exist.
 
         Raises:
-            WalCorrupt: the file is there but is not as it was written.
+            WalCorrupt: the file exists but is damaged.
         """
         try:
             data = read_file(self._files, self.path)
@@ -57,18 +57,18 @@ class StableFile:
         return data[_HEADER.size : _HEADER.size + length]
 
     def write(self, payload: bytes) -> None:
-        """Replace the payload; durable on return.
+        """Replace the file's payload; the new payload is durable on return.
 
         Raises:
-            WalFull: no room; the old content stands.
-            WalWriteFailed: the old content stands.
-            WalSyncFailed: the old or the new content stands.
+            WalFull: the disk is full; the file keeps its old content.
+            WalWriteFailed: the write failed; the file keeps its old content.
+            WalSyncFailed: a sync failed; the file has either its old or its new content.
         """
         checked = _HEADER.pack(self._magic, 0, len(payload))[_CHECKED_FROM:] + payload
         data = self._magic + crc32(checked).to_bytes(4, "little") + checked
         data += bytes(-len(data) % _BLOCK_BYTES)
         try:
-            file = self._open_spare()
+            file = self._open_next()
             try:
                 file.write_at(0, data)
                 file.truncate(len(data))
@@ -86,21 +86,21 @@ class StableFile:
             self._files.sync_directory(self.path.parent)
         except OSError as error:
             raise WalSyncFailed(self.path, error) from error
-        self._prepare_spare()
+        self._preallocate_next()
 
-    def _open_spare(self) -> File:
+    def _open_next(self) -> File:
         try:
             return self._files.open(self._spare, writable=True)
         except FileNotFoundError:
             return self._files.create(self._spare)
 
-    def _prepare_spare(self) -> None:
+    def _preallocate_next(self) -> None:
         try:
             file = self._files.create(self._spare)
         except OSError:
-            return  # it is made when it is needed, if there is room then
+            return  # the next write creates the file, if the disk has space then
         try:
-            file.write_at(0, bytes(_SPARE_BYTES))
+            file.write_at(0, bytes(_PREALLOCATED_BYTES))
         except OSError:
             return
         finally:

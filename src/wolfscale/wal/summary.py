@@ -1,14 +1,14 @@
-"""What stands where in one segment: kept in memory for the segment being written, in its summary afterwards.
+"""A segment's index locates its records; it is kept in memory until it is written as the segment's summary.
 
-A *run* is a stretch of batches whose indexes follow each other. A segment begins one, and so does each append
-that overwrites. A *point* is a batch that can be found without reading what stands before it: the first of a
-run, and from there the first one in every `POINT_SPACING_BYTES`.
+A *run* is a sequence of batches with consecutive indexes. Each segment starts a run, and so does each append
+that overwrites records. A *point* is a batch whose offset the index stores: the first batch of a run, and
+then the first batch in every `POINT_SPACING_BYTES`. A *stretch* is the byte range from one point to the next.
 
-The summary batch's body, little-endian u64s: the numbers of runs, terms and points; for each run offset, end,
-first index, last index, previous key; for each term the run's place in that list, index, term; the offsets of
-the points, then their first indexes, their previous keys and the kinds in them. Behind the summary batch the
-segment ends with a trailer of 16 bytes: the summary's offset u64, CRC-32 of the number and that offset u32,
-magic 4.
+The summary batch's body consists of little-endian u64s: the numbers of runs, terms and points; for each run
+its offset, end, first index, last index and previous key; for each term the run's position in that list, the
+index and the term; then the points' offsets, first indexes, previous keys and kinds. A trailer of 16 bytes
+follows the summary batch and ends the segment: the summary's offset u64, CRC-32 of the segment's number and
+that offset u32, magic 4.
 """
 
 import struct
@@ -32,21 +32,21 @@ _RUN_FIELDS = 5
 
 @dataclass(slots=True, kw_only=True)
 class SegmentRun:
-    """A run as it was written, whatever has been overwritten since."""
+    """A segment run describes batches with consecutive indexes as written, ignoring later overwrites."""
 
     offset: int
     end: int
-    """Where its last batch ends."""
+    """The run's last batch ends at this offset."""
     first_index: int
     last_index: int
     previous_key: int
-    """The greatest key before it in the log as it was then."""
+    """This was the greatest key in the log before the run, at the time when the run was written."""
     terms: list[tuple[int, int]] = field(default_factory=list)
-    """The index and term of the first record, and of each one whose term differs from the one before."""
+    """The list has the index and term of the run's first record and of each record that starts a term."""
 
 
 class SegmentIndex:
-    """The runs and points of one segment."""
+    """A segment index holds the runs of one segment, and the offsets at which lookups can start."""
 
     __slots__ = ("first_indexes", "kinds", "offsets", "previous_keys", "runs")
 
@@ -58,11 +58,11 @@ class SegmentIndex:
         self.kinds = array("Q")
 
     def add(self, header: BatchHeader, terms: Sequence[tuple[int, int]]) -> None:
-        """Take note of the batch that was written behind the others.
+        """Add the segment's newest batch to the index.
 
         Args:
-            header: its header.
-            terms: as in `SegmentRun.terms`, for this batch: its first record's always among them.
+            header: the batch's header.
+            terms: the batch's term changes, as in `SegmentRun.terms`, always including its first record.
         """
         run = self.runs[-1] if self.runs else None
         if run is None or header.first_index != run.last_index + 1:
@@ -88,24 +88,24 @@ class SegmentIndex:
 
     @property
     def all_kinds(self) -> int:
-        """The kinds of all records in the segment, as in `BatchHeader.kinds`."""
+        """Return the bit mask of all record kinds in the segment, as in `BatchHeader.kinds`."""
         kinds = 0
         for bits in self.kinds:
             kinds |= bits
         return kinds
 
     def stretch_of_index(self, index: int, start: int, end: int) -> tuple[int, int]:
-        """The stretch between two points, within the run of these offsets, that holds the index."""
+        """Return the byte range that holds record `index`, within the run from `start` to `end`."""
         low, high = bisect_left(self.offsets, start), bisect_left(self.offsets, end)
         return self._stretch(bisect_right(self.first_indexes, index, low, high) - 1, high, end)
 
     def stretch_of_key(self, key: int, start: int, end: int) -> tuple[int, int]:
-        """The same for the smallest key of the run that is at least `key`, if the run has one."""
+        """Return the byte range that holds the run's smallest key of at least `key`, if it has such a key."""
         low, high = bisect_left(self.offsets, start), bisect_left(self.offsets, end)
         return self._stretch(max(low, bisect_left(self.previous_keys, key, low, high) - 1), high, end)
 
     def stretches_of_kind(self, bit: int, start: int, end: int) -> Iterator[tuple[int, int]]:
-        """The stretches within the run that hold a record of the kind, the last first."""
+        """Yield the byte ranges of a run that hold a record of the given kind, last range first."""
         low, high = bisect_left(self.offsets, start), bisect_left(self.offsets, end)
         for point in range(high - 1, low - 1, -1):
             if self.kinds[point] & bit:
@@ -115,7 +115,7 @@ class SegmentIndex:
         return self.offsets[point], self.offsets[point + 1] if point + 1 < high else end
 
     def encode(self) -> bytes:
-        """The body of the summary batch."""
+        """Encode the segment's index as the body of its summary batch."""
         values = [len(self.runs), sum(len(run.terms) for run in self.runs), len(self.offsets)]
         for run in self.runs:
             values += (run.offset, run.end, run.first_index, run.last_index, run.previous_key)
@@ -128,10 +128,10 @@ class SegmentIndex:
 
     @classmethod
     def decode(cls, body: bytes) -> "SegmentIndex":
-        """The index that a summary batch's body is.
+        """Decode a segment's index from the body of its summary batch.
 
         Raises:
-            ValueError: it is none.
+            ValueError: the body is not a valid summary.
         """
         if len(body) < 24 or len(body) % 8:
             raise ValueError(f"a segment's summary cannot have {len(body)} bytes")
@@ -158,15 +158,15 @@ class SegmentIndex:
 
 
 def encode_trailer(number: int, offset: int) -> bytes:
-    """The last bytes of segment `number`, whose summary stands at `offset`."""
+    """Encode the trailer that ends segment `number`, whose summary begins at `offset`."""
     return _TRAILER.pack(offset, crc32(_PLACE.pack(number, offset)), _TRAILER_MAGIC)
 
 
 def decode_trailer(data: bytes, number: int) -> int:
-    """The offset of the segment's summary.
+    """Decode a segment's trailer and return the offset of its summary.
 
     Raises:
-        ValueError: these bytes are not the trailer of that segment.
+        ValueError: the bytes are not a valid trailer of segment `number`.
     """
     if len(data) == TRAILER_BYTES:
         offset, checksum, magic = _TRAILER.unpack(data)

@@ -1,4 +1,4 @@
-"""The durable log: appends by one thread, reads by others."""
+"""One thread appends to the write-ahead log, while other threads may read it."""
 
 import contextlib
 import threading
@@ -24,24 +24,27 @@ from wolfscale.wal.writing import SegmentWriter
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WalOptions:
-    """How the log is kept."""
+    """These options control how the log is compressed, split into segments and synced."""
 
     compression: bool = True
-    """LZ4, batch by batch; a batch that does not shrink is stored plain."""
+    """If True, each batch is compressed with LZ4, unless compression does not make it smaller."""
     segment_bytes: int = 64 << 20
-    """A segment that has reached this is closed; the append that reaches it may be longer."""
+    """A segment is closed once it reaches this size; its last append may go beyond the size."""
     fsync: bool = True
-    """False: appends return before they are on the disk, and after a power cut the log may be refused."""
+    """Without fsync, appends return before they are on disk, and a power cut may leave the log unusable."""
     ahead_bytes: int = 256 << 10
-    """Zeros written ahead of the log's end. What overwrites them changes neither the file's length nor its
-    blocks, so its sync does not wait for the file system's journal."""
+    """The log writes this many zeros ahead of its end.
+
+    An append that overwrites the zeros changes neither the file's length nor its block allocation, so its
+    sync does not wait for the file system's journal.
+    """
 
 
 class Wal:
-    """A log of records in a directory of its own.
+    """A write-ahead log stores records in a directory of its own.
 
-    `append`, `reset`, `truncate_prefix` and `close` are for one thread at a time; everything else may be
-    called from any thread meanwhile, sees the log as it was before or after, and never waits for a sync.
+    Only one thread at a time may call `append`, `reset`, `truncate_prefix` and `close`. Any thread may call
+    the other methods meanwhile; they see the log before or after a change, and never wait for a sync.
     """
 
     def __init__(
@@ -55,7 +58,7 @@ class Wal:
         writer: SegmentWriter,
         found: Recovered,
     ) -> None:
-        """Use `open`."""
+        """Assemble a log from its recovered parts; callers use `Wal.open` instead."""
         self._lock = threading.Lock()
         self._files = files
         self._base_file = base_file
@@ -77,17 +80,17 @@ class Wal:
         files: Files | None = None,
         now: Callable[[], float] = time.time,
     ) -> "Wal":
-        """Open the log in the directory, or begin one there; a torn tail is cut, and what is left is durable.
+        """Open or create the log in a directory, truncating a torn tail and syncing the rest.
 
         Args:
-            directory: made if need be.
-            options: how the log is kept from now on.
+            directory: the log's directory, which is created if necessary.
+            options: the options for all writes from now on.
             files: the file system.
-            now: the time in seconds since 1970, for `SegmentInfo.created`.
+            now: a clock that returns seconds since 1970, for `SegmentInfo.created`.
 
         Raises:
-            WalCorrupt: something that had been synced is missing or damaged; nothing was changed.
-            WalBusy: another process has it open.
+            WalCorrupt: synced data is missing or damaged; nothing was changed.
+            WalBusy: another process has the log open.
             OSError: the directory cannot be read or written.
         """
         options = options or WalOptions()
@@ -97,7 +100,7 @@ class Wal:
         synced = open_mark(files, directory, fresh=base_file.read() is None)
         reader = SegmentReader(files, directory)
         try:
-            # Read again: only now can no other process change it.
+            # Read the base again, now that the lock keeps other processes from changing it.
             payload = base_file.read()
             if payload is None:
                 base_file.write(Base().encode())
@@ -134,55 +137,55 @@ class Wal:
             raise
 
     def close(self) -> None:
-        """Close the files; everything appended is durable already."""
+        """Close the log's files; all appended records are already durable."""
         with self._lock:
             self._writer.close()
             self._view.reader.close()
-            with contextlib.suppress(OSError):  # the mark may lag
+            with contextlib.suppress(OSError):  # the synced mark is allowed to lag
                 self._synced.sync()
             self._synced.close()
 
     @property
     def base_index(self) -> int:
-        """The index of the last record before the log, 0 at its birth."""
+        """Return the index of the last record before the log, which is 0 for a new log."""
         return self._view.map.base_index
 
     @property
     def base_term(self) -> int:
-        """The term of that record."""
+        """Return the term of the last record before the log."""
         return self._view.map.base_term
 
     @property
     def base_data(self) -> bytes:
-        """What the owner stored with the base."""
+        """Return the data that the log's owner stored with the base."""
         return self._base.data
 
     @property
     def first_index(self) -> int:
-        """The index that the first record has, or would have."""
+        """Return the index of the first record, or of the next record if the log is empty."""
         return self._view.map.base_index + 1
 
     @property
     def last_index(self) -> int:
-        """The index of the last record, or the base's."""
+        """Return the index of the last record, or of the base if the log is empty."""
         return self._view.map.last_index
 
     @property
     def last_key(self) -> int:
-        """The greatest key in the log or, as far as known, before it; 0 for none."""
+        """Return the greatest key in the log or, as far as known, before it; return 0 if there is none."""
         return self._view.map.last_key
 
     def append(self, records: Sequence[Record]) -> None:
-        """Put the records at the end of the log; they are durable on return.
+        """Append records to the log; they are durable on return.
 
-        One write and one sync, however many there are. When the first index lies within the log, what stood
-        there and behind it is replaced: after a crash the log ends with the old records or with a beginning
-        of the new ones.
+        Any number of records costs one write and one sync. If the first index lies within the log, the
+        records from that index on are replaced. After a crash, the log then ends either with the old records
+        or with a prefix of the new records.
 
         Raises:
-            WalFull: no room; nothing was appended, the call may be repeated.
-            WalWriteFailed: nothing was appended.
-            WalSyncFailed: it is unknown what was appended; nothing will be taken any more.
+            WalFull: the disk is full; nothing was appended, and the call may be retried.
+            WalWriteFailed: the write failed; nothing was appended.
+            WalSyncFailed: the records may or may not be on disk; the log refuses all further changes.
             InvariantError: the records do not follow the log or each other.
         """
         self._writer.check()
@@ -230,7 +233,7 @@ class Wal:
         else:
             number, last_append = self._base.number, self._base.append
         with self._lock:
-            # Read from now on by its summary, like the others.
+            # From now on, readers use the finished segment's summary, as for all closed segments.
             self._view.active = None
         segment = self._writer.begin_segment(number, last_append)
         with self._lock:
@@ -238,11 +241,11 @@ class Wal:
             self._view.active = (number, self._writer.index)
 
     def reset(self, base_index: int, base_term: int, base_data: bytes) -> None:
-        """Drop all records and begin again after that base; durable on return, in one step.
+        """Drop all records atomically and restart the log after the given base; this is durable on return.
 
         Raises:
             WalFull, WalWriteFailed: nothing was changed.
-            WalSyncFailed: see there.
+            WalSyncFailed: a sync failed; the log refuses all further changes.
         """
         if self._segments:
             number, append = self._segments[-1].number + 1, self._segments[-1].last_append
@@ -255,22 +258,22 @@ class Wal:
         )
 
     def prefix_end(self, index: int) -> int:
-        """The base index that `truncate_prefix(index, ...)` would lead to."""
+        """Return the base index that `truncate_prefix(index, ...)` would produce."""
         log = self._view.map
         return base_index_after(droppable(self._segments, log, index), log)
 
     def truncate_prefix(self, index: int, base_data: bytes) -> None:
-        """Drop the oldest segments whose records are all at `index` or before; durable on return.
+        """Drop the oldest segments that have no record after `index`; the change is durable on return.
 
-        The segment in use stays, so the base moves to `prefix_end(index)`: often less than `index`.
+        The active segment stays, so the base moves to `prefix_end(index)`, which is often less than `index`.
 
         Args:
-            index: the last record that may go.
-            base_data: the owner's, for the new base.
+            index: the index of the last record that may be dropped.
+            base_data: the owner's data for the new base.
 
         Raises:
             WalFull, WalWriteFailed: nothing was changed.
-            WalSyncFailed: see there.
+            WalSyncFailed: a sync failed; the log refuses all further changes.
         """
         dropped = droppable(self._segments, self._view.map, index)
         if not dropped:
@@ -303,20 +306,20 @@ class Wal:
             for number in numbers:
                 self._view.reader.forget(number)
         for segment in dropped:
-            with contextlib.suppress(OSError):  # left-overs below the base are removed at the next open
+            with contextlib.suppress(OSError):  # the next open removes leftover segments below the base
                 self._files.remove(segment.path)
 
     def read(self, first: int, last: int, max_bytes: int) -> list[Record]:
-        """The records from `first` to `last`, inclusive, as many as fit.
+        """Return the records from `first` to `last`, inclusive, that fit in `max_bytes`.
 
         Args:
-            first: the first one's index.
-            last: the last one's index at most.
-            max_bytes: the sum of their data; the first record is returned however large.
+            first: the index of the first record.
+            last: the highest index to return.
+            max_bytes: the limit on the records' total data; the first record is returned whatever its size.
 
         Raises:
-            WalOutOfRange: the log does not hold them.
-            WalCorrupt: one of them is damaged.
+            WalOutOfRange: the log does not hold the whole range.
+            WalCorrupt: a record in the range is damaged.
         """
         if first > last:
             return []
@@ -324,26 +327,26 @@ class Wal:
             return self._view.read(first, last, max_bytes)
 
     def term_at(self, index: int) -> int:
-        """The term of a record, or of the base; from memory.
+        """Return the term of the record, or of the base, at `index` without reading the disk.
 
         Raises:
-            WalOutOfRange: the log does not hold it.
+            WalOutOfRange: the index lies outside the log.
         """
         with self._lock:
             return self._view.term_at(index)
 
     def find_key(self, key: int) -> int | None:
-        """The index of the record with that key."""
+        """Return the index of the record with exactly this key, or None."""
         with self._lock:
             found = self._view.floor(key)
             return found[0] if found is not None and found[1] == key else None
 
     def floor_key(self, key: int, last: int | None = None) -> int | None:
-        """The index of the record with the greatest key that is at most `key`; None when the log has none.
+        """Return the index of the record with the greatest key that is at most `key`, or None.
 
         Args:
-            key: the bound, inclusive.
-            last: only records up to that index count; None for all.
+            key: the upper limit for the key, inclusive.
+            last: the highest index to consider, or None for the whole log.
         """
         with self._lock:
             found = self._view.floor(key)
@@ -352,18 +355,18 @@ class Wal:
             return found[0] if found is not None else None
 
     def newest_key(self, index: int) -> int:
-        """The greatest key of the records up to that index, those before the base included; 0 for none."""
+        """Return the greatest key up to `index`, including keys before the base, or 0 if there is none."""
         with self._lock:
             return self._view.newest_key(index)
 
     def of_kind(self, kind: int) -> list[Record]:
-        """All records of a kind, oldest first; cheap for a kind that is rare, however long the log is."""
+        """Return all records of one kind, oldest first; a rare kind is cheap to find even in a long log."""
         with self._lock:
             with_kind = {segment.number for segment in self._segments if segment.kinds & kind_bit(kind)}
             return self._view.of_kind(kind, with_kind)
 
     def scan_backwards(self) -> Iterator[Record]:
-        """The records from the last to the first; records dropped meanwhile are not given."""
+        """Yield the records from the last to the first, omitting records that are dropped meanwhile."""
         index = self.last_index
         while True:
             with self._lock:
@@ -374,7 +377,7 @@ class Wal:
             index = records[0].index - 1
 
     def segments(self) -> list[SegmentInfo]:
-        """The segments, oldest first."""
+        """Return a description of each segment, oldest first."""
         with self._lock:
             return describe_segments(self._segments, self._view.map)
 

@@ -1,4 +1,4 @@
-"""The end of the log where it is written: the segment in use, the step to the next one, failed writes."""
+"""This module appends to the active segment, rotates to the next segment and rolls back failed writes."""
 
 import contextlib
 from collections.abc import Callable, Sequence
@@ -19,13 +19,13 @@ from wolfscale.wal.recovery import Segment
 from wolfscale.wal.summary import SegmentIndex, encode_trailer
 
 SMALL_APPEND_BYTES = 32 << 10
-"""No zeros are written ahead of longer ones: writing each block twice costs more than it saves."""
+"""No zeros are written ahead of a larger append, since writing each block twice costs more than it saves."""
 
 
 class SegmentWriter:
-    """Writes appends to the last segment. One thread at a time.
+    """A segment writer appends to the log's last segment; only one thread at a time may use it.
 
-    Nothing here touches what readers see: the log puts a batch on its map when `append` has returned.
+    The writer changes nothing that readers see: the log adds a batch to its map after `append` has returned.
     """
 
     def __init__(
@@ -55,21 +55,21 @@ class SegmentWriter:
         self.index = SegmentIndex()
 
     def resume(self, segment: Segment, index: SegmentIndex) -> None:
-        """Go on writing at the end of a segment that was found.
+        """Resume writing at the end of a recovered segment.
 
         Args:
-            segment: the segment; it is not closed.
-            index: what is in it.
+            segment: the recovered segment, which must not be closed.
+            index: the segment's runs and points.
         """
         self._file = self._files.open(segment.path, writable=True)
         self.segment = segment
         self.index = index
 
     def close(self) -> None:
-        """Let go of the segment in use; the next append makes another."""
+        """Close the active segment's file; the next append creates a new segment."""
         if self._file is not None:
             if self.segment is not None and self._broken is None and self._zeros_end > self.segment.size:
-                with contextlib.suppress(OSError):  # else they are cut when the log is opened
+                with contextlib.suppress(OSError):  # on failure, the next open truncates the zeros
                     self._file.truncate(self.segment.size)
             self._file.close()
         self._file = None
@@ -78,25 +78,25 @@ class SegmentWriter:
         self.index = SegmentIndex()
 
     def check(self) -> None:
-        """Raise `WalSyncFailed` when a sync has failed before."""
+        """Raise `WalSyncFailed` if an earlier sync has failed."""
         if self._broken is not None:
             raise self._broken
 
     def broke(self, failure: WalSyncFailed) -> None:
-        """Refuse everything from now on."""
+        """Record a failed sync, so that the log refuses all further changes."""
         self._broken = failure
 
     @property
     def is_due(self) -> bool:
-        """Whether the next append belongs into another segment."""
+        """Return whether the next append needs a new segment."""
         return self.segment is None or self.segment.closed or self.segment.size >= self._segment_bytes
 
     def finish_segment(self, *, last_index: int, last_key: int) -> None:
-        """Close the segment in use with its summary.
+        """Close the active segment by appending its summary.
 
         Raises:
-            WalFull, WalWriteFailed: it is as before.
-            WalSyncFailed: see there.
+            WalFull, WalWriteFailed: the segment is unchanged.
+            WalSyncFailed: a sync failed; the log refuses all further changes.
         """
         segment = self.segment
         if segment is None or segment.closed:
@@ -121,15 +121,15 @@ class SegmentWriter:
         segment.closed = True
 
     def begin_segment(self, number: int, last_append: int) -> Segment:
-        """Make the next segment; its header and its name are durable on return.
+        """Create the next segment; its header and its directory entry are durable on return.
 
         Args:
-            number: the segment's.
-            last_append: the number of the last append before it.
+            number: the new segment's number.
+            last_append: the number of the last append before the new segment.
 
         Raises:
             WalFull, WalWriteFailed: there is no new segment.
-            WalSyncFailed: see there.
+            WalSyncFailed: a sync failed; the log refuses all further changes.
         """
         self.close()
         path = self._directory / segment_name(number)
@@ -154,23 +154,23 @@ class SegmentWriter:
     def _create(self, path: Path) -> File:
         try:
             return self._files.create(path)
-        except FileExistsError:  # left by an attempt that failed, and could not be removed then
+        except FileExistsError:  # a failed attempt created the file and could not remove it
             self._files.remove(path)
             return self._files.create(path)
 
     def append(self, records: Sequence[Record], previous_key: int) -> list[BatchHeader]:
-        """Put the records at the end of the segment in use by one write and one sync.
+        """Append records to the active segment with one write and one sync.
 
         Args:
-            records: consecutive ones.
-            previous_key: the greatest key before them in the log.
+            records: records with consecutive indexes.
+            previous_key: the greatest key in the log before these records.
 
         Returns:
-            the headers of the batches that they are in.
+            the headers of the batches that hold the records.
 
         Raises:
             WalFull, WalWriteFailed: nothing was appended.
-            WalSyncFailed: see there.
+            WalSyncFailed: a sync failed; the log refuses all further changes.
         """
         segment = self.segment
         assert segment is not None
@@ -195,20 +195,20 @@ class SegmentWriter:
         try:
             file.write_at(segment.size, data)
         except OSError as error:
-            self._take_back(file, segment)
+            self._roll_back(file, segment)
             raise _failure(segment.path, error) from error
         end = segment.size + len(data)
         if ahead and self._zeros_end <= end < self._segment_bytes:
-            # No further than where the segment is due: its summary must be the end of the file.
+            # The zeros stop at the segment's size limit, because the summary must end the file.
             self._zeros_end = min(end + self._ahead_bytes, self._segment_bytes)
-            with contextlib.suppress(OSError):  # the last of a disk's room is for records
+            with contextlib.suppress(OSError):  # records still fit when the zeros do not
                 file.write_zeros(end, self._zeros_end - end)
         self._sync(file, segment.path)
         segment.size = end
 
-    def _take_back(self, file: File, segment: Segment) -> None:
+    def _roll_back(self, file: File, segment: Segment) -> None:
         self._zeros_end = 0
-        # Synced, so that no part of this write can come back behind a later one.
+        # The truncation is synced, so that no part of the failed write can reappear after a later write.
         try:
             file.truncate(segment.size)
         except OSError as error:
@@ -237,7 +237,7 @@ class SegmentWriter:
     def _mark_synced(self, segment: Segment) -> None:
         if not self._fsync:
             return
-        # The mark may lag: what it does not cover is only judged with less certainty after a crash.
+        # The mark may lag; recovery is then only less able to distinguish damage from a torn tail.
         with contextlib.suppress(OSError):
             self._synced.write(Place(segment.number, segment.size))
 
