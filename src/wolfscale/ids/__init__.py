@@ -1,27 +1,28 @@
-"""Snowflake ids: 41 bits of milliseconds, 10 of node, 12 of sequence, in a signed 64-bit integer.
+"""A Snowflake id is a signed 64-bit integer with 41 bits of milliseconds, 10 of node and 12 of sequence.
 
-Knows the bits and when a node may give which id; knows no clock, no disk and no cluster: those are the
-caller's.
+This package defines the layout and decides when a node may issue an id. The caller provides the clock, the
+disk and the cluster.
 
-An id is *position* and node together. A position is a millisecond and a sequence number in it, read as one
-number that a node's generator only ever counts up: to the clock's millisecond when the clock is ahead, by one
-when it is not. So ids ascend, a full millisecond runs over into the next, and a clock that steps back changes
-nothing but that ids go on from where they were.
+An id combines a *position* and a node. A position is a millisecond and a sequence number within it, read as
+one number. A node's generator only ever increases its position: to the clock's millisecond when the clock is
+ahead, and otherwise by one. Ids therefore ascend, a full millisecond overflows into the next, and after the
+clock steps back the ids simply continue from where they were.
 
-Three things make that hold for the whole cluster and for ever:
+Three mechanisms keep ids unique across the whole cluster and for all time:
 
-* **The mark** keeps it across restarts: before ids are given, a time that they stay below is on disk; the
-  next process begins there. It lies some seconds ahead, so that most ids cost no write.
-* **The number** keeps two members apart. The cluster numbers its members and never uses a number again; an id
-  holds the number modulo 1024, and no member is taken in under a number whose ten bits a present member has.
-* **The lease** keeps a member apart from a former one with the same ten bits, 1024 joins earlier, which may
-  be cut off from the cluster and not know that it was removed. Ids stay below the lease, `LEASE_MS` ahead of
-  the clock at a moment at which a majority said that the node is a member. So a former member's last id is
-  below its clock at its removal plus `LEASE_MS`. A member whose ten bits may have been another's begins when
-  its own clock has come that far, plus `CLOCK_ERROR_MS` for what the two clocks differ by: `QUARANTINE_MS`
-  after it was taken in. That is the only thing here that asks two clocks to agree, within an hour.
+* **The mark** protects against restarts. It is a high-water mark: before a node issues ids, it stores on disk
+  a time that the ids stay below, and the next process begins at that time. The mark lies a few seconds ahead,
+  so most ids cost no write.
+* **The number** separates two members. The cluster numbers its members and never reuses a number. An id holds
+  the number modulo 1024, and no member is admitted under a number whose low ten bits a current member has.
+* **The lease** separates a member from a former member with the same ten bits, 1024 joins earlier, which may
+  be partitioned and unaware of its removal. Ids stay below the lease, which ends `LEASE_MS` after the time at
+  which a majority last confirmed the node's membership. A former member's last id is therefore below its
+  clock at its removal plus `LEASE_MS`. A member whose ten bits may have been used before waits until its own
+  clock has come that far, plus `CLOCK_ERROR_MS` for clock skew: `QUARANTINE_MS` after its admission. Only
+  this rule requires two clocks to agree, to within an hour.
 
-The lease also bounds how far ids may run ahead of the node's clock.
+The lease also limits how far ids may run ahead of the node's clock.
 """
 
 from wolfscale.ids.bits import (

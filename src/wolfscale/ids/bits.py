@@ -1,4 +1,4 @@
-"""The layout of an id: a zero bit, 41 bits of milliseconds since the epoch, 10 of node, 12 of sequence."""
+"""An id consists of a zero bit, 41 bits of milliseconds since the epoch, 10 of node and 12 of sequence."""
 
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from wolfscale.ids.errors import IdTimeOverflow
 
 EPOCH_MS = 1_767_225_600_000
-"""2026-01-01 00:00:00 UTC in milliseconds since 1970: the time 0 of an id. Never to be changed."""
+"""Ids count time from 2026-01-01 00:00:00 UTC, given here in milliseconds since 1970. Never change it."""
 
 TIME_BITS, NODE_BITS, SEQUENCE_BITS = 41, 10, 12
 NODE_NUMBERS = 1 << NODE_BITS
@@ -15,20 +15,20 @@ POSITIONS = 1 << (TIME_BITS + SEQUENCE_BITS)
 MAX_ID = (1 << (TIME_BITS + NODE_BITS + SEQUENCE_BITS)) - 1
 
 END_MS = EPOCH_MS + (1 << TIME_BITS) - 1
-"""The last millisecond that fits into 41 bits; no id is given in it."""
+"""This is the last millisecond that fits into 41 bits; no id is issued in it."""
 
 MAX_COUNT = SEQUENCE_NUMBERS
-"""The most ids that one request gets: a millisecond's."""
+"""One request gets at most this many ids, which is one millisecond's worth."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class IdParts:
-    """What an id holds.
+    """An id is made up of a time, a node and a sequence number.
 
     Attributes:
-        time_ms: milliseconds since 1970, as the node's clock had it, or later.
+        time_ms: milliseconds since 1970, at or after the time on the node's clock.
         node: the member's number modulo 1024.
-        sequence: 0 to 4095, within that millisecond of that node.
+        sequence: a counter from 0 to 4095 within the node's millisecond.
     """
 
     time_ms: int
@@ -37,16 +37,16 @@ class IdParts:
 
     @property
     def time(self) -> datetime:
-        """The time as a date, in UTC."""
+        """Return the id's time as a datetime in UTC."""
         return datetime.fromtimestamp(self.time_ms / 1000, UTC)
 
 
 def build_id(parts: IdParts) -> int:
-    """The id that holds these parts.
+    """Build an id from its time, node and sequence number.
 
     Raises:
         IdTimeOverflow: the time is before 2026 or beyond 41 bits.
-        ValueError: another part is out of its range.
+        ValueError: the node or the sequence number is out of range.
     """
     if not 0 <= parts.node < NODE_NUMBERS or not 0 <= parts.sequence < SEQUENCE_NUMBERS:
         raise ValueError(f"no id holds the node {parts.node} and the sequence number {parts.sequence}")
@@ -54,10 +54,10 @@ def build_id(parts: IdParts) -> int:
 
 
 def parse_id(id: int) -> IdParts:
-    """Take an id apart.
+    """Split an id into its time, node and sequence number.
 
     Raises:
-        ValueError: it is none: negative, or longer than 63 bits.
+        ValueError: the number is negative or longer than 63 bits.
     """
     if not 0 <= id <= MAX_ID:
         raise ValueError(f"{id} is no id: ids are positive and have 63 bits at most")
@@ -69,10 +69,10 @@ def parse_id(id: int) -> IdParts:
 
 
 def position_of(time_ms: int) -> int:
-    """The first position of a millisecond.
+    """Return the first position (time and sequence number combined) of a millisecond.
 
     Raises:
-        IdTimeOverflow: it is before 2026 or beyond 41 bits.
+        IdTimeOverflow: the time is before 2026 or beyond 41 bits.
     """
     position = time_ms - EPOCH_MS << SEQUENCE_BITS
     if not 0 <= position < POSITIONS:
@@ -81,11 +81,11 @@ def position_of(time_ms: int) -> int:
 
 
 def time_of(position: int) -> int:
-    """The millisecond of a position, since 1970."""
+    """Return the time of a position in milliseconds since 1970."""
     return EPOCH_MS + (position >> SEQUENCE_BITS)
 
 
 def id_at(position: int, node: int) -> int:
-    """A node's id at a position."""
+    """Return the id that combines a position (time and sequence number) with a node number."""
     time, sequence = position >> SEQUENCE_BITS, position & SEQUENCE_NUMBERS - 1
     return time << (NODE_BITS + SEQUENCE_BITS) | node << SEQUENCE_BITS | sequence

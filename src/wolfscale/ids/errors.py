@@ -1,18 +1,18 @@
-"""Why there is no id."""
+"""These errors explain why a node cannot issue an id."""
 
 from wolfscale.errors import WolfScaleError
 
 
 class IdError(WolfScaleError):
-    """The root of this package's errors."""
+    """All errors of the id generator derive from this class."""
 
 
 class IdsUnavailable(IdError):
-    """This node gives no ids now; another may.
+    """This node cannot issue ids at the moment, although another node may be able to.
 
     Attributes:
-        reason: why, and what to do.
-        retry_ms: when to try again, as far as that is known; 0 when it is not.
+        reason: the cause and the remedy.
+        retry_ms: the milliseconds to wait before a retry, or 0 if unknown.
     """
 
     def __init__(self, reason: str, *, retry_ms: int = 0) -> None:
@@ -22,7 +22,7 @@ class IdsUnavailable(IdError):
 
 
 class IdTimeOverflow(IdError, OverflowError):
-    """The time does not fit into 41 bits of milliseconds: ids of this layout have come to their end."""
+    """The time does not fit into an id's 41 bits of milliseconds."""
 
     def __init__(self, time_ms: int) -> None:
         super().__init__(

@@ -1,4 +1,4 @@
-"""One node's ids, sans-IO: which come next, and what must be done before they may be given.
+"""The generator computes a node's next ids, and says what must happen before it may issue them (sans-IO).
 
 Times are milliseconds since 1970 by the node's own clock, which may step either way between two calls.
 """
@@ -19,38 +19,41 @@ from wolfscale.ids.bits import (
 from wolfscale.ids.errors import IdTimeOverflow
 
 MARK_STEP_MS = 3_000
-"""How far ahead of the ids in use the mark is put, so how many milliseconds' ids a restart may skip."""
+"""The high-water mark is set this far ahead of the ids in use, so a restart skips this much time at most."""
 
 LEASE_MS = 3_600_000
-"""How long a node gives ids without hearing from a majority, and how far ids may be ahead of its clock."""
+"""A node issues ids for this long without hearing from a majority.
+
+Ids may also run at most this far ahead of the node's clock.
+"""
 
 CLOCK_ERROR_MS = 3_600_000
-"""By how much the clocks of two members may differ when the second uses the ten bits of the first."""
+"""The clocks of two members may differ by this much when one reuses the other's ten node bits."""
 
 QUARANTINE_MS = LEASE_MS + CLOCK_ERROR_MS
-"""How long a member waits whose ten bits may have been another's, or who has lost its mark."""
+"""A member waits this long if its ten node bits may have been used before, or its high-water mark is lost."""
 
 _LAST_MARK = position_of(END_MS)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MarkNeeded:
-    """This mark must be on disk first; then call `IdGenerator.mark_written`."""
+    """The caller must write this high-water mark to disk, and then call `IdGenerator.mark_written`."""
 
     mark_ms: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LeaseNeeded:
-    """A majority must confirm the membership first; then call `IdGenerator.extend_lease`."""
+    """The caller must have a majority confirm the node's membership, and then call `extend_lease`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AheadOfClock:
-    """The ids are as far ahead of the clock as they may be: the clock must come nearer.
+    """The ids have run too far ahead of the clock, so the caller must wait for the clock to catch up.
 
     Attributes:
-        wait_ms: by how much; for a clock that runs as it should, how long that takes.
+        wait_ms: the milliseconds by which the clock must advance.
     """
 
     wait_ms: int
@@ -60,11 +63,11 @@ Obstacle = MarkNeeded | LeaseNeeded | AheadOfClock
 
 
 class IdGenerator:
-    """Gives one member's ids.
+    """An id generator issues the ids of one member.
 
     Args:
-        number: the member's, as given by the cluster.
-        mark_ms: the newest mark on disk; ids begin there.
+        number: the member's number, as assigned by the cluster.
+        mark_ms: the newest high-water mark on disk, at which the ids begin.
     """
 
     def __init__(self, number: int, *, mark_ms: int = EPOCH_MS) -> None:
@@ -75,14 +78,14 @@ class IdGenerator:
 
     @property
     def next_ms(self) -> int:
-        """The millisecond of the earliest id that may still come."""
+        """Return the millisecond of the earliest id that the generator may still issue."""
         return time_of(self._next)
 
     def obstacle(self, now_ms: int, count: int) -> Obstacle | None:
-        """What stands before `take` with the same arguments; ask again when it is done.
+        """Return the obstacle to `take` with the same arguments, or None; ask again after clearing it.
 
         Raises:
-            IdTimeOverflow: the clock, or the last id, has come to the end of 41 bits.
+            IdTimeOverflow: the clock or the last id has reached the end of the 41 bits.
         """
         end = self._start(now_ms) + count
         if end > _LAST_MARK:
@@ -95,10 +98,10 @@ class IdGenerator:
         return None
 
     def take(self, now_ms: int, count: int) -> list[int]:
-        """The next ids, ascending, at the clock's time or later.
+        """Issue the next `count` ids in ascending order, at the clock's time or later.
 
         Raises:
-            InvariantError: there is an obstacle.
+            InvariantError: `count` is out of range, or `obstacle` reports an obstacle.
         """
         if not 1 <= count <= MAX_COUNT or self.obstacle(now_ms, count) is not None:
             raise InvariantError(f"{count} ids were taken that may not be given yet")
@@ -107,14 +110,14 @@ class IdGenerator:
         return [id_at(position, self._node) for position in range(start, self._next)]
 
     def mark_written(self, mark_ms: int) -> None:
-        """A mark is on disk, for good."""
+        """Record that a high-water mark is durable on disk."""
         self._mark = max(self._mark, position_of(mark_ms))
 
     def extend_lease(self, asked_ms: int) -> None:
-        """A majority has confirmed that this number is this node's.
+        """Extend the lease, after a majority has confirmed that this node still holds its number.
 
         Args:
-            asked_ms: the clock before the majority was asked.
+            asked_ms: the clock's time before the majority was asked.
         """
         self._lease = max(self._lease, asked_ms + LEASE_MS - EPOCH_MS << SEQUENCE_BITS)
 
