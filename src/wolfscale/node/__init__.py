@@ -1,9 +1,8 @@
-"""One member of a cluster, running: Raft's core over a disk and over links to its peers.
+"""This package runs one cluster member by connecting the Raft core to a disk and to its peers.
 
-Knows how entries become durable and committed, who belongs to the cluster, how nodes prove themselves to
-each other and how they talk. Does not know what the entries mean: databases and clients are others'
-business. The application makes a `Node` over an opened storage, registers handlers for streams and
-calls, and runs it.
+The package makes entries durable and committed, manages the membership, and authenticates and carries the
+traffic between nodes. It does not interpret entries, and knows nothing of databases or clients. The
+application creates a `Node` over an open storage, registers handlers for streams and RPCs, and runs the node.
 """
 
 from wolfscale.node.errors import (

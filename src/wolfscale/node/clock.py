@@ -1,4 +1,4 @@
-"""Raft's ticks from the monotonic clock, forgiving about a process that was stopped for a while."""
+"""This module derives Raft's ticks from the monotonic clock, and tolerates stalls of the process."""
 
 import math
 
@@ -7,21 +7,24 @@ from wolfscale import logs
 log = logs.logger("wolfscale.node.clock")
 
 MAX_TICKS_AT_ONCE = 2
-"""A process that was stopped (SIGSTOP, swapping, a paused machine) must not find that an election
-timeout has passed before it has read what waits in its sockets."""
+"""At most this many overdue ticks are delivered after a stall.
+
+A process that was stopped (SIGSTOP, swapping, a paused machine) must not reach its election timeout before it
+has read the messages that wait in its sockets.
+"""
 
 
 class Ticker:
-    """Says how many ticks are due; ticks that a stall swallowed are dropped, not made up for (sans-IO).
+    """A ticker counts the Raft ticks that are due, and drops the ticks missed during a stall (sans-IO).
 
     Args:
         interval: seconds between two ticks.
         now: the clock's time, in seconds.
-        long_stall: seconds; a stall that lasts as long is logged.
+        long_stall: the shortest stall that is logged, in seconds.
 
     Attributes:
-        next_at: when the next one is due.
-        dropped: ticks that were never given because the process stalled.
+        next_at: the time at which the next tick is due.
+        dropped: the number of ticks that were dropped because the process stalled.
     """
 
     def __init__(self, interval: float, now: float, *, long_stall: float = math.inf) -> None:
@@ -33,12 +36,15 @@ class Ticker:
         self._put_off = 0
 
     def put_off(self, ticks: int) -> float:
-        """So many may pass unnoticed, without that being a stall; when the one after them is due."""
+        """Allow `ticks` ticks to be slept through without counting as a stall; return the next deadline."""
         self._put_off = ticks
         return self.next_at + ticks * self._interval
 
     def take(self, now: float) -> int:
-        """How many are due, once `next_at` has come: `MAX_TICKS_AT_ONCE` at most, beside those put off."""
+        """Return the number of ticks that are due; call this only once `next_at` has passed.
+
+        The result is at most `MAX_TICKS_AT_ONCE` plus the ticks that `put_off` allowed.
+        """
         put_off, self._put_off = self._put_off, 0
         elapsed = 1 + int((now - self.next_at) / self._interval)
         if elapsed <= put_off + MAX_TICKS_AT_ONCE:

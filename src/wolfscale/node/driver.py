@@ -1,8 +1,8 @@
-"""Runs the Raft core: carries out each Ready's duties in their order, over a disk and a set of links.
+"""The driver runs the Raft core and executes each Ready in order, using a disk and links to the peers.
 
-Whoever changes the core's state has a pass made at once, and the event loop makes one for all that was ready
-together: Readys are taken, messages sent, a write begun. Ticks are given there too; an idle node lets them
-gather until the next heartbeat.
+The driver works in *passes*: a pass takes the Readys, sends their messages and starts a disk write. A task
+that changes the core's state triggers a pass at once, and the event loop runs one pass for all sockets that
+were ready together. A pass also delivers ticks; an idle node lets them accumulate until the next heartbeat.
 """
 
 import contextlib
@@ -35,24 +35,25 @@ from wolfscale.raft.types import Index, LogBase, Membership, NodeId, RaftConfig,
 log = logs.logger("wolfscale.node.driver")
 
 NEWS_SECONDS = 0.5
-"""How often tasks that only look after the node are woken while commits keep coming."""
+"""While commits keep coming, the tasks that only monitor the node are woken this often."""
 
 
 class Driver:
-    """Owns a Raft core and everything that happens around it inside one process.
+    """A driver owns a Raft core, feeds it messages and ticks, and executes the work that it returns.
 
     Args:
-        config: what the core is told.
-        storage: its disk.
+        config: the core's configuration.
+        storage: the member's log and hard state.
         tick_interval: seconds between ticks.
-        loop: its thread serves the peers, and hears of what was written.
-        send: queues a message for a peer; never blocks.
-        flush: sends what was queued, as far as there is room.
-        on_role: called when role, term, leader or membership have changed.
-        changes: notified then, and within `NEWS_SECONDS` after the commit index has moved.
+        loop: the event loop that serves the peers and learns of finished writes.
+        send: a function that queues a message for a peer without blocking.
+        flush: a function that sends the queued messages, as far as the sockets have buffer space.
+        on_role: a callback for changes of the role, term, leader or membership.
+        changes: a notifier for those changes, and for commits within `NEWS_SECONDS`.
 
     Attributes:
-        commits: notified as soon as the commit index has moved; for those who have to act on each commit.
+        commits: a notifier that fires as soon as the commit index advances, for code that acts on each
+            commit.
     """
 
     def __init__(
@@ -70,19 +71,19 @@ class Driver:
         self._config = config
         self.storage = storage
         self.raft = self._new_raft()
-        """The core; read it as you like, change it through this class."""
+        """Other code may read the Raft core freely, but must change it through the driver."""
         self.changes = changes
         self.commits = Changes()
         self.commit_index = storage.base.index
-        """Committed, and durable here."""
+        """All entries up to this index are committed, and durable on this node."""
         self.failure: WolfScaleError | OSError | None = None
         self.statistics = RaftStatistics()
         self._elections = Elections(self.statistics)
         self._pending = PendingCommits(self.statistics.commit_seconds)
         self._tick_interval = tick_interval
-        self._patience = tick_interval * config.election_ticks
+        self._election_timeout = tick_interval * config.election_ticks
         self._ticker = Ticker(tick_interval, inf)
-        self._handed_on_at = float("-inf")
+        self._transfer_started_at = float("-inf")
         self._loop = loop
         loop.after = self._pass
         self._disk = DiskThread(loop)
@@ -91,10 +92,10 @@ class Driver:
             disk=self._disk,
             patience_ticks=config.election_ticks,
             on_written=self._on_written,
-            on_full=self._hand_leadership_on,
+            on_full=self._give_up_leadership,
             on_failure=self.fail,
         )
-        """What is waiting for the disk."""
+        """The writer holds the Readys that are waiting for the disk."""
         self._send = send
         self._flush = flush
         self._on_role = on_role
@@ -105,37 +106,37 @@ class Driver:
         self._role = (self.raft.is_leader, self.raft.term)
         self._scope = trio.CancelScope()
         self._running = self._stopped = False
-        self._ticked_index = self._told_index = Index(0)
-        self._told_own: tuple[Term, bool, Index] | None = None
-        self._tell_at = float("-inf")
+        self._ticked_index = self._notified_index = Index(0)
+        self._notified_own: tuple[Term, bool, Index] | None = None
+        self._notify_at = float("-inf")
 
     # Inputs
 
     def step(self, sender: NodeId, messages: Sequence[Message]) -> None:
-        """Take a peer's messages."""
+        """Pass a peer's messages to the Raft core."""
         self._tick()
         for message in messages:
             self._tell(self.raft.step, sender, message)
         self._mark()
 
     def link_up(self, peer: NodeId) -> None:
-        """A peer can be reached again."""
+        """Report to the Raft core that a peer is reachable again."""
         self._tick()
         self._tell(self.raft.link_up, peer)
         self._mark()
 
     def link_lost(self, peer: NodeId) -> None:
-        """A peer's process is gone."""
+        """Report to the Raft core that a peer's process is gone."""
         self._tick()
         self._tell(self.raft.link_lost, peer)
         self._mark()
 
-    def _tell(self, tell: Callable[..., None], *arguments: object) -> None:
-        """Tell the core something; what it cannot stand stops the node."""
+    def _tell(self, function: Callable[..., None], *arguments: object) -> None:
+        """Call into the Raft core, and stop the node if the call raises."""
         if self._stopped:
             return
         try:
-            tell(*arguments)
+            function(*arguments)
         except (WolfScaleError, OSError) as error:
             self.fail(error)
         except Exception as error:
@@ -143,7 +144,7 @@ class Driver:
             self.fail(InvariantError(f"the core broke: {error!r}"))
 
     def propose(self, datas: Sequence[bytes], *, term: int | None = None) -> Index:
-        """Append entries; see `Raft.propose`. Returns at once.
+        """Propose entries and return the last index without waiting; see `Raft.propose`.
 
         Raises:
             NodeStopped: this node is stopping.
@@ -159,7 +160,7 @@ class Driver:
         return index
 
     def change_membership(self, membership: Membership) -> Index:
-        """Append a membership; see `Raft.change_membership`.
+        """Propose a membership and return its index without waiting; see `Raft.change_membership`.
 
         Raises:
             NodeStopped: this node is stopping.
@@ -170,31 +171,31 @@ class Driver:
         return index
 
     def transfer_leadership(self, to: NodeId | None) -> None:
-        """Begin to hand leadership on; see `Raft.transfer_leadership`."""
+        """Start a leadership transfer; see `Raft.transfer_leadership`."""
         self.check_running()
         self._tick()
         self.raft.transfer_leadership(to)
         self._mark()
 
     async def wait_committed(self, index: int, term: int) -> None:
-        """Wait until the entry is committed and durable here.
+        """Wait until the entry with this index and term is committed, and durable on this node.
 
-        A checkpoint; may be cancelled. Does not end with this node's leadership, but when it is known what
-        became of the entry.
+        This is a trio checkpoint and may be cancelled. The wait outlasts this node's leadership, and ends
+        when the entry's outcome is known.
 
         Raises:
             ProposalDropped: another entry was committed in its place.
-            ProposalUncertain: this log no longer tells.
-            NodeStopped: this node stopped first: the outcome is unknown.
+            ProposalUncertain: the entry has been compacted, so its outcome is unknown.
+            NodeStopped: this node stopped first, so the outcome is unknown.
         """
         self.check_running()
         await self._commits.add(Index(index), Term(term), self.commit_index).wait()
 
     async def read_index(self) -> Index:
-        """The index that a linearizable read must see, confirmed by a majority; on the leader only.
+        """Return the index that a linearizable read must see, once a majority confirms this leader.
 
         Raises:
-            NotLeader: this node does not lead, or no longer.
+            NotLeader: this node is not, or no longer, the leader.
             NodeStopped: this node is stopping.
         """
         self.check_running()
@@ -212,13 +213,13 @@ class Driver:
         )
 
     async def install(self, base: LogBase) -> None:
-        """Begin a log after a base, durably, before `run`; whatever the log held is dropped."""
+        """Durably replace the whole log with an empty log after `base`; call this before `run`."""
         self.storage.handed_out((), base)
         await trio.to_thread.run_sync(self.storage.persist, [Batch(base=base)])
         self.raft = self._new_raft()
 
     async def truncate_prefix(self, index: Index) -> None:
-        """Drop entries up to `index` at most; they must be committed. Waits for a write that is under way."""
+        """Drop committed entries up to `index` at most, after any write in progress has finished."""
         base = await self._disk.run(partial(self.storage.base_after, index))
         self.storage.move_base(base)
         self.raft.compact(base.index)
@@ -226,22 +227,22 @@ class Driver:
 
     @property
     def unpersisted_bytes(self) -> int:
-        """Bytes of entries that are waiting for the disk."""
+        """Return the size in bytes of the entries that are waiting for the disk."""
         return self.writer.queued_bytes + self._proposed_bytes
 
-    # Life
+    # Lifecycle
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Run the core until cancelled, or until it cannot go on.
+        """Run the Raft core until it is cancelled or fails.
 
-        A write that is under way is waited for, even when cancelled.
+        A write in progress is awaited even after cancellation.
 
         Raises:
-            NodeStopped: the disk failed or an invariant broke; its cause is the error.
+            NodeStopped: the disk failed or an invariant was violated; `__cause__` is the original error.
         """
         self._hurry_lone_voter()
         self._disk.start()
-        self._ticker = Ticker(self._tick_interval, monotonic(), long_stall=self._patience / 2)
+        self._ticker = Ticker(self._tick_interval, monotonic(), long_stall=self._election_timeout / 2)
         self._running = True
         try:
             with self._scope:
@@ -260,7 +261,7 @@ class Driver:
             raise stopped from self.failure
 
     def fail(self, error: WolfScaleError | OSError) -> None:
-        """Stop because of an error that nothing can be done about."""
+        """Stop the node because of an unrecoverable error."""
         if self.failure is None:
             log.error("the node stops", reason=str(error))
             self.failure = error
@@ -269,19 +270,19 @@ class Driver:
 
     @property
     def running(self) -> bool:
-        """Whether anything can be asked of this node still."""
+        """Return whether the node still accepts requests."""
         return not self._stopped
 
     @property
     def dropped_ticks(self) -> int:
-        """Ticks that a stall of the process swallowed."""
+        """Return the number of ticks that were dropped because the process stalled."""
         return self._ticker.dropped
 
     def check_running(self) -> None:
-        """Raise when nothing can be asked of this node any more.
+        """Raise an error if the node no longer accepts requests.
 
         Raises:
-            NodeStopped: it has stopped, or is about to.
+            NodeStopped: the node has stopped, or is about to stop.
         """
         if self._stopped:
             raise NodeStopped(self._reason())
@@ -290,7 +291,7 @@ class Driver:
         return f"the node stopped: {self.failure}" if self.failure else "the node was stopped"
 
     def _hurry_lone_voter(self) -> None:
-        """A cluster of one has nobody to wait for: let the first election timeout pass at once."""
+        """Skip the first election timeout if this node is the only voter."""
         voters = self.raft.membership.voters()
         if len(voters) == 1 and voters[0].id == self.raft.id:
             for _ in range(2 * self._config.election_ticks):
@@ -299,7 +300,7 @@ class Driver:
                 self.raft.tick()
 
     def _tick(self) -> None:
-        """Give those that are due: before an input, which is not to look older than it is."""
+        """Deliver the ticks that are due; this precedes an input, so that the input does not seem older."""
         now = monotonic()
         if now < self._ticker.next_at:
             return
@@ -307,22 +308,25 @@ class Driver:
         for _ in range(due):
             self._tell(self.raft.tick)
         self.writer.tick(due)
-        self._tell_of_commits()
+        self._notify_commits()
 
-    def _tell_of_commits(self) -> None:
-        """Wake the tasks that watch the node: seldom under load, unless Raft's own entries are committed."""
+    def _notify_commits(self) -> None:
+        """Wake the tasks that monitor commits; under load, only every `NEWS_SECONDS`.
+
+        The commit of one of Raft's own entries (a term's first entry or a membership) is not throttled.
+        """
         raft, commit_index = self.raft, self.commit_index
         moved, self._ticked_index = commit_index > self._ticked_index, commit_index
-        if commit_index == self._told_index:
+        if commit_index == self._notified_index:
             return
         own = raft.term, raft.term_start_committed, min(raft.membership_index, commit_index)
-        if not moved or own != self._told_own or trio.current_time() >= self._tell_at:
-            self._told_index, self._told_own = commit_index, own
-            self._tell_at = trio.current_time() + NEWS_SECONDS
+        if not moved or own != self._notified_own or trio.current_time() >= self._notify_at:
+            self._notified_index, self._notified_own = commit_index, own
+            self._notify_at = trio.current_time() + NEWS_SECONDS
             self.changes.notify()
 
     def _mark(self) -> None:
-        """The core has something to say: now, or when all that is ready has been served."""
+        """Run a pass now, unless the event loop will run one after serving its ready sockets."""
         if not self._loop.serving:
             self._pass()
 
@@ -341,19 +345,19 @@ class Driver:
                 disk.tells = not disk.tells
                 if disk.tells and disk.collect():
                     self._advance()
-            is_idle = self.raft.last_index == self._told_index and not self.writer.busy
+            is_idle = self.raft.last_index == self._notified_index and not self.writer.busy
             self._loop.due_at = self._ticker.put_off(self.raft.quiet_ticks if is_idle else 0)
         finally:
             self._passing = False
 
     def _advance(self) -> None:
-        """Have everything sent that there is to say, and then written: followers' disks are waited for."""
+        """Send all messages, and only then start the write, since commits wait for the followers' disks."""
         while True:
             self._tell(self._take_all)
             if self._stopped:
                 return
             self._flush()
-            # A follower has nothing to do until its write has ended, and a leader waits for that.
+            # A follower blocks briefly: it has nothing else to do, and its leader awaits the write.
             if not self.writer.write() and (self.raft.is_leader or not self._disk.wait()):
                 return
 
@@ -361,7 +365,7 @@ class Driver:
         self._reads.ask(self.raft.read_index)
         ready = self.raft.ready()
         while ready is not None:
-            # There is more only if the core has heard something meanwhile.
+            # Another Ready can exist only if the core has had an input meanwhile.
             ready = self.raft.ready() if self._take(ready) else None
         self._proposed_bytes = 0
         commit_index = min(self.raft.commit_index, self.raft.persisted_index)
@@ -372,7 +376,7 @@ class Driver:
             self.commits.notify()
 
     def _take(self, ready: Ready) -> bool:
-        """Do what a Ready asks for; whether somebody may have told the core something about it at once."""
+        """Execute a Ready; return whether doing so may have given the core a new input."""
         if ready.entries or ready.base is not None:
             self.storage.handed_out(ready.entries, ready.base)
         for peer, message in ready.messages:
@@ -396,19 +400,19 @@ class Driver:
         return True
 
     def _on_written(self, readys: Sequence[Ready]) -> None:
-        """What these Readys promise may be said."""
+        """Report durable Readys to the core, and send the messages that waited for them."""
         self._tell(self.raft.persisted, readys[-1].number)
         for ready in readys:
             self._send_after(ready)
 
-    def _hand_leadership_on(self) -> None:
-        """A leader that cannot write holds up every commit that this node acknowledges.
+    def _give_up_leadership(self) -> None:
+        """Transfer leadership, since a leader that cannot write delays every commit that it acknowledges.
 
-        An attempt gets two election timeouts; while it lasts the core takes no proposals.
+        Attempts are two election timeouts apart. During a transfer, the core refuses proposals.
         """
         now = trio.current_time()
-        if self.raft.is_leader and now - self._handed_on_at > 2 * self._patience:
-            self._handed_on_at = now
+        if self.raft.is_leader and now - self._transfer_started_at > 2 * self._election_timeout:
+            self._transfer_started_at = now
             with contextlib.suppress(RaftError):
                 self.raft.transfer_leadership(None)
             self._mark()

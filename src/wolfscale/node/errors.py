@@ -1,4 +1,4 @@
-"""What can go wrong between the nodes, and what to do about it."""
+"""These errors report failures of a node, of its links and of its RPCs."""
 
 from pathlib import Path
 
@@ -6,11 +6,11 @@ from wolfscale.errors import InvariantError, WolfScaleError
 
 
 class NodeError(WolfScaleError):
-    """The root of the node's errors."""
+    """All errors of the node package derive from this class."""
 
 
 class IdentityError(NodeError):
-    """A file that says who this node is cannot be used."""
+    """The file that holds this node's identity cannot be used."""
 
     def __init__(self, path: Path, reason: str) -> None:
         super().__init__(f"{path}: {reason}")
@@ -19,7 +19,7 @@ class IdentityError(NodeError):
 
 
 class LinkError(NodeError):
-    """A stream to another node could not be opened; `reason` says why, the message to whom."""
+    """A stream to another node could not be opened; `address` names the node and `reason` the cause."""
 
     def __init__(self, address: str, reason: str) -> None:
         super().__init__(f"{address}: {reason}")
@@ -28,35 +28,35 @@ class LinkError(NodeError):
 
 
 class Unreachable(LinkError):
-    """Nobody answers at the address, or not in time."""
+    """No node responded at the address in time."""
 
 
 class SecretMismatch(LinkError):
-    """A node answers at the address, but one of another cluster secret."""
+    """The node at the address has a different cluster secret."""
 
 
 class StreamRefused(LinkError):
-    """The node at the address knows the secret but does not take this stream."""
+    """The node at the address has the cluster secret, but refused this stream."""
 
 
 class RpcError(NodeError):
-    """A call to another node failed; the subclasses say whether it can have run."""
+    """An RPC to another node failed; the subclass says whether the RPC may have been executed."""
 
 
 class RpcUnavailable(RpcError):
-    """The call certainly did not run: nobody to run it could be reached in time."""
+    """The RPC was certainly not executed, because no node could be reached in time."""
 
 
 class RpcUncertain(RpcError):
-    """The call was sent and no answer came: it may have run."""
+    """The RPC was sent but got no response, so it may have been executed."""
 
 
 class RpcFailed(RpcError):
-    """The other node ran the call's handler, and it raised.
+    """The RPC's handler raised an error on the called node.
 
     Attributes:
-        name: the call.
-        kind: the class name of the error that was raised over there.
+        name: the RPC's name.
+        kind: the class name of the error that the handler raised.
     """
 
     def __init__(self, name: str, kind: str, message: str) -> None:
@@ -66,19 +66,22 @@ class RpcFailed(RpcError):
 
 
 class JoinRefused(NodeError):
-    """The cluster does not take this node as a member; the message says why and what to do."""
+    """The cluster refuses this node as a member; the message gives the cause and the remedy."""
 
 
 class BootstrapRefused(NodeError):
-    """A new cluster would stand beside a living one."""
+    """Bootstrapping was refused, because it would create a second cluster beside a running one."""
 
 
 class NodeStopped(NodeError):
-    """The node has stopped, or stops now; the message says why."""
+    """The node has stopped or is stopping; the message says why."""
 
 
 def only_error(group: BaseExceptionGroup[BaseException]) -> Exception | None:
-    """The one error that stopped a node; None when something else than errors of ours is in the group."""
+    """Return the error that stopped a node, or None if the group holds an unexpected exception.
+
+    The expected exceptions are `WolfScaleError` and `OSError`.
+    """
     ours, others = group.split((WolfScaleError, OSError))
     if ours is None or others is not None:
         return None

@@ -1,4 +1,4 @@
-"""The replicated log as the rest of the program sees it: what is committed, and a place to propose."""
+"""The rest of the program reads committed entries and proposes new ones through this module."""
 
 from collections.abc import Sequence
 
@@ -9,10 +9,10 @@ from wolfscale.raft.types import Entry, Index, Term
 
 
 class CommittedLog:
-    """Shows a node's log; structurally what the replication asks for.
+    """This view of a node's Raft log has the interface that the replication package expects.
 
     Args:
-        driver: the node's.
+        driver: the node's Raft driver.
     """
 
     def __init__(self, driver: Driver) -> None:
@@ -21,51 +21,51 @@ class CommittedLog:
 
     @property
     def changes(self) -> Changes:
-        """Notified when the commit index has moved, and when the node has stopped."""
+        """Return the notifier that fires when the commit index advances, and when the node stops."""
         return self._driver.commits
 
     @property
     def first_index(self) -> Index:
-        """The first entry that is still there."""
+        """Return the index of the oldest entry that is still in the log."""
         return self._storage.first_index
 
     @property
     def last_index(self) -> Index:
-        """The last entry, committed or not."""
+        """Return the index of the last entry, committed or not."""
         return self._driver.raft.last_index
 
     @property
     def commit_index(self) -> Index:
-        """Everything up to it is committed, and durable here."""
+        """Return the index up to which all entries are committed, and durable on this node."""
         return self._driver.commit_index
 
     @property
     def unpersisted_bytes(self) -> int:
-        """Bytes of entries that wait for the disk."""
+        """Return the size in bytes of the entries that are waiting for the disk."""
         return self._driver.unpersisted_bytes
 
     def propose(self, datas: Sequence[bytes], *, term: int) -> Index:
-        """Append entries in this order and return at once; returns the last one's index.
+        """Propose entries in the given order, and return the last entry's index without waiting.
 
         Args:
             datas: the entries' data.
-            term: append only while leading this term.
+            term: the term that this node must be leading.
 
         Raises:
             NotLeader: this node does not lead.
-            ProposalDropped: it leads another term, or is handing leadership over.
-            NodeStopped: it is stopping.
+            ProposalDropped: this node leads another term, or is transferring leadership.
+            NodeStopped: this node is stopping.
         """
         return self._driver.propose(datas, term=term)
 
     def read(self, first: int, last: int, max_bytes: int) -> Sequence[Entry]:
-        """Committed entries from `first` to `last`: one at least, further ones while their data fits.
+        """Return committed entries from `first` to `last` that fit in `max_bytes`, but at least one.
 
-        Empty when `first` is not committed yet, or above `last`.
+        The result is empty if `first` is not committed yet, or is above `last`.
 
         Raises:
             LogCompacted: `first` is no longer in the log.
-            WalError: the disk gave something else than what was written.
+            WalError: the log is damaged on disk.
         """
         if first < self.first_index:
             raise LogCompacted(Index(first), self._storage.base.index)
@@ -75,17 +75,17 @@ class CommittedLog:
         return self._storage.entries(Index(first), Index(last), max_bytes)
 
     def term_at(self, index: int) -> Term:
-        """The term of an entry.
+        """Return the term of the entry at `index`.
 
         Raises:
-            LogCompacted: it is no longer in the log.
+            LogCompacted: the entry is no longer in the log.
         """
         return self._storage.term(Index(index))
 
     def recent_sequence(self, index: int) -> int:
-        """The GTID sequence of the newest complete group up to an index; 0: entries must be read for it."""
+        """Return the GTID sequence number of the last complete group up to `index`, or 0 if not cached."""
         return self._storage.recent_key(index)
 
     def find_sequence(self, sequence: int) -> Index | None:
-        """The entry that completes the group of that GTID sequence; it may be uncommitted still."""
+        """Return the index of the entry, committed or not, that ends the group with this GTID sequence."""
         return self._storage.find_key(sequence)

@@ -1,4 +1,4 @@
-"""One member of a cluster: the core, its disk, its links and its place in the membership, as one object."""
+"""A `Node` combines the Raft core, its storage, its links and its membership in one object."""
 
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -39,14 +39,14 @@ from wolfscale.raft.types import Index, Member, Membership, NodeId, RaftConfig, 
 log = logs.logger("wolfscale.node.node")
 
 REMOVED = "node.removed"
-"""Tells a member that it may be none any more: it asks the others."""
+"""This RPC notifies a member that it may have been removed, so that it checks with its peers."""
 
 
 class Node:
-    """One member of a cluster.
+    """A node is one running member of a cluster.
 
-    Made by `create`, alive while `run` runs. Handlers are registered before that. Everything that can be
-    asked works from any task of the same trio run; nothing is thread-safe.
+    Create a node with `create`, register its handlers, and then call `run`. Any task of the same trio run may
+    call its methods, but none of them is thread-safe.
     """
 
     def __init__(
@@ -55,14 +55,14 @@ class Node:
         self._options = options
         self._storage = storage
         self.dialer = dialer
-        """Opens streams to other nodes."""
+        """The dialer opens streams to other nodes."""
         self.changes = Changes()
-        """Notified when role, term, leader, commit index, membership or a notice have changed."""
+        """This notifier fires when the role, term, leader, commit index, membership or a notice changes."""
         self.role_changes = Changes()
-        """Notified when role, term, leader or membership have changed: far less often."""
+        """This notifier fires only when the role, term, leader or membership changes, which is rare."""
         self._notices: dict[NodeId, Notice] = {}
         self.loop = EventLoop()
-        """Serves the sockets on which commits wait; others may be left to it that must cost little."""
+        """The event loop serves the sockets that commits wait for, and others that need low overhead."""
         self._links = Links(
             dialer=dialer,
             id=identity.id,
@@ -90,9 +90,9 @@ class Node:
             changes=self.changes,
         )
         self.log = CommittedLog(self._driver)
-        """The replicated log, as the replication expects it."""
+        """The replication package reads and appends to the Raft log through this view."""
         self.acceptor = Acceptor(dialer.credentials)
-        """Serves what other nodes open."""
+        """The acceptor serves the streams that other nodes open."""
         self._listener = Listener(self.acceptor, options.bind_address)
         self._rpc_server = RpcServer()
         self._rpc = RpcClient(dialer)
@@ -104,7 +104,7 @@ class Node:
         )
         self._read_index = ReadIndex(self._leader_calls)
         self.before_reading: Callable[[Index], Awaitable[None]] | None = None
-        """The leader awaits it between confirming a read index and giving it out."""
+        """The leader awaits this hook after it confirms a read index and before it returns the index."""
         self._admission = Admission(
             driver=self._driver, id=identity.id, name=identity.name, connected=self._links.connected
         )
@@ -126,7 +126,7 @@ class Node:
 
     @classmethod
     async def create(cls, options: NodeOptions, *, storage: RaftStorage) -> "Node":
-        """Make a node over its opened storage; reads or makes its identity, touches no network.
+        """Create a node over an open storage, loading or creating its identity without using the network.
 
         Raises:
             IdentityError: the identity file cannot be used.
@@ -142,102 +142,102 @@ class Node:
             )
         node = cls(options=options, identity=identity, storage=storage, dialer=Dialer(credentials))
         if identity.number and not node.membership.members:
-            # Its votes and what it acknowledged are gone: it must not come back as the same member.
+            # The node has lost its votes and acknowledged entries, so it must not return as the same member.
             log.warning("this node's log is gone: it joins again as a new member", node=identity.id)
             identity = await trio.to_thread.run_sync(new_identity, options.data_dir, options.name)
             node = cls(options=options, identity=identity, storage=storage, dialer=node.dialer)
         return node
 
-    # Who and what it is
+    # Identity and role
 
     @property
     def id(self) -> NodeId:
-        """This node's identity."""
+        """Return this node's id."""
         return self._keeper.identity.id
 
     @property
     def name(self) -> str:
-        """Its name."""
+        """Return this node's name."""
         return self._keeper.identity.name
 
     @property
     def number(self) -> int:
-        """The number that the cluster gave it; 0 before."""
+        """Return the member number that the cluster assigned to this node, or 0 if it has none yet."""
         member = self.member
         return member.number if member else self._keeper.identity.number
 
     @property
     def settled_number(self) -> int:
-        """The number that is its own for good, by a committed entry; 0 before, and when it is no member."""
+        """Return this node's member number once a committed entry holds it; 0 before, or if no member."""
         known = self.member is not None and not self.removed
         return self._keeper.identity.number if known else 0
 
     @property
     def address(self) -> str:
-        """Where peers reach it; known once `run` has started."""
+        """Return the address at which peers reach this node; it is known once `run` has started."""
         return self._keeper.address
 
     @property
     def joining(self) -> str | None:
-        """What it is waiting for to become a member; None when it is one."""
+        """Return a description of what this node's join is waiting for, or None once it is a member."""
         return self._keeper.joining
 
     @property
     def removed(self) -> bool:
-        """Whether the cluster has removed this identity for good: it takes no part any more."""
+        """Return whether the cluster has permanently removed this node's identity."""
         return self._keeper.removed
 
     @property
     def member(self) -> Member | None:
-        """This node in the membership in force; None while it is not in it."""
+        """Return this node's record in the current membership, or None if it is not a member."""
         return self.membership.get(self.id)
 
     @property
     def membership(self) -> Membership:
-        """The membership in force."""
+        """Return the current membership, which may not be committed yet."""
         return self._driver.raft.membership
 
     @property
     def role(self) -> Role:
-        """What it does in its term."""
+        """Return this node's Raft role."""
         return self._driver.raft.role
 
     @property
     def term(self) -> Term:
-        """Its term."""
+        """Return this node's current term."""
         return self._driver.raft.term
 
     @property
     def leader(self) -> Member | None:
-        """Who leads the term, as far as it knows."""
+        """Return the leader of the current term, or None if this node knows of no leader."""
         leader = self._driver.raft.leader
         return self.membership.get(leader) if leader is not None else None
 
     @property
     def is_leader(self) -> bool:
-        """Whether it leads its term and has not stopped."""
+        """Return whether this node is the leader and has not stopped."""
         return self._driver.raft.is_leader and self._driver.running
 
     @property
     def term_start_committed(self) -> bool:
-        """Whether it leads and has committed an entry of its term: it knows everything committed before."""
+        """Return whether this node leads and has committed an entry of its term, and so all before it."""
         return self._driver.raft.term_start_committed
 
     @property
     def is_transferring(self) -> bool:
-        """Whether it leads and is handing that over, so that it takes no proposals."""
+        """Return whether this node is transferring its leadership, and therefore refuses proposals."""
         return self._driver.raft.is_transferring
 
     @property
     def statistics(self) -> RaftStatistics:
-        """What it has counted since its start."""
+        """Return the Raft statistics that this node has collected since it started."""
         return self._driver.statistics
 
     # The log
 
     @property
     def commit_index(self) -> Index:
-        """Everything up to it is committed, and durable here."""
+        """Return the index up to which all entries are committed, and durable on this node."""
         return self._driver.commit_index
 
     async def wait_committed(self, index: int, term: int) -> None:
@@ -245,20 +245,21 @@ class Node:
         await self._driver.wait_committed(index, term)
 
     async def read_index(self, *, timeout: float = 10.0) -> Index:
-        """An index that covers everything acknowledged before the call, confirmed by a majority.
+        """Return a read index that covers all commits acknowledged before the call.
 
-        A follower asks the leader. The caller waits until that index is applied before it reads.
+        A follower asks the leader, which has a majority confirm the index. The caller must wait until the
+        index is applied before it reads.
 
         Raises:
-            RpcUnavailable, RpcUncertain: no leader confirmed it in time.
+            RpcUnavailable, RpcUncertain: no leader confirmed the index in time.
             NodeStopped: this node is stopping.
         """
         return await self._read_index.get(timeout=timeout)
 
     async def purge(self, index: int) -> Index:
-        """Drop entries up to `index` at most, whole segments only; returns what precedes the first left.
+        """Purge whole log segments up to `index` at most, and return the index of the log's new base.
 
-        Whoever needs one of them afterwards is told to start from a clone.
+        A node that later needs a purged entry has to start from a clone.
         """
         index = min(Index(index), self.commit_index)
         if index >= self._storage.first_stored:
@@ -268,11 +269,11 @@ class Node:
     # The cluster
 
     async def change_membership(self, membership: Membership) -> Index:
-        """Put another membership in force and wait until it is committed; see `Admission.change`."""
+        """Change the membership and wait until the change is committed; see `Admission.change`."""
         return await self._admission.change(lambda _: membership)
 
     def transfer_leadership(self, to: NodeId | None = None) -> None:
-        """Begin to hand leadership to a voter, the most caught-up one unless named.
+        """Start a leadership transfer to the given voter, or by default to the most up-to-date voter.
 
         Raises:
             NotLeader: this node does not lead.
@@ -281,13 +282,13 @@ class Node:
         self._driver.transfer_leadership(to)
 
     def campaign_late(self, late: bool) -> None:
-        """Say whether this node lets the others go first in an election; see `Raft.campaign_late`."""
+        """Set whether this node lets other nodes campaign first; see `Raft.campaign_late`."""
         self._driver.raft.campaign_late(late)
 
     async def hand_over(self, to: NodeId | None = None, *, timeout: float) -> bool:
-        """Hand leadership to a voter and wait until it is gone; says whether it is.
+        """Transfer leadership to a voter, wait, and return whether this node has stopped leading.
 
-        False when this node still leads after `timeout` seconds, or there is no voter to take over.
+        The result is False if this node still leads after `timeout` seconds, or no voter can take over.
         """
         with trio.move_on_after(timeout), contextlib.suppress(NotLeader, TransferRefused):
             self.transfer_leadership(to)
@@ -295,22 +296,22 @@ class Node:
         return not self.is_leader
 
     async def wait_member(self) -> Member:
-        """Wait until this node is in its own membership."""
+        """Wait until this node's own log lists it as a member, and return its record."""
         await self.role_changes.wait_until(lambda: self.member is not None)
         member = self.member
         assert member is not None
         return member
 
     async def become_voter(self, *, timeout: float = 60.0) -> None:
-        """Ask for the vote (or a witness's): this node holds the data now. Returns when it has it.
+        """Request promotion to voter or witness, now that this node has the data, and wait for it.
 
         Raises:
             RpcUnavailable: no leader could be asked in time.
-            RpcFailed: the leader refused; says why.
-            RpcUncertain: it was asked and did not answer; ask again.
+            RpcFailed: the leader refused; the message says why.
+            RpcUncertain: the leader did not respond; the caller may retry.
         """
         await self.wait_member()
-        # By its number on the disk a node knows that it has lost its log: it must not vote before.
+        # The node must not vote before its number is on disk, since the number reveals a lost log.
         await self.role_changes.wait_until(lambda: self._keeper.identity.number > 0)
         request = PromoteRequest(id=self.id, suffrage=self._options.suffrage)
         if not self._has_suffrage():
@@ -322,29 +323,29 @@ class Node:
         return member is not None and member.suffrage is self._options.suffrage
 
     async def remove_member(self, id: NodeId, *, timeout: float = 60.0) -> None:
-        """Remove a member for good; the leader must hand leadership on before it can be removed.
+        """Remove a member permanently; a leader must transfer leadership before it can be removed.
 
         Raises:
             RpcUnavailable: no leader could be asked in time.
-            RpcFailed: the leader refused; says why.
-            RpcUncertain: it was asked and did not answer.
+            RpcFailed: the leader refused; the message says why.
+            RpcUncertain: the leader did not respond.
         """
         listener = self.membership.get(id) if self.connected(id) else None
         request = msgspec.msgpack.encode(RemoveRequest(id=id))
         await self.call(None, REMOVE, request, timeout=timeout, at_term_end=AtTermEnd.WAIT)
         if listener is not None:
-            # It would find out by itself, when it has missed the leader for some time.
+            # Without this RPC, the member would notice only after missing the leader for some time.
             with contextlib.suppress(NodeError):
                 await self.call(listener.address, REMOVED)
 
-    # Talking to other nodes
+    # Streams and RPCs
 
     def handle_stream(self, kind: str, handler: StreamHandler, admit: StreamAdmission | None = None) -> None:
-        """Take streams of a kind from other nodes: `session`, `clone`, `watch`, `binlog`."""
+        """Register the handler for one kind of stream from other nodes, such as `clone` or `binlog`."""
         self.acceptor.handle(kind, handler, admit)
 
     def handle_rpc(self, name: str, handler: RpcHandler) -> None:
-        """Answer calls of a name from other nodes, and from this one."""
+        """Register the handler for the RPC `name`, which other nodes and this node may call."""
         self._rpc_server.handle(name, handler)
 
     async def call(
@@ -356,20 +357,20 @@ class Node:
         timeout: float = 5.0,
         at_term_end: AtTermEnd = AtTermEnd.FAIL,
     ) -> bytes:
-        """Call a node and wait for its answer.
+        """Send an RPC to a node and return its response.
 
         Args:
-            to: a peer address, or None for the leader, whoever it is or becomes within the timeout; this
-                node's own handler is run when it leads.
-            name: the call, as registered there.
-            payload: goes to the handler.
-            timeout: seconds.
-            at_term_end: what becomes of a call to the leader that is unanswered when its term ends.
+            to: a peer address, or None for whichever node is or becomes leader within the timeout. If this
+                node leads, it runs its own handler.
+            name: the RPC's name, as registered on the called node.
+            payload: the bytes that are passed to the handler.
+            timeout: the time limit in seconds.
+            at_term_end: the policy for an RPC to the leader that is still pending when the term ends.
 
         Raises:
-            RpcUnavailable: it did not run.
-            RpcUncertain: it may have run.
-            RpcFailed: its handler raised.
+            RpcUnavailable: the RPC was not executed.
+            RpcUncertain: the RPC may have been executed.
+            RpcFailed: the RPC's handler raised an error.
         """
         if to is None:
             return await self._leader_calls.call(name, payload, timeout=timeout, at_term_end=at_term_end)
@@ -386,30 +387,30 @@ class Node:
         return index.to_bytes(8, "big")
 
     def publish(self, notice: bytes) -> None:
-        """Tell every peer something about this node; sent again every second, a newer one replaces it.
+        """Send this node's notice (member status) to every peer, and repeat it until it is replaced.
 
         Raises:
-            ValueError: it is longer than 64 KiB.
+            ValueError: the notice is longer than 64 KiB.
         """
         self._links.publish(notice)
         self._note(self.id, notice)
 
     @property
     def notices(self) -> Mapping[NodeId, Notice]:
-        """What the members have published, this one included; the age tells who still lives."""
+        """Return each member's latest notice, including this node's; its age shows if the member is up."""
         members = {member.id for member in self.membership.members} | {self.id}
         return MappingProxyType({id: notice for id, notice in self._notices.items() if id in members})
 
     def connected(self, peer: NodeId) -> bool:
-        """Whether a stream from or to the peer is open."""
+        """Return whether a Raft stream from or to the peer is open."""
         return peer == self.id or self._links.connected(peer)
 
     def can_send_to(self, peer: NodeId) -> bool:
-        """Whether this node's own stream to the peer is open."""
+        """Return whether this node's outgoing Raft stream to the peer is open."""
         return peer == self.id or self._links.can_send_to(peer)
 
     def status(self) -> NodeStatus:
-        """This node at this moment."""
+        """Return a snapshot of this node's status."""
         return build_status(
             driver=self._driver,
             keeper=self._keeper,
@@ -418,19 +419,19 @@ class Node:
             notices=self._notices,
         )
 
-    # Life
+    # Lifecycle
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Be a member until cancelled; started when the peer port listens and the core runs.
+        """Run the node until cancelled; the task counts as started once the peer port and Raft run.
 
-        Being taken into a cluster may take longer: see `joining` and `wait_member`. Does not close the
-        storage.
+        Joining a cluster may take longer; see `joining` and `wait_member`. The storage is not closed at the
+        end.
 
         Raises:
-            BootstrapRefused: a new cluster would stand beside a living one.
-            JoinRefused: the cluster does not take this node; says why.
-            NodeStopped: the disk failed or an invariant broke.
-            OSError: the peer port cannot be listened on.
+            BootstrapRefused: bootstrapping would create a second cluster beside a running one.
+            JoinRefused: the cluster refuses this node; the message says why.
+            NodeStopped: the disk failed or an invariant was violated.
+            OSError: the node cannot listen on the peer port.
         """
         try:
             async with trio.open_nursery() as nursery:
@@ -462,7 +463,7 @@ class Node:
         self._keeper.address = self._admission.address = self._links.address = address
 
     async def _follow_machine(self, peer: str) -> None:
-        """See where this node is before it tells a peer: its machine may have got another address."""
+        """Update this node's address before it dials a peer, in case the machine's address has changed."""
         if not self._options.follows_machine:
             return
         address = await trio.to_thread.run_sync(
@@ -473,7 +474,7 @@ class Node:
             self._set_address(address)
             self.role_changes.notify()
 
-    # What the parts report
+    # Callbacks from the driver and the links
 
     def _on_role(self) -> None:
         membership = self.membership
@@ -495,7 +496,7 @@ class Node:
         self.role_changes.notify()
 
     def _on_notice(self, peer: NodeId, data: bytes) -> None:
-        # Kept from whoever is connected: a new member hears its peers before it knows that they are members.
+        # Keep any connected peer's notice: a new member hears its peers before it learns the membership.
         self._note(peer, data)
 
     def _note(self, id: NodeId, data: bytes) -> None:

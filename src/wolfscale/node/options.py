@@ -1,4 +1,4 @@
-"""What a node is told at its start."""
+"""This module defines a node's options, and finds the address at which peers reach the node."""
 
 import errno
 import socket
@@ -12,27 +12,27 @@ from wolfscale.node.peers.tls import CertificateFiles
 from wolfscale.raft.types import Suffrage
 
 TICKS_PER_HEARTBEAT = 5
-"""Fine enough for elections."""
+"""A heartbeat interval has this many Raft ticks, which is fine enough for election timing."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeOptions:
-    """What a node is told at its start.
+    """A node starts with these options.
 
     Attributes:
-        name: unique in the cluster.
-        data_dir: holds the identity; exists.
-        bind_address: `host:port` of the peer port; port 0 takes any.
-        secret: proves membership to the peers.
-        advertise_address: where peers reach it; None derives it from `bind_address`.
-        follows_machine: that is an address which this machine had at the start, and may lose.
-        peers: addresses of other nodes, to find the cluster.
-        bootstrap: make a new cluster of one if there is no state yet.
-        suffrage: what it becomes when it is promoted: a voter or a witness.
-        heartbeat_interval: seconds.
-        election_timeout: seconds.
-        join_patience: seconds for which a joining node waits for a member of its name that may be dying.
-        certificates: used on the links instead of those that the secret makes.
+        name: the node's name, which is unique in the cluster.
+        data_dir: the existing directory that holds the node's identity.
+        bind_address: the `host:port` of the peer port; port 0 picks any free port.
+        secret: the cluster secret, with which the node authenticates to its peers.
+        advertise_address: the address at which peers reach the node; None derives it from `bind_address`.
+        follows_machine: True if the advertised address is one that the machine had at startup and may lose.
+        peers: the addresses of other nodes, through which the node finds its cluster.
+        bootstrap: True to create a new single-node cluster if the node has no state yet.
+        suffrage: the node's suffrage after its promotion, voter or witness.
+        heartbeat_interval: the seconds between the leader's heartbeats.
+        election_timeout: the seconds without a leader before an election starts.
+        join_patience: the seconds that a joining node waits for a member with the same name to go away.
+        certificates: the operator's certificates, which replace those derived from the secret.
     """
 
     name: str
@@ -51,17 +51,20 @@ class NodeOptions:
 
     @property
     def tick_interval(self) -> float:
-        """Seconds between two of Raft's ticks."""
+        """Return the number of seconds between two Raft ticks."""
         return self.heartbeat_interval / TICKS_PER_HEARTBEAT
 
     @property
     def election_ticks(self) -> int:
-        """The election timeout in ticks."""
+        """Return the election timeout in ticks."""
         return max(TICKS_PER_HEARTBEAT + 1, round(self.election_timeout / self.tick_interval))
 
 
 def advertised_address(bound: str, peers: Iterable[str]) -> str:
-    """Where peers reach a port that is bound: this host's address on the way to them for a wildcard."""
+    """Return the address at which peers reach a bound port.
+
+    For a wildcard address, the result uses this host's source address on the route to the peers.
+    """
     host, port = parse_address(bound)
     if host not in {"0.0.0.0", "::"}:
         return bound
@@ -69,7 +72,7 @@ def advertised_address(bound: str, peers: Iterable[str]) -> str:
         try:
             for family, _, _, _, target in socket.getaddrinfo(*parse_address(peer), type=socket.SOCK_DGRAM):
                 with socket.socket(family, socket.SOCK_DGRAM) as probe:
-                    probe.connect(target)  # sends nothing: it only chooses the source address
+                    probe.connect(target)  # sends nothing, and only selects the source address
                     return format_address(probe.getsockname()[0], port)
         except (OSError, ValueError):
             continue
@@ -77,11 +80,11 @@ def advertised_address(bound: str, peers: Iterable[str]) -> str:
 
 
 def address_after_move(address: str, peer: str) -> str | None:
-    """Where peers reach this host if it has lost an address; None while it has that, or no way to the peer.
+    """Return this host's new address if it has lost `address`; None if not, or if `peer` has no route.
 
     Args:
-        address: what the peers know, with an address of this host.
-        peer: the address of the one that is to be reached next.
+        address: the `host:port` under which the peers know this node.
+        peer: the address of the peer that is dialed next.
     """
     host, port = parse_address(address)
     try:

@@ -1,4 +1,4 @@
-"""What a node counts, since its start: plain numbers, for whoever shows them."""
+"""A node counts its elections, proposals and disk writes from its start, for status and metrics."""
 
 import time
 from collections import deque
@@ -14,23 +14,23 @@ log = logs.logger("wolfscale.node.elections")
 
 
 class PendingCommits:
-    """The proposals that are not committed yet, in the order of the log.
+    """This queue tracks uncommitted proposals in log order, to measure their commit latency.
 
     Args:
-        seconds: gets the time from proposal to commit, for each entry.
+        seconds: the histogram that receives each entry's time from proposal to commit.
     """
 
     def __init__(self, seconds: Histogram) -> None:
         self._seconds = seconds
-        # The last index of each proposal, when it was made, and its entries.
+        # Each item holds a proposal's last index, its time and its number of entries.
         self._proposals: deque[tuple[int, float, int]] = deque()
 
     def add(self, index: int, entries: int) -> None:
-        """Note that entries were proposed, up to an index."""
+        """Record a proposal of `entries` entries that ends at `index`."""
         self._proposals.append((index, monotonic(), entries))
 
     def committed(self, index: int) -> None:
-        """Note that the log is committed up to an index."""
+        """Record the commit latency of all proposals up to `index`."""
         proposals = self._proposals
         while proposals and proposals[0][0] <= index:
             _, proposed_at, entries = proposals.popleft()
@@ -43,12 +43,12 @@ class PendingCommits:
 
 @dataclass(slots=True, kw_only=True)
 class DiskStatistics:
-    """What went to the log's segments.
+    """These counters measure the writes and syncs of the log's segments.
 
     Attributes:
-        appended_bytes: bytes written.
-        writes: times that something was written.
-        fsync_seconds: how long each sync took.
+        appended_bytes: the number of bytes written.
+        writes: the number of writes.
+        fsync_seconds: the duration of each sync.
     """
 
     appended_bytes: int = 0
@@ -58,15 +58,15 @@ class DiskStatistics:
 
 @dataclass(slots=True, kw_only=True)
 class RaftStatistics:
-    """What happened around the Raft core.
+    """These counters measure a node's elections, proposals and commits.
 
     Attributes:
-        elections: times that this node stood for election.
-        elections_won: times that it became leader.
-        leader_changes: times that it learned of another leader than before.
-        proposals: entries that it appended as the leader.
-        proposed_bytes: their data.
-        commit_seconds: on the leader, from a proposal to its commit, for each entry.
+        elections: the number of times that this node became a candidate.
+        elections_won: the number of times that this node became leader.
+        leader_changes: the number of times that this node learned of a new leader.
+        proposals: the number of entries that this node appended as leader.
+        proposed_bytes: the total size of the proposed entries' data.
+        commit_seconds: each entry's time from proposal to commit, measured on the leader.
     """
 
     elections: int = 0
@@ -78,10 +78,10 @@ class RaftStatistics:
 
 
 class Elections:
-    """Looks at a core after each change of its role, term or leader.
+    """This observer counts and logs elections by checking the Raft core after each role change.
 
     Args:
-        statistics: where elections are counted.
+        statistics: the counters to update.
     """
 
     def __init__(self, statistics: RaftStatistics) -> None:
@@ -92,19 +92,19 @@ class Elections:
         self._leaderless_since: float | None = None
 
     def look(self, raft: Raft) -> None:
-        """Take note of what is new."""
+        """Count and log any change of role, term or leader since the previous call."""
         role, term, leader = raft.role, raft.term, raft.leader
         stands = role is Role.CANDIDATE and (self._role, self._term) != (role, term)
         wins = role is Role.LEADER and (self._role, self._term) != (role, term)
-        # A member that has nobody to ask stands and wins between two looks.
+        # A lone voter becomes candidate and then leader between two checks.
         if stands or (wins and (self._role, self._term) != (Role.CANDIDATE, term)):
             self._statistics.elections += 1
             log.info("standing for election", term=term)
         self._statistics.elections_won += wins
         self._role, self._term = role, term
-        self._look_at_leader(raft, leader, term)
+        self._check_leader(raft, leader, term)
 
-    def _look_at_leader(self, raft: Raft, leader: NodeId | None, term: Term) -> None:
+    def _check_leader(self, raft: Raft, leader: NodeId | None, term: Term) -> None:
         now = time.monotonic()
         if leader is None:
             if self._led_by is not None and self._leaderless_since is None:

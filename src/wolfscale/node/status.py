@@ -1,4 +1,4 @@
-"""What a node says of itself, as frozen values for people and metrics."""
+"""A node reports its status as immutable values, for operators and metrics."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -14,11 +14,11 @@ from wolfscale.raft.types import Index, Member, NodeId, Role, Suffrage, Term
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Notice:
-    """What a member has published of itself.
+    """A notice is the status that a member publishes about itself to all its peers.
 
     Attributes:
-        data: its bytes; their meaning is the application's.
-        received_at: trio's clock when it was last heard, this node's own when it was published.
+        data: the notice's bytes, which only the application interprets.
+        received_at: trio's time when the notice was last received or, for this node's own, published.
     """
 
     data: bytes
@@ -27,15 +27,15 @@ class Notice:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MemberStatus:
-    """One member of the cluster, as this node sees it.
+    """A member status describes one member of the cluster as this node sees it.
 
     Attributes:
-        connected: a stream to or from it is open; True for this node itself.
-        unreachable: why this node has no stream to it, or none that lasts, and so cannot send it what it
-            should; None when it can.
-        active: the leader has heard from it within the election timeout; None on other nodes.
-        match_index: the leader knows it to be durable there; None on other nodes.
-        notice_age: seconds since it was last heard to publish something; None when never.
+        connected: True if a stream to or from the member is open, and for this node itself.
+        unreachable: the reason why this node has no lasting stream to the member, or None if it has one.
+        active: True if the leader has heard from the member within the election timeout; None unless this
+            node leads.
+        match_index: the last index known to be durable on the member; None unless this node leads.
+        notice_age: the seconds since the member's last notice arrived, or None if none has arrived.
     """
 
     id: NodeId
@@ -52,22 +52,21 @@ class MemberStatus:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeStatus:
-    """This node at one moment.
+    """A node status is a snapshot of this node's Raft state, log and links.
 
     Attributes:
-        number: 0 while it is no member.
-        joining: what it is doing to become a member; None when it is one.
-        removed: the cluster has removed this identity for good.
-        leader: the leader's identity; None while unknown.
-        first_index: the log's first entry that is still there.
-        commit_index: committed, and durable here.
-        unpersisted_bytes: bytes of entries that wait for the disk.
-        writing_for: seconds for which the write that is under way has lasted.
-        persists: writes of the log since the start.
-        persisted_readys: Readys that they served.
-        dropped_ticks: ticks lost because the process was stopped or starved.
-        disk_problem: why the log cannot be written at the moment (no room, or the disk hangs); None when it
-            can.
+        number: the node's member number, or 0 before it becomes a member.
+        joining: the progress of the node's join, or None once it is a member.
+        removed: True if the cluster has permanently removed this identity.
+        leader: the leader's id, or None while the leader is unknown.
+        first_index: the index of the oldest entry that is still in the log.
+        commit_index: the last index that is committed, and durable on this node.
+        unpersisted_bytes: the size of the entries that are waiting for the disk.
+        writing_for: the seconds for which the current write has been running.
+        persists: the number of log writes since the node started.
+        persisted_readys: the number of Readys that those writes made durable.
+        dropped_ticks: the number of ticks lost because the process was stopped or starved.
+        disk_problem: the reason why the log cannot be written now (the disk is full or hangs), or None.
     """
 
     id: NodeId
@@ -103,7 +102,7 @@ def build_status(
     acceptor: Acceptor,
     notices: Mapping[NodeId, Notice],
 ) -> NodeStatus:
-    """A node's status from its parts."""
+    """Build a node's status from the state of its components."""
     raft = driver.raft.status()
     progress = {peer.id: peer for peer in raft.peers}
     linked = {link.peer: link for link in links.status()}

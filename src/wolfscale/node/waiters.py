@@ -1,4 +1,4 @@
-"""Tasks that wait for an entry to be committed, or for a read to be confirmed."""
+"""Tasks use these classes to wait until an entry is committed or a read is confirmed."""
 
 import heapq
 from collections.abc import Callable, Iterable
@@ -12,7 +12,7 @@ from wolfscale.raft.types import Index, NodeId, Term
 
 
 class Outcome:
-    """A result that any number of tasks can wait for."""
+    """An outcome is a future index or error that any number of tasks can wait for."""
 
     __slots__ = ("_done", "_error", "_index")
 
@@ -22,22 +22,22 @@ class Outcome:
         self._index = Index(0)
 
     def succeed(self, index: Index) -> None:
-        """Give the result."""
+        """Complete the outcome with an index, and wake all waiting tasks."""
         self._index = index
         self._done.set()
 
     def fail(self, error: WolfScaleError) -> None:
-        """Raise this error in every task that waits."""
+        """Complete the outcome with an error, which is raised in every waiting task."""
         self._error = error
         self._done.set()
 
     @property
     def done(self) -> bool:
-        """Whether the result is there."""
+        """Return whether the outcome is complete."""
         return self._done.is_set()
 
     async def wait(self) -> Index:
-        """The result. A checkpoint; cancelling it disturbs nobody else."""
+        """Wait for the index; this is a trio checkpoint, and cancelling it affects no other waiter."""
         await self._done.wait()
         if self._error is not None:
             raise self._error
@@ -45,10 +45,11 @@ class Outcome:
 
 
 class CommitWaiters:
-    """Waits for entries to be committed and durable here.
+    """This queue holds the waiters for entries that are not yet committed and durable on this node.
 
     Args:
-        term_at: the term of a committed entry; raises `RaftError` when the log no longer knows.
+        term_at: a function that returns a committed entry's term, or raises `RaftError` if the entry has been
+            compacted.
     """
 
     def __init__(self, term_at: Callable[[Index], Term]) -> None:
@@ -57,7 +58,7 @@ class CommitWaiters:
         self._sequence = count()
 
     def add(self, index: Index, term: Term, commit_index: Index) -> Outcome:
-        """An outcome that comes when it is known what became of the entry."""
+        """Return an outcome that completes when the entry is known to be committed or replaced."""
         outcome = Outcome()
         if index <= commit_index:
             self._settle(index, term, outcome)
@@ -66,13 +67,13 @@ class CommitWaiters:
         return outcome
 
     def advance(self, commit_index: Index) -> None:
-        """Everything up to this index is committed."""
+        """Complete the outcomes of all entries up to the new commit index."""
         while self._heap and self._heap[0][0] <= commit_index:
             index, _, term, outcome = heapq.heappop(self._heap)
             self._settle(index, term, outcome)
 
     def fail(self, error: WolfScaleError) -> None:
-        """Nothing more will be known."""
+        """Fail all commit waiters with `error`."""
         for _, _, _, outcome in self._heap:
             outcome.fail(error)
         self._heap.clear()
@@ -90,7 +91,7 @@ class CommitWaiters:
 
 
 class ReadWaiters:
-    """Reads of a leader; all that arrive before the next pass of the loop share one question to the core."""
+    """This class batches a leader's reads, so that all reads before the next pass share one read index."""
 
     def __init__(self) -> None:
         self._next: Outcome | None = None
@@ -98,13 +99,13 @@ class ReadWaiters:
         self._sequence = count(1)
 
     def request(self) -> Outcome:
-        """An outcome that comes with the index that the read must see."""
+        """Return an outcome that completes with the index that the read must see."""
         if self._next is None:
             self._next = Outcome()
         return self._next
 
     def ask(self, read_index: Callable[[bytes], None]) -> None:
-        """Put the question for the reads that have arrived to the core."""
+        """Request one read index from the Raft core for all reads that have arrived."""
         if self._next is None:
             return
         outcome, self._next = self._next, None
@@ -117,24 +118,24 @@ class ReadWaiters:
             self._asked[context] = outcome
 
     def confirm(self, reads: Iterable[tuple[bytes, Index]]) -> None:
-        """The core's answers."""
+        """Complete the reads that the Raft core has confirmed."""
         for context, index in reads:
             outcome = self._asked.pop(context, None)
             if outcome is not None:
                 outcome.succeed(index)
 
     def leadership_ended(self, leader: NodeId | None) -> None:
-        """The core has forgotten what it was asked."""
+        """Fail the requested reads with `NotLeader`, since the Raft core has dropped them."""
         self.fail(NotLeader(leader))
 
     def fail(self, error: WolfScaleError) -> None:
-        """No answer will come to what was asked."""
+        """Fail all reads that are waiting for the Raft core's confirmation."""
         for outcome in self._asked.values():
             outcome.fail(error)
         self._asked.clear()
 
     def stop(self, error: WolfScaleError) -> None:
-        """Nothing more will be asked or answered."""
+        """Fail all reads, including those not yet passed to the Raft core."""
         self.fail(error)
         if self._next is not None:
             self._next.fail(error)

@@ -1,6 +1,6 @@
-"""The cluster's side of joining: who is taken in, under which number, and when it may vote.
+"""The cluster admits joining nodes, assigns their numbers and promotes them to voters.
 
-Changes of the membership are made one at a time (thesis 4.1): whoever asks meanwhile waits.
+Membership changes run one at a time (thesis 4.1), so concurrent requests wait.
 """
 
 import secrets
@@ -23,34 +23,36 @@ log = logs.logger("wolfscale.node.admission")
 
 JOIN, PROMOTE, REMOVE = "node.join", "node.promote", "node.remove"
 CHANGE_TIMEOUT = 30.0
-"""Seconds that one change may take before its requester is told to ask again."""
+"""A membership change times out after this many seconds, and its requester has to retry."""
 
 CAUGHT_UP_POLL = 0.01
-"""Seconds between looks at a learner's progress, while one asks for the vote."""
+"""The leader polls the progress of a learner that requests promotion this often, in seconds."""
 
 
 class Standing(Enum):
-    """What a node answers to one that asks to join, or just asks who is there."""
+    """A node gives one of these responses to a join request or a status query."""
 
     EMPTY = "empty"
-    """It belongs to no cluster itself."""
+    """The responding node belongs to no cluster."""
     REDIRECT = "redirect"
-    """Ask the leader."""
+    """The responding node is not the leader, so the requester must ask the leader."""
     LEADERLESS = "leaderless"
-    """It belongs to a cluster that has no leader now."""
+    """The responding node belongs to a cluster that currently has no leader."""
     MEMBER = "member"
-    """You are a member."""
+    """The requester is a member of the cluster."""
     NAME_TAKEN = "name taken"
-    """A live member has your name."""
+    """A live member already has the requester's name."""
     REMOVED = "removed"
-    """You were a member once and are none any more."""
+    """The requester was a member, but has been removed."""
     ALIVE = "alive"
-    """It belongs to a living cluster, and does not know you. Nodes of earlier versions answer each mere
-    question so, that of a member as well."""
+    """The responding node belongs to a running cluster and does not know the requester.
+
+    Nodes of earlier versions give this response to every status query, even a member's.
+    """
 
 
 class JoinRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """A node that asks to be a member, or (`question`) only who is there."""
+    """A node asks to become a member or, with `question` set, only queries the receiver's status."""
 
     id: str
     name: str
@@ -60,7 +62,7 @@ class JoinRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class JoinResponse(msgspec.Struct, frozen=True, kw_only=True):
-    """The answer, and who gives it."""
+    """A join response gives the requester's standing and identifies the responding node."""
 
     standing: Standing
     id: str
@@ -70,32 +72,32 @@ class JoinResponse(msgspec.Struct, frozen=True, kw_only=True):
     bootstrapping: bool = False
     reason: str = ""
     known_at: str = ""
-    """Where the member is reached that asks, as far as this one knows."""
+    """The responding node knows the requesting member under this address."""
     process: str = ""
-    """Tells two processes with one identity apart. Earlier versions say neither this nor the former."""
+    """This token distinguishes two processes with one identity; earlier versions omit it and `known_at`."""
 
 
 class PromoteRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """A learner that has its data and asks to vote."""
+    """A learner that has its data asks to become a voter or witness."""
 
     id: str
     suffrage: int
 
 
 class RemoveRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """A member that shall go."""
+    """A node asks the leader to remove the member with this id."""
 
     id: str
 
 
 class Admission:
-    """Answers the nodes that ask to join, to vote or to remove a member.
+    """This class handles the RPCs that join, promote and remove members.
 
     Args:
-        driver: the core's.
-        id: this node.
-        name: its name.
-        connected: whether a member's process is connected with this node.
+        driver: the node's Raft driver.
+        id: this node's id.
+        name: this node's name.
+        connected: a function that returns whether a member's process is connected to this node.
     """
 
     def __init__(
@@ -112,28 +114,28 @@ class Admission:
         self._connected = connected
         self._changing = trio.Lock()
         self.bootstrapping = False
-        """This node is being bootstrapped: told to others that would be too."""
+        """This flag is set while the node bootstraps, and warns other nodes that try to bootstrap."""
         self.address = ""
-        """Where this node is reached; set before anybody asks."""
+        """Peers reach this node at this address, which is set before the first request."""
         self.process = secrets.token_hex(8)
-        """Unlike that of any other node's process, a copy of this one included."""
+        """This random token identifies the process, even among copies of the same node."""
 
     def handlers(self) -> dict[str, Callable[[bytes], Awaitable[bytes]]]:
-        """The calls that belong to joining."""
+        """Return the handlers of the membership RPCs, by name."""
         return {JOIN: self._on_join, PROMOTE: self._on_promote, REMOVE: self._on_remove}
 
     async def change(self, build: Callable[[Membership], Membership]) -> Index:
-        """Make a change of the membership and wait until it is committed.
+        """Change the membership and wait until the change is committed.
 
         Args:
-            build: the new membership from the present one; the same one means that nothing is to do.
+            build: a function from the current membership to the new one; an equal result means no change.
 
         Raises:
-            NotLeader: this node does not lead, or no longer.
-            MembershipRefused: that change must not be made.
-            ProposalDropped: leadership was lost meanwhile, nothing has changed.
-            ProposalUncertain: leadership was lost meanwhile, it may have changed.
-            JoinRefused: it could not be committed in time.
+            NotLeader: this node is not, or no longer, the leader.
+            MembershipRefused: the change is not allowed.
+            ProposalDropped: leadership was lost meanwhile, and the membership is unchanged.
+            ProposalUncertain: leadership was lost meanwhile, and the membership may have changed.
+            JoinRefused: the change was not committed in time.
         """
         try:
             with trio.fail_after(CHANGE_TIMEOUT):
@@ -184,7 +186,7 @@ class Admission:
         )
 
     def _unknown(self, request: JoinRequest) -> bytes:
-        """The answer to a node that is none of the members: it was once, or it belongs to another cluster."""
+        """Build the response to a non-member, which may have been removed or belong to another cluster."""
         if not request.number:
             return self._answer(Standing.ALIVE)
         if was_given(self._driver.raft.membership, request.number):
@@ -203,7 +205,7 @@ class Admission:
             asker = raft.membership.get(NodeId(request.id))
             if asker is not None:
                 return self._answer(Standing.MEMBER, known_at=asker.address)
-            # Only the leader knows for sure: others may lag behind the change that took the asker in.
+            # Only the leader knows for sure; a follower may lack the entry that admitted the requester.
             return self._unknown(request) if raft.is_leader else self._answer(Standing.ALIVE)
         if not raft.is_leader:
             return self._answer(Standing.LEADERLESS if raft.leader is None else Standing.REDIRECT)
@@ -213,7 +215,7 @@ class Admission:
             return self._answer(Standing.LEADERLESS if raft.leader is None else Standing.REDIRECT)
 
     async def admit(self, request: JoinRequest) -> bytes:
-        """Take a node in, or note its new address; returns the encoded answer. On the leader only."""
+        """Admit a node or update its address, and return the encoded response; only a leader can do so."""
         id = NodeId(request.id)
         raft = self._driver.raft
         known = raft.membership.get(id)
@@ -242,7 +244,7 @@ class Admission:
         return b""
 
     async def _caught_up(self, id: NodeId) -> None:
-        """Wait until a learner holds what was committed when it asked: its vote must not stall commits."""
+        """Wait until a learner has all entries committed so far, so that its vote stalls no commit."""
         driver = self._driver
         raft = driver.raft
         goal = raft.commit_index
@@ -290,19 +292,20 @@ def _with_joiner(membership: Membership, request: JoinRequest) -> Membership:
 
 
 def was_given(membership: Membership, number: int) -> bool:
-    """Whether a node that is no member can have had a number in this cluster.
+    """Return whether this cluster can have assigned `number` to a node that is no longer a member.
 
-    No number is given twice, so one that a member has, or that is still to come, is of another cluster: that
-    of a founder who does not know of the living one, for instance, who must not tell its members to go.
+    No number is assigned twice, so a number that is in use or not yet assigned comes from another cluster.
+    For example, a node that bootstrapped without knowing of the running cluster must not report to that
+    cluster's members that they were removed.
     """
     return number < membership.next_number and all(member.number != number for member in membership.members)
 
 
 def next_number(membership: Membership) -> int:
-    """The number of the next new member: never used before, and unlike all present ones in an id's ten bits.
+    """Return the next unused member number whose low ten bits, which ids hold, no current member has.
 
     Raises:
-        JoinRefused: the members have all the ten bits' values.
+        JoinRefused: the members already use all 1024 values of the ten bits.
     """
     taken = {member.number % NODE_NUMBERS for member in membership.members}
     if len(taken) == NODE_NUMBERS:

@@ -1,6 +1,6 @@
-"""Who this node is: `identity.json` in its data directory.
+"""A node stores its identity in the file `identity.json` in its data directory.
 
-It is made at the first start and never changes but for the number that the cluster gives.
+The identity is created at the first start, and only the number that the cluster assigns is added later.
 """
 
 import json
@@ -19,12 +19,12 @@ _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}\Z")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Identity:
-    """A node's identity: a disk that is lost takes it along, and the node comes back as a new member.
+    """An identity belongs to a node's disk, so a node that loses its disk returns as a new member.
 
     Attributes:
-        id: `<name>.<8 hex digits>`, unique for ever.
-        name: from the configuration.
-        number: given by the cluster when it took the node in; 0 before.
+        id: the permanently unique id, `<name>.<8 hex digits>`.
+        name: the node's name from the configuration.
+        number: the member number that the cluster assigned on admission, or 0 before admission.
     """
 
     id: NodeId
@@ -34,12 +34,12 @@ class Identity:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterSecret:
-    """The secret that all nodes of one cluster hold.
+    """All nodes of a cluster share one secret.
 
     Attributes:
-        value: its bytes.
-        path: the file it stands in; None when it was configured.
-        created: it was made by this start.
+        value: the secret's bytes.
+        path: the file that holds the secret, or None if the configuration gave its value.
+        created: True if the secret was generated during this start.
     """
 
     value: bytes = field(repr=False)
@@ -48,7 +48,7 @@ class ClusterSecret:
 
 
 def load_or_create_identity(data_dir: Path, name: str) -> Identity:
-    """The identity that stands in a data directory, made there if there is none.
+    """Load the identity from a data directory, or create one there if it has none.
 
     Raises:
         IdentityError: the file is damaged, or belongs to a node of another name.
@@ -78,14 +78,14 @@ def load_or_create_identity(data_dir: Path, name: str) -> Identity:
 
 
 def new_identity(data_dir: Path, name: str) -> Identity:
-    """Make an identity that nobody has had, in place of one that may be there."""
+    """Create and save a new unique identity, replacing any existing one."""
     identity = Identity(id=NodeId(f"{name}.{secrets.token_hex(4)}"), name=name)
     save_identity(data_dir, identity)
     return identity
 
 
 def save_identity(data_dir: Path, identity: Identity) -> None:
-    """Put an identity on disk, whole or not at all."""
+    """Write an identity to the data directory atomically."""
     content = {"id": identity.id, "name": identity.name, "number": identity.number}
     text = json.dumps(content, indent=2) + "\n"
     replace_file(data_dir / IDENTITY_FILE, text.encode(), mode=0o644)

@@ -1,4 +1,4 @@
-"""A node's way into its cluster: bootstrap one, join one, and be known there under the right address."""
+"""A node uses these RPCs to check that it may bootstrap, to join a cluster and to report a new address."""
 
 from collections.abc import Callable, Iterable
 
@@ -12,13 +12,13 @@ from wolfscale.raft.types import NodeId
 
 QUERY_TIMEOUT = 2.0
 ASK_TIMEOUT = 35.0
-"""Seconds for an answer of a peer: the leader makes two changes of the membership meanwhile."""
+"""A join request times out after this many seconds, in which the leader may change the membership twice."""
 
 FIRST_RETRY, LAST_RETRY = 0.1, 2.0
 
 
 async def question(rpc: RpcClient, address: str, request: JoinRequest) -> JoinResponse | RpcError:
-    """Ask one node who is there; an error is returned, not raised."""
+    """Query one node's identity and cluster status; return an RPC error instead of raising it."""
     try:
         payload = msgspec.msgpack.encode(msgspec.structs.replace(request, question=True))
         return _decode(await rpc.call(address, JOIN, payload, timeout=QUERY_TIMEOUT))
@@ -29,43 +29,43 @@ async def question(rpc: RpcClient, address: str, request: JoinRequest) -> JoinRe
 async def question_all(
     rpc: RpcClient, addresses: Iterable[str], request: JoinRequest
 ) -> dict[str, JoinResponse | RpcError]:
-    """Ask several nodes at the same time who is there."""
-    answers: dict[str, JoinResponse | RpcError] = {}
+    """Query the identity and cluster status of several nodes concurrently."""
+    responses: dict[str, JoinResponse | RpcError] = {}
 
     async def ask(address: str) -> None:
-        answers[address] = await question(rpc, address, request)
+        responses[address] = await question(rpc, address, request)
 
     async with trio.open_nursery() as nursery:
         for address in addresses:
             nursery.start_soon(ask, address)
-    return answers
+    return responses
 
 
 async def check_bootstrap(rpc: RpcClient, peers: Iterable[str], request: JoinRequest) -> None:
-    """Make sure that no peer belongs to a cluster; peers that do not answer are not there yet.
+    """Check that no peer belongs to a cluster; a peer that does not respond counts as not started yet.
 
     Raises:
-        BootstrapRefused: one does, or is bootstrapping as well, or holds another secret.
+        BootstrapRefused: a peer belongs to a cluster, is bootstrapping too, or holds another secret.
     """
-    for address, answer in (await question_all(rpc, peers, request)).items():
-        if isinstance(answer, RpcError):
-            if isinstance(answer.__cause__, SecretMismatch):
+    for address, response in (await question_all(rpc, peers, request)).items():
+        if isinstance(response, RpcError):
+            if isinstance(response.__cause__, SecretMismatch):
                 raise BootstrapRefused(
                     f"the node at {address} runs with another cluster secret: a cluster lives there already. "
                     "To join it, copy its file cluster-secret here and start without --bootstrap; to begin "
                     "anew, take that address out of the peers"
                 )
             continue
-        if answer.id == request.id:
+        if response.id == request.id:
             continue
-        if answer.standing is not Standing.EMPTY:
+        if response.standing is not Standing.EMPTY:
             raise BootstrapRefused(
-                f"{answer.name} at {address} belongs to a living cluster that does not know this node: start "
-                "without --bootstrap to join it"
+                f"{response.name} at {address} belongs to a living cluster that does not know this node: "
+                "start without --bootstrap to join it"
             )
-        if answer.bootstrapping:
+        if response.bootstrapping:
             raise BootstrapRefused(
-                f"{answer.name} at {address} is being bootstrapped as well: start one node only with "
+                f"{response.name} at {address} is being bootstrapped as well: start one node only with "
                 "--bootstrap"
             )
 
@@ -73,40 +73,40 @@ async def check_bootstrap(rpc: RpcClient, peers: Iterable[str], request: JoinReq
 async def check_no_rival(
     rpc: RpcClient, peers: Iterable[str], request: JoinRequest, is_member: Callable[[NodeId], bool]
 ) -> None:
-    """Make sure that no peer belongs to another cluster than this node, a lone founder.
+    """Check that no peer belongs to a cluster other than the one that this node has bootstrapped.
 
     Args:
-        rpc: calls other nodes.
-        peers: the addresses of the configuration.
-        request: who asks.
-        is_member: whether a node is in this one's own cluster by now.
+        rpc: the client for RPCs to other nodes.
+        peers: the peer addresses from the configuration.
+        request: the request that identifies this node.
+        is_member: a function that returns whether a node is currently a member of this node's cluster.
 
     Raises:
-        BootstrapRefused: one does: this node must not go on.
+        BootstrapRefused: a peer belongs to another cluster, so this node must stop.
     """
-    for address, answer in (await question_all(rpc, peers, request)).items():
-        # A peer may have joined this very node since it was asked. It has no members before this node has it
-        # among its own, so that is looked up when the answers are there, not when the question went out.
-        if isinstance(answer, RpcError) or answer.id == request.id or is_member(NodeId(answer.id)):
+    for address, response in (await question_all(rpc, peers, request)).items():
+        # A peer may have joined this node since the query was sent. The peer has no membership before this
+        # node lists it, so `is_member` is checked after the responses arrive, not before the query.
+        if isinstance(response, RpcError) or response.id == request.id or is_member(NodeId(response.id)):
             continue
-        if answer.standing not in {Standing.EMPTY, Standing.MEMBER}:
+        if response.standing not in {Standing.EMPTY, Standing.MEMBER}:
             raise BootstrapRefused(
-                f"{answer.name} at {address} belongs to a living cluster that does not know this node, which "
-                "was started with --bootstrap while its peers were down and founded a cluster of its own. To "
-                "let it join, start it without --bootstrap and with an empty data directory; whatever was "
-                "written to it alone is in that directory only"
+                f"{response.name} at {address} belongs to a living cluster that does not know this node, "
+                "which was started with --bootstrap while its peers were down and founded a cluster of its "
+                "own. To let it join, start it without --bootstrap and with an empty data directory; "
+                "whatever was written to it alone is in that directory only"
             )
 
 
 class Joiner:
-    """Asks the cluster to take this node in, until it has.
+    """A joiner sends join requests to the cluster until this node is admitted.
 
     Args:
-        rpc: calls other nodes.
-        peers: the addresses of the configuration.
-        patience: seconds for which a namesake that may be dying is waited for.
-        on_progress: gets a line about what is being waited for.
-        on_answer: gets each node's answer, and the address at which it was asked.
+        rpc: the client for RPCs to other nodes.
+        peers: the peer addresses from the configuration.
+        patience: the seconds to wait for a member with the same name to go away.
+        on_progress: a callback that receives a line about what the join is waiting for.
+        on_answer: a callback that receives the address of each node asked, and its response.
     """
 
     def __init__(
@@ -120,17 +120,17 @@ class Joiner:
     ) -> None:
         self._rpc = rpc
         self._peers = tuple(peers)
-        self._patience = patience
+        self._name_taken_timeout = patience
         self._on_progress = on_progress
-        self._on_answer = on_answer
+        self._on_response = on_answer
 
     async def join(self, request: JoinRequest, also: Iterable[str] = ()) -> JoinResponse:
-        """Ask until the answer is final: a member, or removed.
+        """Repeat the join request until the response is final: this node is a member, or was removed.
 
-        A checkpoint; may be cancelled and called again.
+        This is a trio checkpoint; it may be cancelled and called again.
 
         Args:
-            request: who asks.
+            request: the request that identifies this node.
             also: further addresses to ask.
 
         Raises:
@@ -149,20 +149,20 @@ class Joiner:
             failures: list[str] = []
             mismatches = 0
             for address in addresses:
-                answer = await self._ask(address, request)
-                if isinstance(answer, RpcError):
-                    mismatches += isinstance(answer.__cause__, SecretMismatch)
-                    failures.append(str(answer))
-                elif answer.standing in {Standing.MEMBER, Standing.REMOVED}:
-                    return answer
-                elif answer.standing is Standing.NAME_TAKEN:
+                response = await self._ask(address, request)
+                if isinstance(response, RpcError):
+                    mismatches += isinstance(response.__cause__, SecretMismatch)
+                    failures.append(str(response))
+                elif response.standing in {Standing.MEMBER, Standing.REMOVED}:
+                    return response
+                elif response.standing is Standing.NAME_TAKEN:
                     now = trio.current_time()
-                    give_up_at = give_up_at or now + self._patience
+                    give_up_at = give_up_at or now + self._name_taken_timeout
                     if now >= give_up_at:
-                        raise JoinRefused(answer.reason)
-                    failures.append(answer.reason)
+                        raise JoinRefused(response.reason)
+                    failures.append(response.reason)
                 else:
-                    failures.append(_state_of(answer))
+                    failures.append(_state_of(response))
             if mismatches == len(addresses):
                 raise JoinRefused(
                     f"this node's cluster secret is not that of {', '.join(addresses)}: copy the file "
@@ -175,25 +175,25 @@ class Joiner:
     async def _ask(self, address: str, request: JoinRequest) -> JoinResponse | RpcError:
         payload = msgspec.msgpack.encode(request)
         try:
-            answer = await self._call(address, payload)
-            if answer.standing is Standing.REDIRECT and answer.leader_address:
-                answer = await self._call(answer.leader_address, payload)
-            return answer
+            response = await self._call(address, payload)
+            if response.standing is Standing.REDIRECT and response.leader_address:
+                response = await self._call(response.leader_address, payload)
+            return response
         except RpcError as error:
             return error
 
     async def _call(self, address: str, payload: bytes) -> JoinResponse:
-        answer = _decode(await self._rpc.call(address, JOIN, payload, timeout=ASK_TIMEOUT))
-        self._on_answer(address, answer)
-        return answer
+        response = _decode(await self._rpc.call(address, JOIN, payload, timeout=ASK_TIMEOUT))
+        self._on_response(address, response)
+        return response
 
 
-def _state_of(answer: JoinResponse) -> str:
-    where = f"{answer.name} at {answer.address}"
-    if answer.standing is Standing.EMPTY:
+def _state_of(response: JoinResponse) -> str:
+    where = f"{response.name} at {response.address}"
+    if response.standing is Standing.EMPTY:
         return f"{where} belongs to no cluster either: start one node with --bootstrap"
-    if answer.standing is Standing.ALIVE:
-        return answer.reason
+    if response.standing is Standing.ALIVE:
+        return response.reason
     return f"{where} knows no leader at the moment"
 
 

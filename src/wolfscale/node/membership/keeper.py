@@ -1,4 +1,4 @@
-"""A node's place in its cluster: bootstrapped or joined, kept under the right address, lost when removed."""
+"""This module bootstraps or joins a cluster, keeps the node's address current and detects its removal."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -21,22 +21,22 @@ from wolfscale.raft.types import LogBase, Member, Membership, NodeId, Suffrage
 log = logs.logger("wolfscale.node.residence")
 
 GUARD_SECONDS = 2.0
-"""How often a lone founder asks its peers whether they belong to another cluster."""
+"""A newly bootstrapped node checks this often whether its peers belong to another cluster."""
 IDENTITY_ATTEMPTS = 10
-"""How often a node asks whether another one has its identity, while some of those asked do not answer."""
+"""While some peers do not respond, a node checks at most this many times for a duplicate of its identity."""
 
 
 class MembershipKeeper:
-    """Makes this node a member and keeps it one.
+    """The keeper makes this node a member of its cluster and maintains that membership.
 
     Args:
-        options: what the node was told.
-        identity: who it is.
-        driver: its core's.
-        admission: answers others that ask; told while this node bootstraps.
-        rpc: calls other nodes.
-        changes: notified when role, term, leader, membership or this object's state have changed.
-        learn_address: called when a member turns out to be reached at another address.
+        options: the node's options.
+        identity: the node's identity.
+        driver: the node's Raft driver.
+        admission: the handler of other nodes' join requests, which must know when this node bootstraps.
+        rpc: the client for RPCs to other nodes.
+        changes: the notifier for changes of the role, term, leader, membership or the keeper's state.
+        learn_address: a callback for a member that is found at another address.
     """
 
     def __init__(
@@ -52,28 +52,28 @@ class MembershipKeeper:
     ) -> None:
         self._options = options
         self.identity = identity
-        """Who this node is, with the number that the cluster has given it."""
+        """The node's identity includes the member number once the cluster has assigned one."""
         self._driver = driver
         self._admission = admission
         self._rpc = rpc
         self._changes = changes
         self._learn_address = learn_address
         self.joining: str | None = None
-        """What is being waited for to become a member; None for a member."""
-        self._told: set[str] = set()
-        """What the log has of it: a node asks again and again while a long log is on its way."""
+        """This line says what the node's join is waiting for; it is None once the node is a member."""
+        self._logged: set[str] = set()
+        """Each progress line is logged only once, since a node repeats its request while it gets the log."""
         self.removed = False
-        """The cluster has removed this identity for good."""
+        """This flag is set once the cluster has permanently removed this identity."""
         self.address = options.advertise_address or ""
-        """Where peers reach this node; set before `run`."""
+        """Peers reach this node at this address, which is set before `run`."""
 
     @property
     def member(self) -> Member | None:
-        """This node in the membership in force."""
+        """Return this node's record in the current membership, or None if it is not a member."""
         return self._driver.raft.membership.get(self.identity.id)
 
     async def maybe_bootstrap(self) -> bool:
-        """Make a new cluster of one if that was asked for and there is no state yet; says whether it did.
+        """Bootstrap a single-node cluster if requested and there is no state yet; return whether it did.
 
         Raises:
             BootstrapRefused: a peer belongs to a cluster, or is being bootstrapped too.
@@ -95,7 +95,7 @@ class MembershipKeeper:
         except WolfScaleError:
             secret = self._options.secret
             if secret.created and secret.path is not None:
-                # It would keep this node out of the cluster that it must join instead.
+                # The new secret would keep this node out of the cluster that it must join instead.
                 secret.path.unlink(missing_ok=True)
             raise
         finally:
@@ -104,26 +104,26 @@ class MembershipKeeper:
         return True
 
     async def run(self) -> None:
-        """Join if necessary, and go on until this identity is removed.
+        """Join the cluster if necessary, and maintain the membership until this identity is removed.
 
         Raises:
-            JoinRefused: the cluster does not take this node, or it runs twice; says why.
-            BootstrapRefused: this node founded a cluster of its own beside a living one.
+            JoinRefused: the cluster refuses this node, or the node runs twice; the message says why.
+            BootstrapRefused: this node has bootstrapped a second cluster beside a running one.
         """
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._guard_founding)
+            nursery.start_soon(self._guard_bootstrap)
             nursery.start_soon(self._guard_identity)
             await self._be_member()
             nursery.cancel_scope.cancel()
 
-    async def _guard_founding(self) -> None:
-        """While no other node has its cluster's data, make sure that no peer belongs to another one.
+    async def _guard_bootstrap(self) -> None:
+        """While only this node has its cluster's data, check that no peer belongs to another cluster.
 
-        A flag left in a unit file makes a node whose disk is new found a cluster while its peers are down;
-        the first peer that is back ends it.
+        If `--bootstrap` is left in a unit file, a node with a new disk bootstraps a cluster while its peers
+        are down. This check stops the node as soon as the first peer returns.
         """
         raft = self._driver.raft
-        while self._is_lone_founder():
+        while self._is_alone_since_bootstrap():
             await check_no_rival(
                 self._rpc,
                 self._options.peers,
@@ -131,12 +131,12 @@ class MembershipKeeper:
                 is_member=lambda id: raft.membership.get(id) is not None,
             )
             with trio.move_on_after(GUARD_SECONDS):
-                await self._changes.wait_until(lambda: not self._is_lone_founder())
+                await self._changes.wait_until(lambda: not self._is_alone_since_bootstrap())
 
     async def check_move(self) -> None:
-        """Under another address than the membership's, ask for a namesake before any peer hears of it.
+        """If this node's address has changed, check for a duplicate identity before opening any link.
 
-        Peers go by the address that a node states: they would send a copy what is meant for its original.
+        Peers use the address that a node states, so they would send a copy the original node's messages.
 
         Raises:
             JoinRefused: another process has this identity.
@@ -145,38 +145,40 @@ class MembershipKeeper:
             await self._check_identity()
 
     async def _guard_identity(self) -> None:
-        """Make sure that no other process has this identity, as on a copied machine: it would vote twice."""
+        """Check that no other process, as on a copied machine, has this identity and could vote twice."""
         for _ in range(IDENTITY_ATTEMPTS):
             if await self._check_identity():
                 return
             await trio.sleep(GUARD_SECONDS)
 
     async def _check_identity(self) -> bool:
-        """Ask where the peers know this member, and at this node's own address; whether all have answered.
+        """Query all known addresses of this node for a duplicate; return whether every query succeeded.
 
         Raises:
             JoinRefused: another process has this identity.
         """
-        answers = await question_all(self._rpc, {self.address, *self._options.peers}, self._request())
-        known_at = {answer.known_at for answer in answers.values() if isinstance(answer, JoinResponse)}
-        answers |= await question_all(self._rpc, known_at - {"", *answers}, self._request())
-        for address, answer in answers.items():
+        responses = await question_all(self._rpc, {self.address, *self._options.peers}, self._request())
+        known_at = {
+            response.known_at for response in responses.values() if isinstance(response, JoinResponse)
+        }
+        responses |= await question_all(self._rpc, known_at - {"", *responses}, self._request())
+        for address, response in responses.items():
             if (
-                isinstance(answer, JoinResponse)
-                and answer.id == self.identity.id
-                and answer.process not in ("", self._admission.process)
+                isinstance(response, JoinResponse)
+                and response.id == self.identity.id
+                and response.process not in ("", self._admission.process)
             ):
                 raise JoinRefused(
                     f"{self.identity.name} runs at {address} already, so this data directory or that one "
                     "is a copy: empty the copy, and give its node another id"
                 )
-        return not any(isinstance(answer, RpcError) for answer in answers.values())
+        return not any(isinstance(response, RpcError) for response in responses.values())
 
-    def _is_lone_founder(self) -> bool:
-        """Whether nobody else has ever had this cluster's data, as far as the membership tells.
+    def _is_alone_since_bootstrap(self) -> bool:
+        """Return whether no other node has ever had this cluster's data, according to the membership.
 
-        Learners are still getting it. Where a number is missing, a member has left: what is alone now is the
-        rest of a cluster, and that member may still run.
+        Learners are still receiving the data. A missing number means that a member has left: this node is
+        then the remainder of a cluster, and the former member may still be running.
         """
         membership = self._driver.raft.membership
         return (
@@ -191,7 +193,7 @@ class MembershipKeeper:
             peers=self._options.peers,
             patience=self._options.join_patience,
             on_progress=self._set_joining,
-            # Where all members have moved, there is no leader to tell them their new addresses.
+            # If all members have moved, no leader exists to distribute their new addresses.
             on_answer=self._learn_from,
         )
         while not self.removed:
@@ -207,13 +209,13 @@ class MembershipKeeper:
                     if member is not None and self._is_committed():
                         await self._save_number(member.number)
             elif member is None and self.identity.number and not self._is_committed():
-                await self._driver.changes.wait()  # a removal that may yet come to nothing
+                await self._driver.changes.wait()  # an uncommitted removal may still be truncated
             else:
                 await self._join(joiner)
 
     def _request(self) -> JoinRequest:
         identity, member = self.identity, self.member
-        # A member that ended before its number was on disk: another cluster's founder must not take it in.
+        # A member may have stopped before saving its number; another cluster must still not admit it.
         number = identity.number or (member.number if member is not None else 0)
         return JoinRequest(id=identity.id, name=identity.name, address=self.address, number=number)
 
@@ -232,32 +234,34 @@ class MembershipKeeper:
 
     async def _join(self, joiner: Joiner) -> None:
         self._set_joining("asking the cluster's nodes")
-        answer: JoinResponse | None = None
+        response: JoinResponse | None = None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._cancel_as_leader, nursery.cancel_scope)
             others = [member.address for member in self._driver.raft.membership.members]
-            answer = await joiner.join(self._request(), (other for other in others if other != self.address))
+            response = await joiner.join(
+                self._request(), (other for other in others if other != self.address)
+            )
             nursery.cancel_scope.cancel()
-        if answer is None:
+        if response is None:
             try:
                 await self._admission.admit(self._request())
             except (RaftError, JoinRefused) as error:
                 self._set_joining(str(error))
             return
-        if answer.standing is Standing.REMOVED:
-            self._set_removed(answer.reason)
+        if response.standing is Standing.REMOVED:
+            self._set_removed(response.reason)
             return
         self._set_joining("taken in; waiting for the log")
         with trio.move_on_after(2 * self._options.election_timeout):
             await self._changes.wait_until(self._is_known)
 
     async def _cancel_as_leader(self, scope: trio.CancelScope) -> None:
-        """Ask nobody else once this node leads: the others would send it to its own former address."""
+        """Cancel the join once this node leads, since peers would redirect it to its own old address."""
         await self._changes.wait_until(lambda: self.member is not None and self._driver.raft.is_leader)
         scope.cancel()
 
     async def _watch_leader(self) -> None:
-        """Wait while all is well; without a leader for long, ask around why."""
+        """Wait until the leader is lost, and query the peers if none appears for three election timeouts."""
         raft = self._driver.raft
         await self._changes.wait_until(lambda: raft.leader is None or not self._is_known())
         with trio.move_on_after(3 * self._options.election_timeout):
@@ -266,27 +270,29 @@ class MembershipKeeper:
         await self.ask_around()
 
     async def ask_around(self) -> None:
-        """Ask who is there, and whether this node still belongs to them."""
+        """Query the peers to learn their addresses, and whether this node is still a member."""
         raft = self._driver.raft
         addresses = {member.address for member in raft.membership.members} | set(self._options.peers)
-        answers = await question_all(self._rpc, addresses - {self.address}, self._request())
+        responses = await question_all(self._rpc, addresses - {self.address}, self._request())
         leaders = {
-            answer.leader_address
-            for answer in answers.values()
-            if isinstance(answer, JoinResponse) and answer.leader_address is not None
+            response.leader_address
+            for response in responses.values()
+            if isinstance(response, JoinResponse) and response.leader_address is not None
         }
-        answers |= await question_all(self._rpc, leaders - answers.keys() - {self.address}, self._request())
-        for address, answer in answers.items():
-            if not isinstance(answer, JoinResponse):
+        responses |= await question_all(
+            self._rpc, leaders - responses.keys() - {self.address}, self._request()
+        )
+        for address, response in responses.items():
+            if not isinstance(response, JoinResponse):
                 continue
-            if answer.standing is Standing.REMOVED:
-                self._set_removed(answer.reason)
-            elif answer.standing is Standing.ALIVE and answer.reason:
-                log.warning("a peer belongs to another cluster", reason=answer.reason)
-            self._learn_from(address, answer)
+            if response.standing is Standing.REMOVED:
+                self._set_removed(response.reason)
+            elif response.standing is Standing.ALIVE and response.reason:
+                log.warning("a peer belongs to another cluster", reason=response.reason)
+            self._learn_from(address, response)
 
-    def _learn_from(self, address: str, answer: JoinResponse) -> None:
-        known = self._driver.raft.membership.get(NodeId(answer.id))
+    def _learn_from(self, address: str, response: JoinResponse) -> None:
+        known = self._driver.raft.membership.get(NodeId(response.id))
         if known is not None and known.address != address:
             self._learn_address(known.id, address)
 
@@ -302,9 +308,9 @@ class MembershipKeeper:
     def _set_joining(self, line: str | None) -> None:
         if line != self.joining:
             if line is None:
-                self._told.clear()
-            elif line not in self._told:
+                self._logged.clear()
+            elif line not in self._logged:
                 log.info("joining the cluster", progress=line)
-                self._told.add(line)
+                self._logged.add(line)
             self.joining = line
             self._changes.notify()

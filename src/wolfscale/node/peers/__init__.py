@@ -1,1 +1,1 @@
-"""This package connects a node with its peers: streams, TLS, Raft messages and calls."""
+"""This package connects a node with its peers: streams, TLS, Raft messages and RPCs."""

@@ -1,4 +1,4 @@
-"""Connections from other nodes: proved, asked what they are for, and handed on by kind."""
+"""The acceptor authenticates connections from other nodes, and dispatches each stream by its kind."""
 
 import socket
 from collections.abc import Awaitable, Callable
@@ -19,30 +19,30 @@ from wolfscale.node.peers.tls import Credentials
 log = logs.logger("wolfscale.node.listener")
 
 MAX_HANDSHAKES = 64
-"""Connections that have not proved the secret yet; more are closed at once."""
+"""At most this many connections may be unauthenticated at once; further connections are closed."""
 
 HANDSHAKE_TIMEOUT = 5.0
-"""Seconds for the proof and the first frame together."""
+"""The TLS handshake and the first frame must complete within this many seconds."""
 
 CLOSE_TIMEOUT = 2.0
-"""Seconds for telling a peer that its stream was closed on purpose."""
+"""The orderly TLS shutdown of a stream may take this many seconds."""
 
 COMPLAINT_INTERVAL = 30.0
-"""Seconds between two log lines about refused connections."""
+"""Refused connections are logged at most once in this many seconds."""
 
 CLIENT_HELLO_BYTES = 4096
-"""Of TLS's first message, which says in plain text whom the client wants to reach."""
+"""The acceptor peeks at this many bytes of the TLS ClientHello, which has the server name in clear text."""
 
 StreamHandler = Callable[[str, bytes, NonblockingStream], Awaitable[None]]
-"""Called with kind, header and stream; the stream is closed when it returns."""
+"""A stream handler receives the kind, header and stream; the stream is closed when the handler returns."""
 
 StreamAdmission = Callable[[bytes], str | None]
-"""Looks at a header before the stream is taken; returns why not, or None."""
+"""An admission check receives a stream's header, and returns a reason to refuse the stream or None."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AcceptorStatus:
-    """Counters since the start."""
+    """The acceptor reports its open streams and handshakes, and its failures since the process started."""
 
     open_streams: int
     handshakes: int
@@ -52,12 +52,12 @@ class AcceptorStatus:
 
 
 class Acceptor:
-    """Owns the life of every stream that another node has opened to this process.
+    """An acceptor owns every stream that another node has opened to this process.
 
     Attributes:
-        pass_on: gives a connection that will be a session to another process, if one takes it; this one's
-            socket is closed then. None: all are served here.
-        passed_on: how many streams other processes serve.
+        pass_on: a function that passes a session's descriptor to another process and returns whether one took
+            it; the local socket is then closed. If it is None, this process serves all connections.
+        passed_on: the number of streams that other processes serve.
     """
 
     def __init__(self, credentials: Credentials) -> None:
@@ -70,7 +70,7 @@ class Acceptor:
         self._complained_at = float("-inf")
 
     def handle(self, kind: str, handler: StreamHandler, admit: StreamAdmission | None = None) -> None:
-        """Take streams of a kind from now on.
+        """Register the handler, and optionally the admission check, for one kind of stream.
 
         Raises:
             InvariantError: the kind has a handler already.
@@ -80,7 +80,7 @@ class Acceptor:
         self._handlers[kind] = (handler, admit)
 
     def status(self) -> AcceptorStatus:
-        """The counters now."""
+        """Return a snapshot of the acceptor's counters."""
         return AcceptorStatus(
             open_streams=len(self._streams) + self.passed_on,
             handshakes=self._handshakes,
@@ -90,17 +90,17 @@ class Acceptor:
         )
 
     async def end_silent(self) -> None:
-        """What a lost machine's clients hold here, such as locks, is given up; runs until cancelled."""
+        """Close the streams of dead peers, which releases their clients' locks; run until cancelled."""
         while True:
             await sleep_aligned(POLL_SECONDS)
             for stream in self._streams:
                 end_if_silent(stream)
 
     async def serve(self, plain: socket.socket) -> None:
-        """Serve a connection that has just been made, to its end."""
+        """Serve a newly accepted connection until it ends."""
         plain.setblocking(False)
         deadline = trio.current_time() + HANDSHAKE_TIMEOUT
-        with plain:  # closes nothing once TLS has taken it over
+        with plain:  # closes nothing once TLS owns the socket
             if self._handshakes >= MAX_HANDSHAKES:
                 self._turned_away += 1
                 return
@@ -117,19 +117,22 @@ class Acceptor:
         try:
             taken = await self._greet(stream, deadline)
             if taken is not None:
-                await self._hand_on(stream, *taken)
+                await self._run_handler(stream, *taken)
         finally:
             stream.close(farewell=False)
 
     async def _is_session(self, plain: socket.socket, deadline: float) -> bool:
-        """Whether the client says so; nothing is read. Who does not say it at once is served here."""
+        """Return whether the TLS ClientHello announces a session, without consuming any bytes.
+
+        A client whose first bytes do not announce a session is served by this process.
+        """
         self._handshakes += 1
         try:
             with trio.move_on_at(deadline):
                 await trio.lowlevel.wait_readable(plain)
                 return SESSION_NAME in plain.recv(CLIENT_HELLO_BYTES, socket.MSG_PEEK)
         except OSError:
-            pass  # it is gone, as the handshake will find
+            pass  # the client is gone, which the handshake will detect
         finally:
             self._handshakes -= 1
         return False
@@ -138,11 +141,11 @@ class Acceptor:
         self, stream: NonblockingStream, deadline: float
     ) -> tuple[StreamHandler, str, bytes] | None:
         self._handshakes += 1
-        proved = False
+        authenticated = False
         try:
             with trio.fail_at(deadline):
                 await stream.do_handshake()
-                proved = True
+                authenticated = True
                 hello = decode_hello(await read_frame(stream))
                 handler, admit = self._handlers.get(hello.kind, (None, None))
                 if handler is None:
@@ -156,7 +159,7 @@ class Acceptor:
                 tune(stream.plain_socket, hello.kind)
                 return handler, hello.kind, hello.header
         except (OSError, trio.BrokenResourceError, FrameError, trio.TooSlowError) as error:
-            if not proved:
+            if not authenticated:
                 self._refused(stream, error)
             return None
         finally:
@@ -182,7 +185,7 @@ class Acceptor:
             refused_so_far=self._wrong_secret + self._failed,
         )
 
-    async def _hand_on(
+    async def _run_handler(
         self,
         stream: NonblockingStream,
         handler: StreamHandler,
@@ -199,7 +202,7 @@ class Acceptor:
         except InvariantError:
             raise
         except Exception as error:
-            # One stream's handler must not take the peer port, and with it the node, along.
+            # A failing stream handler must not bring down the peer port, and the node with it.
             log.error("the handler of a stream failed", error=error, kind=kind)
         finally:
             self._streams.discard(stream)

@@ -1,4 +1,4 @@
-"""Opens streams to other nodes; works in any process that holds the cluster secret."""
+"""The dialer opens streams to other nodes, from any process that holds the cluster secret."""
 
 import contextlib
 import os
@@ -20,34 +20,45 @@ from wolfscale.node.peers.tls import HOSTNAME, Credentials
 _StreamT = TypeVar("_StreamT", trio.SSLStream[trio.SocketStream], NonblockingStream)
 
 SESSION_NAME = b"-session." + HOSTNAME.encode()
-"""Stands in the first message of a proxy's connection for a session on a node's MariaDB. TLS tells there,
-before anything is proved, whom the client wants to reach: the stream's kind, so that another of the node's
-processes can take the connection. Plain `session`s are the node's: commands open them, and older proxies."""
+"""A proxy's connection for sessions on a node's MariaDB has this suffix in its TLS server name.
+
+The ClientHello carries the server name, and so the stream's kind, before authentication. That lets the node
+pass the connection to another of its processes. The node itself serves the kind `session`, which commands and
+older proxies open.
+"""
 
 OPEN_TIMEOUT = 5.0
-"""Seconds for connecting, proving the secret and having the stream taken."""
+"""Connecting, authenticating and getting the stream accepted may take this many seconds in total."""
 
 AT_ONCE = 16
-"""Streams of one kind that are being opened to one node. Each costs milliseconds of computing at both ends:
-hundreds together would all take longer than the timeout, and begin anew without end."""
+"""At most this many streams of one kind are being opened to one node at a time.
+
+Each handshake costs milliseconds of CPU at both ends. Hundreds at once would all exceed the timeout, and be
+retried endlessly.
+"""
 
 KEEPALIVE_IDLE_S, KEEPALIVE_INTERVAL_S, KEEPALIVE_PROBES = 3, 1, 3
-"""A machine that went silent is noticed on an idle stream after about 6 seconds."""
+"""TCP keepalive detects a dead peer on an idle stream after about 6 seconds."""
 
 USER_TIMEOUTS_MS = {"raft": 3_000, "rpc": 10_000}
-"""How long sent bytes may stay unacknowledged, by kind of stream. Raft sends everything again, so its
-streams are given up early. The others have no bound: Linux counts a reader that does not read, and the
-client of a session may well pause in the middle of a long result."""
+"""Sent bytes may stay unacknowledged for this long (TCP_USER_TIMEOUT), by kind of stream.
+
+Raft resends everything, so its streams time out early. Unlisted kinds have no timeout, because Linux also
+applies it to a peer that does not read, and a session's client may pause in the middle of a long result.
+"""
 
 _OUT_OF_DATE = {9: "is not valid yet", 10: "has expired"}
-"""What OpenSSL's numbers say of a given certificate; the cluster's own are always valid (x509_vfy.h)."""
+"""These OpenSSL codes (x509_vfy.h) mean that an operator's certificate is outside its validity period.
+
+Certificates derived from the cluster secret are always valid.
+"""
 
 
 def parse_address(address: str) -> tuple[str, int]:
-    """Split `host:port` or `[v6]:port`.
+    """Split `host:port` or `[v6]:port` into host and port.
 
     Raises:
-        ValueError: it is neither.
+        ValueError: the address has neither form.
     """
     host, colon, port = address.rpartition(":")
     if host.startswith("[") and host.endswith("]"):
@@ -60,12 +71,12 @@ def parse_address(address: str) -> tuple[str, int]:
 
 
 def format_address(host: str, port: int) -> str:
-    """The inverse of `parse_address`."""
+    """Format a host and port as `host:port`, or as `[v6]:port` for an IPv6 address."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def tune(sock: socket.socket | trio.socket.SocketType, kind: str) -> None:
-    """Set the socket options that let a silent machine be noticed."""
+    """Set the socket options that detect a dead peer."""
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_IDLE_S)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEPALIVE_INTERVAL_S)
@@ -76,41 +87,41 @@ def tune(sock: socket.socket | trio.socket.SocketType, kind: str) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Dialer:
-    """Opens authenticated streams to other nodes' peer ports."""
+    """A dialer opens authenticated streams to other nodes' peer ports."""
 
     credentials: Credentials
     _turns: defaultdict[tuple[str, str], trio.CapacityLimiter] = field(
         default_factory=lambda: defaultdict(lambda: trio.CapacityLimiter(AT_ONCE)), repr=False, compare=False
     )
     _reached: dict[tuple[str, str], float] = field(default_factory=dict, repr=False, compare=False)
-    """When the newest of them was opened."""
+    """The dialer records when it last opened a stream, for each address and kind."""
 
     @classmethod
     def from_secret(cls, secret: bytes, name: str) -> "Dialer":
-        """A dialer with a certificate of its own; `name` shows up in it."""
+        """Create a dialer whose certificate is derived from the cluster secret and carries `name`."""
         return cls(Credentials.from_secret(secret, name))
 
     async def open_stream(
         self, address: str, kind: str, header: bytes = b"", *, timeout: float = OPEN_TIMEOUT
     ) -> trio.SSLStream[trio.SocketStream]:
-        """Open a stream of a kind; it has been taken by the other node when this returns.
+        """Open a stream of the given kind, and return it once the other node has accepted it.
 
-        The stream ends cleanly (`receive_some` returns `b""`) only when the other side closed it on
-        purpose; a process that died raises `trio.BrokenResourceError`. A checkpoint; cancelling it
-        leaves nothing open.
+        The stream ends cleanly (`receive_some` returns `b""`) only if the other side closed it deliberately;
+        if the other process dies, it raises `trio.BrokenResourceError`. This is a trio checkpoint, and
+        cancelling it leaves nothing open.
 
         Args:
-            address: `host:port` of the peer port.
-            kind: what the stream is for, as registered by the other node.
-            header: bytes that belong to the kind.
-            timeout: seconds for everything.
+            address: the `host:port` of the peer port.
+            kind: the stream's purpose, as registered by the other node.
+            header: the bytes that are passed to the kind's handler.
+            timeout: the time limit in seconds for all steps together.
 
         Raises:
-            Unreachable: nobody there, or not in time.
-            SecretMismatch: the node there belongs to another cluster.
-            StreamRefused: the node there does not take it; says why.
+            Unreachable: no node responded in time.
+            SecretMismatch: the other node belongs to another cluster.
+            StreamRefused: the other node refused the stream; the message says why.
         """
-        with _bounded(address, timeout):
+        with _unreachable_after(address, timeout):
             transport = await _connect(address)
             tune(transport.socket, kind)
             stream = trio.SSLStream(transport, self.credentials.client, server_hostname=f"{kind}.{HOSTNAME}")
@@ -124,15 +135,15 @@ class Dialer:
         *,
         timeout: float = OPEN_TIMEOUT,
     ) -> NonblockingStream:
-        """Like `open_stream`, but of a socket that the proxy's relay engine can use.
+        """Open a stream as `open_stream` does, but on a socket that the proxy's relay can use.
 
-        Where many are opened at once each waits for its turn first, which the timeout does not bound as long
-        as others get theirs.
+        Concurrent opens are throttled. The wait for a slot does not count against the timeout as long as
+        other opens succeed.
 
-        Raises: as `open_stream`.
+        The errors are the same as for `open_stream`.
         """
         async with self.turn(address, kind, timeout):
-            with _bounded(address, timeout):
+            with _unreachable_after(address, timeout):
                 transport = await _connect(address)
                 tune(transport.socket, kind)
                 plain = socket.socket(fileno=transport.socket.detach())
@@ -144,16 +155,17 @@ class Dialer:
 
     @contextlib.asynccontextmanager
     async def turn(self, address: str, kind: str, timeout: float = OPEN_TIMEOUT) -> AsyncIterator[None]:
-        """Wait for the turn to open something that may take so many seconds, and have it.
+        """Wait for one of the limited slots for opening a stream, and hold it during the block.
 
         Raises:
-            Unreachable: there is no time left for it, or those before have all failed for as long.
+            Unreachable: the caller has too little time left after the wait, or the wait lasted `timeout`
+                seconds in which no other open succeeded.
         """
         began = trio.current_time()
         async with self._turns[address, kind]:
             waited = trio.current_time() - began
             if trio.current_effective_deadline() - trio.current_time() < min(waited, timeout):
-                # Its caller would give up in the middle. Where all have waited so long, none would succeed.
+                # The caller would time out mid-handshake; if all waiters tried that, none would succeed.
                 raise Unreachable(address, "too many connections are being opened to it at once")
             if waited >= timeout and self._reached.get((address, kind), began) <= began:
                 raise Unreachable(address, f"no connection to it could be opened for {waited:.0f} s")
@@ -185,7 +197,7 @@ class Dialer:
 
 
 @contextlib.contextmanager
-def _bounded(address: str, seconds: float) -> Iterator[None]:
+def _unreachable_after(address: str, seconds: float) -> Iterator[None]:
     try:
         with trio.fail_after(seconds):
             yield
@@ -198,7 +210,7 @@ async def _connect(address: str) -> trio.SocketStream:
         host, port = parse_address(address)
         return await trio.open_tcp_stream(host, port)
     except (OSError, ValueError) as error:
-        # Trio's own words say that all attempts failed, not why.
+        # Trio's message says that all attempts failed, but not why.
         raise Unreachable(address, describe(error)) from error
 
 
@@ -214,7 +226,7 @@ def _lost(address: str, error: trio.BrokenResourceError) -> Unreachable:
 
 
 def _out_of_date(cause: BaseException | None) -> str:
-    """Which of two given certificates is not valid now; empty when that is not the cause."""
+    """Describe which end's certificate is outside its validity period; "" for any other cause."""
     if isinstance(cause, ssl.SSLCertVerificationError) and cause.verify_code in _OUT_OF_DATE:
         return f"the certificate of the node there {_OUT_OF_DATE[cause.verify_code]}"
     if isinstance(cause, ssl.SSLError) and "CERTIFICATE_EXPIRED" in str(cause.reason):
@@ -223,7 +235,7 @@ def _out_of_date(cause: BaseException | None) -> str:
 
 
 def is_secret_mismatch(error: BaseException) -> bool:
-    """Whether a lost connection was lost because the two ends hold different secrets."""
+    """Return whether a connection failed because its two ends hold different secrets."""
     cause = error.__cause__
     if isinstance(cause, ssl.SSLCertVerificationError):
         return cause.verify_code not in _OUT_OF_DATE
@@ -231,11 +243,11 @@ def is_secret_mismatch(error: BaseException) -> bool:
 
 
 def describe(error: BaseException) -> str:
-    """One line about why a connection was lost, in the system's words where it has some."""
+    """Describe in one line why a connection failed, using the system's error message if there is one."""
     if problem := _out_of_date(error):
         return problem
     if isinstance(error, OSError) and error.errno and error.strerror:
-        # Trio puts the address before the system's words; TLS and name resolution have numbers of their own.
+        # Trio prefixes the system's message with the address; TLS and DNS errors have their own numbers.
         system = error.errno > 0 and not isinstance(error, ssl.SSLError)
         return os.strerror(error.errno) if system else error.strerror
     if isinstance(error, BaseExceptionGroup):

@@ -1,8 +1,8 @@
-"""The first frames on a stream: what it is for, and whether it is taken.
+"""The first frame in each direction announces a stream's kind, and accepts or refuses the stream.
 
-The dialer sends one frame: one byte of version, one byte with the length of the kind, the kind in
-ASCII, then a header that belongs to the kind. The listener answers one frame: a status byte (0: taken)
-and, when refused, the reason in UTF-8.
+The dialer sends one frame: a version byte, a byte with the length of the kind, the kind in ASCII, then a
+header specific to the kind. The acceptor responds with one frame: a status byte (0 means accepted) and, for a
+refusal, the reason in UTF-8.
 """
 
 from dataclasses import dataclass
@@ -15,14 +15,14 @@ MAX_REASON_BYTES = 1024
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Hello:
-    """What a stream is for."""
+    """A hello announces a stream's kind, with a header specific to that kind."""
 
     kind: str
     header: bytes
 
 
 def encode_hello(hello: Hello) -> bytes:
-    """The payload of a stream's first frame."""
+    """Encode a hello as the payload of a stream's first frame."""
     kind = hello.kind.encode("ascii")
     return bytes((VERSION, len(kind))) + kind + hello.header
 
@@ -31,7 +31,7 @@ def decode_hello(payload: bytes) -> Hello:
     """Parse a stream's first frame.
 
     Raises:
-        FrameError: it is none, or one of another version.
+        FrameError: the frame is malformed, or has another protocol version.
     """
     if len(payload) < 2 or len(payload) < 2 + payload[1]:
         raise FrameError("the first frame is too short")
@@ -46,15 +46,15 @@ def decode_hello(payload: bytes) -> Hello:
 
 
 def encode_response(refusal: str | None) -> bytes:
-    """The payload of the listener's answer; None takes the stream."""
+    """Encode the acceptor's response to a hello; a `refusal` of None accepts the stream."""
     return b"\0" if refusal is None else b"\1" + refusal.encode()[:MAX_REASON_BYTES]
 
 
 def decode_response(payload: bytes) -> str | None:
-    """The reason why a stream was refused, None when it was taken.
+    """Decode the response to a hello; return the reason for a refusal, or None if it was accepted.
 
     Raises:
-        FrameError: it is no answer.
+        FrameError: the payload is not a valid response.
     """
     if payload == b"\0":
         return None

@@ -1,4 +1,4 @@
-"""Calls to the leader, whoever it is by then."""
+"""This module sends RPCs to the current leader, and batches requests for a read index."""
 
 import enum
 
@@ -12,29 +12,29 @@ from wolfscale.raft.errors import NotLeader
 from wolfscale.raft.types import Index
 
 RETRY = 0.05
-"""Seconds before whoever is the leader by then is tried, when the last one turned out not to lead."""
+"""After a failed attempt, an RPC to the leader is retried within this many seconds."""
 READ_INDEX = "node.read_index"
 
 
 class AtTermEnd(enum.Enum):
-    """What becomes of a call that the leader has not answered when its term ends."""
+    """The caller chooses one of these policies for an RPC that is pending when the leader's term ends."""
 
     FAIL = enum.auto()
-    """The call fails, and may have run."""
+    """The RPC fails, although it may have been executed."""
     REPEAT = enum.auto()
-    """The next leader is called, also after a lost connection: the call changes nothing."""
+    """The RPC changes nothing, so it is repeated on the next leader, and also after a lost connection."""
     WAIT = enum.auto()
-    """The call goes on: it may itself end the term, or be completed in the next one."""
+    """The RPC keeps waiting, since it may itself end the term or complete in the next term."""
 
 
 class LeaderCalls:
-    """Finds the leader and calls it; tries again only what certainly has not run, or may run twice.
+    """This client sends RPCs to the leader, and retries only those not executed or safe to repeat.
 
     Args:
-        driver: knows the leader.
-        server: runs the call here when this node leads.
-        client: calls another node.
-        role_changes: notified when another leader is known.
+        driver: the Raft driver, which knows the leader.
+        server: the local RPC server, which executes the RPC when this node leads.
+        client: the client for RPCs to other nodes.
+        role_changes: the notifier that fires when the leader changes.
     """
 
     def __init__(
@@ -46,7 +46,7 @@ class LeaderCalls:
         self._role_changes = role_changes
 
     async def call(self, name: str, payload: bytes, *, timeout: float, at_term_end: AtTermEnd) -> bytes:
-        """Call the leader; see `Node.call`."""
+        """Send an RPC to the leader and return its response; see `Node.call`."""
         deadline = trio.current_time() + timeout
         reason = "no leader is known"
         while True:
@@ -84,7 +84,7 @@ class LeaderCalls:
 
         def is_over() -> bool:
             if at_term_end is AtTermEnd.REPEAT and self._leader_address() != address:
-                return True  # if the same leader is heard again, the call takes a connection that works
+                return True  # if the same leader returns, the retry uses a working connection
             return at_term_end is not AtTermEnd.WAIT and self._driver.raft.term != term
 
         with self._role_changes.move_on_when(is_over):
@@ -104,37 +104,38 @@ class LeaderCalls:
 
 
 class ReadIndex:
-    """Asks the leader, one question at a time, for an index that covers everything acknowledged so far.
+    """This class gets read indexes from the leader, with one RPC at a time that waiting reads share.
 
-    A read may only use an answer to a question that was put after the read had arrived.
+    A read index covers all commits acknowledged so far. A read may therefore use only the response to an RPC
+    that was sent after the read arrived.
     """
 
     def __init__(self, leader_calls: LeaderCalls) -> None:
         self._leader_calls = leader_calls
-        self._turn = trio.Lock()
-        self._next = _Question()
+        self._lock = trio.Lock()
+        self._next = _Query()
 
     async def get(self, *, timeout: float) -> Index:
-        """See `Node.read_index`. A checkpoint; whoever is cancelled disturbs nobody else."""
+        """Return a read index as in `Node.read_index`; cancelling one caller affects no other caller."""
         deadline = trio.current_time() + timeout
-        question = self._next
+        query = self._next
         try:
             with trio.fail_at(deadline):
-                async with self._turn:
-                    if question.answer is None:
-                        if question is self._next:
-                            self._next = _Question()
+                async with self._lock:
+                    if query.answer is None:
+                        if query is self._next:
+                            self._next = _Query()
                         remaining = deadline - trio.current_time()
-                        answer = await self._leader_calls.call(
+                        response = await self._leader_calls.call(
                             READ_INDEX, b"", timeout=remaining, at_term_end=AtTermEnd.REPEAT
                         )
-                        question.answer = Index(int.from_bytes(answer, "big"))
-                    return question.answer
+                        query.answer = Index(int.from_bytes(response, "big"))
+                    return query.answer
         except trio.TooSlowError:
             raise RpcUnavailable(f"no leader confirmed a read within {timeout:g} s") from None
 
 
-class _Question:
+class _Query:
     __slots__ = ("answer",)
 
     def __init__(self) -> None:

@@ -1,8 +1,7 @@
-"""Raft's streams between the members: one outgoing for each peer, one incoming from each.
+"""A node keeps one outgoing and one incoming Raft stream for each peer.
 
-A link is made again as fast as is sensible, for how soon a leader is missed, and how soon a node is
-back, depends on it. When both directions to a peer have been closed, its process is gone: that is
-reported at once.
+A broken link is redialed quickly, since that determines how soon a lost leader is detected and how soon a
+node rejoins. When both streams of a peer are closed, its process is gone, and this is reported at once.
 """
 
 import random
@@ -30,33 +29,37 @@ from wolfscale.raft.types import Member, NodeId
 log = logs.logger("wolfscale.node.links")
 
 BATCHES = 8
-"""Batches that one peer is sent before the others have their turn."""
+"""A node sends at most this many batches to one peer before it serves the other peers."""
 FIRST_RETRY, LAST_RETRY = 0.05, 1.0
-"""Seconds between attempts to reach a peer: the first, and what it doubles to."""
+"""The delay in seconds between attempts to reach a peer doubles from the first value up to the last."""
 
 OPEN_TIMEOUT = 2.0
 NOTICE_INTERVAL = 1.2
-"""Seconds after which an unchanged notice is sent again, so that its age tells whether a peer lives. A node
-that publishes a new one each second never comes to that."""
+"""An unchanged notice is resent after this many seconds, so that its age shows whether a peer is alive.
+
+A node that publishes a new notice every second never needs to resend one.
+"""
 
 LOST_STREAMS = 2
-"""So many streams in a row on which nothing was acknowledged any more, though each could be opened, are no
-accident: opening one takes small packets only."""
+"""Large packets are presumed lost after this many streams in a row open and then get no TCP ACKs.
+
+Opening a stream takes only small packets.
+"""
 STEADY_SECONDS = 10.0
-"""A stream that lasts as long has shown that the way is free."""
+"""A stream that stays open for this long shows that the network path works."""
 HEARD_MS = 1500
-"""A peer says something each second."""
+"""A peer counts as alive if it was heard within this time, since every peer sends something each second."""
 LOSES_PACKETS = "it answers, but large packets to it are lost: a network on the way has a smaller MTU"
 
 MAX_STRANGERS = 64
-"""Nodes that speak to this one and are not in its membership (it may lag behind)."""
+"""A node accepts Raft streams from at most this many non-members; its own membership may be out of date."""
 
 
 class RaftHello(msgspec.Struct, frozen=True, kw_only=True):
-    """The header of a raft stream: who speaks to whom.
+    """The header of a Raft stream names its sender and its recipient.
 
-    A node that lost its disk comes back at the same address with another identity: what is meant for the
-    old one must not reach it.
+    A node that lost its disk returns at the same address with a new identity, and must not receive the old
+    identity's messages.
     """
 
     sender: str
@@ -67,14 +70,14 @@ class RaftHello(msgspec.Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LinkStatus:
-    """How one peer is connected.
+    """A link status describes this node's streams to and from one peer.
 
     Attributes:
-        outgoing: this node's stream to it is open.
-        incoming: its stream to this node is open.
-        error: why the last attempt to reach it failed, or what is wrong with the streams that can be opened;
-            None when all is well.
-        dropped: messages for it that were not sent.
+        outgoing: True if this node's stream to the peer is open.
+        incoming: True if the peer's stream to this node is open.
+        error: the reason why the last attempt to reach the peer failed, or why its streams keep breaking;
+            None if the link works.
+        dropped: the number of messages for the peer that were not sent.
     """
 
     peer: NodeId
@@ -86,7 +89,7 @@ class LinkStatus:
 
 
 class _Link:
-    """The state of one peer's two streams."""
+    """A link holds the state of one peer's two streams."""
 
     __slots__ = (
         "address",
@@ -110,32 +113,32 @@ class _Link:
         self.stated: str | None = None
         self.outbox = Outbox(encoder.encode)
         self.unsent: memoryview | bytes = b""
-        """A batch that the socket had no room for."""
+        """These bytes of a batch did not fit into the socket's send buffer."""
         self.crowded = False
-        """Whether room in the socket is waited for."""
+        """This flag is set while the link waits for space in the socket's send buffer."""
         self.outgoing: NonblockingStream | None = None
         self.incoming: NonblockingStream | None = None
         self.error: str | None = None
         self.opened_at = 0.0
         self.lost_streams = 0
-        """So many of its last streams ended because nothing was acknowledged any more."""
+        """This many of the link's latest streams ended because sent bytes were no longer acknowledged."""
         self.retry = trio.Event()
         self.scope: trio.CancelScope | None = None
 
 
 class Links:
-    """Connects this node with its peers.
+    """This class maintains the Raft streams between this node and its peers.
 
     Args:
-        dialer: opens the streams.
-        id: this node's identity.
-        name: its name.
-        loop: serves the streams once they are open.
-        on_messages: gets what a peer said, in order; called from the loop, must not block.
-        on_up: a peer has just become reachable.
-        on_lost: a peer's process is gone (both streams are closed).
-        on_notice: gets a peer's notice.
-        before_dialing: called with a peer's address before it is connected to.
+        dialer: the dialer that opens the streams.
+        id: this node's id.
+        name: this node's name.
+        loop: the event loop that serves the open streams.
+        on_messages: a callback for a peer's messages, in order; it runs in the loop and must not block.
+        on_up: a callback for a peer that has become reachable.
+        on_lost: a callback for a peer whose process is gone (both streams are closed).
+        on_notice: a callback for a peer's notice.
+        before_dialing: a callback that receives a peer's address before each attempt to connect.
     """
 
     def __init__(
@@ -167,10 +170,10 @@ class Links:
         self._notice: bytes | None = None
         self._until_repeated = trio.CancelScope()
         self.address = ""
-        """Where peers reach this node; set before `run`."""
+        """Peers reach this node at this address, which is set before `run`."""
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Keep the links until cancelled."""
+        """Maintain the links and resend this node's notice until cancelled."""
         async with trio.open_nursery() as nursery:
             self._nursery = nursery
             try:
@@ -184,7 +187,7 @@ class Links:
                 self._nursery = None
 
     def set_peers(self, members: Iterable[Member]) -> None:
-        """Connect with exactly these members (and with whoever speaks to this node)."""
+        """Set the members to keep links to; a non-member that connects to this node also gets a link."""
         wanted = {member.id: member.address for member in members if member.id != self._id}
         for peer, link in self._links.items():
             if wanted.get(peer) != self._members.get(peer):
@@ -193,13 +196,13 @@ class Links:
         self._update()
 
     def send(self, peer: NodeId, message: Message) -> None:
-        """Queue a message until `flush`; it may be dropped. Never blocks."""
+        """Queue a message for the next `flush` without blocking; the message may be dropped."""
         link = self._links.get(peer)
         if link is not None:
             link.outbox.put(message)
 
     def flush(self) -> None:
-        """Send what is queued, as far as there is room; the rest goes when there is."""
+        """Send the queued messages that fit into the sockets' buffers; the rest follow when they fit."""
         for link in self._links.values():
             if link.outgoing is not None and not link.unsent and not link.outbox.empty:
                 self._send(link, link.outgoing)
@@ -208,7 +211,7 @@ class Links:
         descriptor = stream.socket.fileno()
         try:
             for _ in range(BATCHES):
-                # TLS wants the same bytes again when it could not send them.
+                # TLS requires a retry with the same bytes after an incomplete send.
                 link.unsent = link.unsent or memoryview(link.outbox.batch())
                 sent = stream.socket.send(link.unsent)
                 link.unsent = link.unsent[sent:]
@@ -227,7 +230,7 @@ class Links:
             self._loop.watch(descriptor, partial(self._on_ready, link, stream), EPOLLIN | EPOLLOUT)
 
     def _on_ready(self, link: _Link, stream: NonblockingStream) -> None:
-        """There is room again, or the stream has ended: the other side never sends anything."""
+        """Resume sending on an outgoing stream, or close it if readable: the peer never sends on it."""
         try:
             stream.socket.recv(1)
         except NOT_NOW:
@@ -240,7 +243,7 @@ class Links:
 
     def _broke(self, link: _Link, stream: NonblockingStream, error: OSError) -> None:
         log.debug("an outgoing stream broke", peer=link.peer, reason=describe(error))
-        # Where nothing arrives from there either, the line or the machine is down.
+        # If nothing arrives from the peer either, the network or the machine is down.
         heard = link.incoming is not None and unheard_ms(link.incoming.plain_socket) < HEARD_MS
         if heard and unheard_ms(stream.plain_socket) >= USER_TIMEOUTS_MS["raft"]:
             link.lost_streams = 1 if _is_steady(link) else link.lost_streams + 1
@@ -254,10 +257,10 @@ class Links:
         stream.close(farewell=False)
 
     def publish(self, notice: bytes) -> None:
-        """Send a notice to every peer, now and again and again; a newer one takes its place.
+        """Send a notice to every peer now, and repeat it until a newer notice replaces it.
 
         Raises:
-            ValueError: it is longer than 64 KiB.
+            ValueError: the notice is longer than 64 KiB.
         """
         if len(notice) > MAX_NOTICE_BYTES:
             raise ValueError(f"a notice of {len(notice)} bytes (at most {MAX_NOTICE_BYTES})")
@@ -267,17 +270,17 @@ class Links:
             self._send_notice()
 
     def connected(self, peer: NodeId) -> bool:
-        """Whether a stream from or to the peer is open: its process lives, or its host is silent."""
+        """Return whether a stream from or to the peer is open; a silent host's streams stay open a while."""
         link = self._links.get(peer)
         return link is not None and (link.outgoing is not None or link.incoming is not None)
 
     def can_send_to(self, peer: NodeId) -> bool:
-        """Whether the stream to the peer is open."""
+        """Return whether the outgoing stream to the peer is open."""
         link = self._links.get(peer)
         return link is not None and link.outgoing is not None
 
     def status(self) -> tuple[LinkStatus, ...]:
-        """Every peer's link, by identity."""
+        """Return the status of every peer's link, sorted by node id."""
         return tuple(
             LinkStatus(
                 peer=link.peer,
@@ -291,7 +294,7 @@ class Links:
         )
 
     def admit(self, header: bytes) -> str | None:
-        """Say why a raft stream with this header is not taken; None takes it."""
+        """Return the reason to refuse a Raft stream with this header, or None to accept it."""
         try:
             hello = msgspec.msgpack.decode(header, type=RaftHello)
         except msgspec.MsgspecError:
@@ -306,14 +309,14 @@ class Links:
         return None
 
     async def serve(self, _kind: str, header: bytes, stream: NonblockingStream) -> None:
-        """Have a peer's raft stream read until it ends."""
+        """Serve a peer's incoming Raft stream until it ends."""
         hello = msgspec.msgpack.decode(header, type=RaftHello)
         peer = NodeId(hello.sender)
         link = self._links.get(peer)
         if link is None:
             link = self._links[peer] = _Link(peer, hello.address, self._encoder)
         previous, link.incoming = link.incoming, stream
-        # The peer knows its own address best: the membership here may not have it yet.
+        # The peer knows its own address best; the local membership may not have that address yet.
         link.stated = hello.address
         self._update()
         link.retry.set()
@@ -322,7 +325,7 @@ class Links:
         try:
             ended = self._watch(stream, partial(self._receive, peer, stream, Inbox()))
             if link.outgoing is not None:
-                # What the peer had answered before it could reach this node is lost: it is asked again.
+                # Responses that the peer sent before it could reach this node are lost, so Raft resends.
                 self._on_up(peer)
             await ended.wait()
         finally:
@@ -333,7 +336,7 @@ class Links:
                 self._update()
 
     def _watch(self, stream: NonblockingStream, handler: Handler) -> trio.Event:
-        """Leave a stream to the loop; the event is set when somebody has closed it."""
+        """Register a stream with the event loop; return an event that is set when the stream is closed."""
         descriptor, ended = stream.socket.fileno(), trio.Event()
 
         def on_closing() -> None:
@@ -371,14 +374,14 @@ class Links:
             stream.close(farewell=False)
 
     def learn_address(self, peer: NodeId, address: str) -> None:
-        """Dial a member at this address from now on, whatever the membership says."""
+        """Dial a member at this address from now on, overriding the address in the membership."""
         link = self._links.get(peer)
         if link is not None:
             link.stated = address
             self._update()
 
     def _update(self) -> None:
-        """Bring the links in line with who shall be connected: members, and whoever speaks to this node."""
+        """Keep a link for each member and for each node that is connected to this node; drop the rest."""
         for peer, link in list(self._links.items()):
             if peer not in self._members and link.incoming is None:
                 del self._links[peer]
@@ -413,7 +416,7 @@ class Links:
                 else:
                     if trio.current_time() - started > LAST_RETRY:
                         delay = FIRST_RETRY
-                # A peer that has just connected to this node lives again: no need to wait.
+                # An incoming connection shows that the peer is back, and ends the wait early.
                 with trio.move_on_after(delay * random.uniform(0.75, 1.0)):
                     await link.retry.wait()
                 delay = min(2 * delay, LAST_RETRY)
@@ -426,7 +429,7 @@ class Links:
         )
         try:
             link.error, link.opened_at = None, trio.current_time()
-            # Before anything is sent: that may have to wait for room in the socket.
+            # Watch the stream before sending, since a send may have to wait for buffer space.
             ended = self._watch(stream, partial(self._on_ready, link, stream))
             link.outgoing, link.outbox.connected = stream, True
             log.info("connected to a peer", peer=link.peer, address=link.address)
@@ -459,5 +462,5 @@ def _is_steady(link: _Link) -> bool:
 
 
 def _trouble(link: _Link) -> str | None:
-    """What keeps messages from the peer."""
+    """Return the reason why messages do not reach the peer, or None if they do."""
     return LOSES_PACKETS if link.lost_streams >= LOST_STREAMS and not _is_steady(link) else link.error

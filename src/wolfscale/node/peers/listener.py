@@ -1,4 +1,4 @@
-"""The peer port: accepts connections from other nodes."""
+"""The listener accepts connections from other nodes on the peer port."""
 
 import socket
 
@@ -9,19 +9,19 @@ from wolfscale.node.peers.dialer import format_address, parse_address
 
 
 class Listener:
-    """Owns the peer port's sockets; what comes in through them is the reception's."""
+    """A listener owns the peer port's sockets, and passes each new connection to the acceptor."""
 
     def __init__(self, acceptor: Acceptor, bind_address: str) -> None:
         self._acceptor = acceptor
         self._bind_address = bind_address
         self.bound_address: str | None = None
-        """The address that is really listened on, known once `run` has started."""
+        """The listener is bound to this address, which is known once `run` has started."""
 
     async def run(self, *, task_status: trio.TaskStatus[str] = trio.TASK_STATUS_IGNORED) -> None:
-        """Listen until cancelled; started with the address bound.
+        """Listen until cancelled, and report the bound address through `task_status`.
 
         Raises:
-            OSError: the address cannot be listened on.
+            OSError: the node cannot listen on the address.
         """
         host, port = parse_address(self._bind_address)
         try:

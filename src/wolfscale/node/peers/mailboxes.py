@@ -1,8 +1,8 @@
-"""What runs over a raft stream: urgent messages, bulk messages in chunks, notices (sans-IO).
+"""A Raft stream carries urgent messages, bulk messages in chunks, and notices (sans-IO).
 
-Each frame's payload begins with one byte that says what it is. Appends are bulk: they keep their order
-among each other and are cut into chunks, between which heartbeats, votes and answers pass, so that a
-slow line does not cost a leader its followers. A full queue drops what is newest: Raft sends again.
+Each frame's payload begins with a type byte. Appends are bulk messages: they stay in order and are split into
+chunks. Heartbeats, votes and responses can pass between the chunks, so a slow network does not cost a leader
+its followers. A full queue drops the newest message, which Raft later resends.
 """
 
 from collections import deque
@@ -17,24 +17,24 @@ WHOLE, CHUNK, LAST_CHUNK, NOTICE = range(4)
 
 CHUNK_BYTES = 64 * 1024
 BATCH_BYTES = 128 * 1024
-"""What is handed to TLS at once; a heartbeat waits for at most one such batch."""
+"""About this many bytes are passed to TLS at once; a heartbeat waits for at most one such batch."""
 
 MAX_MESSAGE_BYTES = 32 * 1024 * 1024
-"""The longest message that is put together from chunks; an entry is a few MiB at most."""
+"""A message reassembled from chunks may be at most this long; an entry is a few MiB at most."""
 
 MAX_NOTICE_BYTES = 64 * 1024
 MAX_URGENT = 4096
 MAX_BULK_BYTES = 16 * 1024 * 1024
-"""Twice what Raft has in flight to a follower."""
+"""A peer's bulk queue holds at most this many bytes, twice Raft's window for a follower."""
 
 _BULK = (Append, InstallBase)
 
 MAX_KEPT = 16
-"""Urgent messages kept for a peer that is not connected: the votes of a cluster that starts."""
+"""This many urgent messages, such as a starting cluster's votes, are kept for a disconnected peer."""
 
 
 class SharedEncoder:
-    """Encodes a message once that several peers get, one after the other."""
+    """The encoder caches its last result, so that a message for several peers is encoded only once."""
 
     __slots__ = ("_data", "_message")
 
@@ -43,14 +43,14 @@ class SharedEncoder:
         self._data = b""
 
     def encode(self, message: Message) -> bytes:
-        """The message's bytes."""
+        """Return the encoded message, reusing the last result for the same message object."""
         if message is not self._message:
             self._message, self._data = message, encode_message(message)
         return self._data
 
 
 class Outbox:
-    """One peer's outgoing messages, queued and cut into batches of frames."""
+    """An outbox queues the messages for one peer, and turns them into batches of frames."""
 
     __slots__ = ("_bulk", "_bulk_bytes", "_chunks", "_encode", "_notice", "_urgent", "connected", "dropped")
 
@@ -63,10 +63,10 @@ class Outbox:
         self._notice: bytes | None = None
         self.connected = False
         self.dropped = 0
-        """Messages that were not sent because the queue was full or nobody was connected."""
+        """This many messages were dropped because the queue was full or the peer was disconnected."""
 
     def put(self, message: Message) -> None:
-        """Queue a message, or drop it."""
+        """Queue a message, or drop it if the queue is full; bulk messages also need a connected peer."""
         if isinstance(message, _BULK):
             size = _entries_bytes(message)
             if not self.connected or self._bulk_bytes + size > MAX_BULK_BYTES:
@@ -85,11 +85,11 @@ class Outbox:
             self.dropped += 1
 
     def put_notice(self, notice: bytes) -> None:
-        """Queue a notice in place of one that has not been sent yet."""
+        """Queue a notice, replacing any notice that has not been sent yet."""
         self._notice = notice
 
     def disconnect(self) -> None:
-        """Forget what was meant for a connection that is gone."""
+        """Drop the messages that were queued for a connection that has closed."""
         self.connected = False
         self.dropped += len(self._urgent) + len(self._bulk)
         self._urgent.clear()
@@ -99,11 +99,11 @@ class Outbox:
 
     @property
     def empty(self) -> bool:
-        """Whether there is nothing to send."""
+        """Return whether the outbox has nothing to send."""
         return not (self._urgent or self._bulk or self._chunks is not None or self._notice is not None)
 
     def batch(self) -> bytes:
-        """Take the next frames off the queue: everything urgent, then bulk, about `BATCH_BYTES` in all."""
+        """Dequeue the next frames: all urgent messages, then bulk messages up to about `BATCH_BYTES`."""
         out: list[bytes | memoryview] = []
         size = 0
         while self._urgent:
@@ -131,7 +131,7 @@ class Outbox:
 
 
 class Inbox:
-    """One peer's incoming bytes, put together again."""
+    """An inbox reassembles messages and notices from one peer's incoming bytes."""
 
     __slots__ = ("_frames", "_partial", "_partial_bytes", "notice")
 
@@ -140,14 +140,14 @@ class Inbox:
         self._partial: list[memoryview] = []
         self._partial_bytes = 0
         self.notice: bytes | None = None
-        """The newest notice; whoever takes it sets None."""
+        """The peer's newest notice waits here; the consumer resets the attribute to None."""
 
     def feed(self, data: bytes | bytearray) -> list[Message]:
-        """The messages that are complete with these bytes.
+        """Consume received bytes, and return the messages that they complete.
 
         Raises:
-            FrameError: the frames make no sense.
-            BadMessage: a message makes no sense.
+            FrameError: a frame is malformed.
+            BadMessage: a message is malformed.
         """
         messages: list[Message] = []
         for payload in self._frames.feed(data):
@@ -177,13 +177,13 @@ def _entries_bytes(message: Append | InstallBase) -> int:
 
 
 def _write(out: list[bytes | memoryview], kind: int, data: bytes | memoryview) -> int:
-    """Add a frame; its length."""
+    """Append a frame to `out`, and return the frame's length."""
     out += (HEADER.pack(1 + len(data)), bytes((kind,)), data)
     return HEADER.size + 1 + len(data)
 
 
 def _chunks(data: bytes) -> Iterator[tuple[int, memoryview]]:
-    """The kind and content of each frame of a long message."""
+    """Yield the kind and content of each frame of a long message."""
     view = memoryview(data)
     for at in range(0, len(data), CHUNK_BYTES):
         kind = CHUNK if at + CHUNK_BYTES < len(data) else LAST_CHUNK

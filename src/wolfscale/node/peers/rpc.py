@@ -1,4 +1,4 @@
-"""Calls between nodes: requests and answers by name, many at a time over one stream for each address."""
+"""Nodes call each other through named RPCs, many of which share one stream for each address."""
 
 from collections.abc import Awaitable, Callable
 
@@ -17,23 +17,23 @@ log = logs.logger("wolfscale.node.rpc")
 
 MAX_FRAME_BYTES = 8 * 1024 * 1024
 MAX_CALLS_AT_ONCE = 256
-"""Calls of one stream that run at the same time; further ones wait in the socket."""
+"""At most this many RPCs of one stream run at once; further requests wait in the socket."""
 
 IDLE_TIMEOUT = 60.0
-"""Seconds after which a stream that nobody uses is closed."""
+"""An idle RPC stream is closed after this many seconds."""
 
 OPEN_TIMEOUT = 2.0
-"""Seconds for reaching a node that is not connected yet."""
+"""Opening an RPC stream to a node times out after this many seconds."""
 
 UNKNOWN_CALL = "UnknownCall"
-"""The kind of error that an older node answers to a call of a newer one."""
+"""A node responds with this kind of error to an RPC that it does not know, such as a newer version's."""
 
 RpcHandler = Callable[[bytes], Awaitable[bytes]]
-"""Gets a call's payload, returns the answer's. A `WolfScaleError` it raises goes to the caller."""
+"""An RPC handler maps a request's payload to the response's; a `WolfScaleError` is sent to the caller."""
 
 
 class Request(msgspec.Struct, frozen=True, array_like=True):
-    """A call on the wire."""
+    """A request carries an RPC's number, name and payload on the wire."""
 
     number: int
     name: str
@@ -41,7 +41,7 @@ class Request(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Response(msgspec.Struct, frozen=True, array_like=True):
-    """Its answer: a payload, or the class and the text of an error."""
+    """A response carries an RPC's result, or the class name and message of an error."""
 
     number: int
     payload: bytes
@@ -54,13 +54,13 @@ _RESPONSES = msgspec.msgpack.Decoder(Response)
 
 
 class RpcServer:
-    """The calls that this node answers."""
+    """The RPC server executes the RPCs that this node receives."""
 
     def __init__(self) -> None:
         self._handlers: dict[str, RpcHandler] = {}
 
     def handle(self, name: str, handler: RpcHandler) -> None:
-        """Answer calls of a name from now on.
+        """Register the handler for the RPC `name`.
 
         Raises:
             InvariantError: the name has a handler already.
@@ -70,10 +70,10 @@ class RpcServer:
         self._handlers[name] = handler
 
     async def run_here(self, name: str, payload: bytes) -> bytes:
-        """Run a call's handler in this node itself.
+        """Execute an RPC's handler on this node.
 
         Raises:
-            RpcFailed: the handler raised, or there is none.
+            RpcFailed: the handler raised an error, or the RPC has no handler.
         """
         handler = self._handlers.get(name)
         if handler is None:
@@ -86,17 +86,17 @@ class RpcServer:
             raise RpcFailed(name, type(error).__name__, str(error)) from error
 
     async def serve(self, _kind: str, _header: bytes, stream: trio.abc.Stream) -> None:
-        """Answer the calls of one stream until it ends."""
+        """Respond to the RPCs of one stream until the stream ends."""
         calls = CallStream(stream, _REQUESTS, MAX_FRAME_BYTES)
-        places = trio.Semaphore(MAX_CALLS_AT_ONCE)
+        slots = trio.Semaphore(MAX_CALLS_AT_ONCE)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(calls.run)
             while (request := await calls.receive()) is not None:
-                await places.acquire()
-                nursery.start_soon(self._answer, request, calls, places)
+                await slots.acquire()
+                nursery.start_soon(self._answer, request, calls, slots)
             nursery.cancel_scope.cancel()
 
-    async def _answer(self, request: Request, calls: CallStream[Request], places: trio.Semaphore) -> None:
+    async def _answer(self, request: Request, calls: CallStream[Request], slots: trio.Semaphore) -> None:
         try:
             try:
                 response = Response(request.number, await self.run_here(request.name, request.payload))
@@ -113,11 +113,11 @@ class RpcServer:
             except trio.BrokenResourceError:
                 log.debug("a caller is gone", call=request.name)
         finally:
-            places.release()
+            slots.release()
 
 
 class _Channel:
-    """One stream to one address, with the calls that wait for an answer on it."""
+    """A channel is the RPC stream to one address, with the RPCs that await a response on it."""
 
     __slots__ = ("calls", "pending", "scope")
 
@@ -133,7 +133,7 @@ class _Channel:
 
 
 class RpcClient:
-    """Calls other nodes; keeps its streams for a while."""
+    """The RPC client calls other nodes, and keeps its streams open for reuse."""
 
     def __init__(self, dialer: Dialer) -> None:
         self._dialer = dialer
@@ -143,7 +143,7 @@ class RpcClient:
         self._nursery: trio.Nursery | None = None
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Own the streams until cancelled."""
+        """Run the tasks of the client's streams until cancelled."""
         async with trio.open_nursery() as nursery:
             self._nursery = nursery
             try:
@@ -153,14 +153,14 @@ class RpcClient:
                 self._nursery = None
 
     async def call(self, address: str, name: str, payload: bytes, *, timeout: float) -> bytes:
-        """Call a node and wait for its answer.
+        """Send an RPC to a node and return its response.
 
-        A checkpoint; a cancelled call may still run over there, and disturbs no other.
+        This is a trio checkpoint. A cancelled RPC may still be executed, and does not affect other RPCs.
 
         Raises:
-            RpcUnavailable: it did not run; its cause says why the node cannot be reached.
-            RpcUncertain: it may have run: no answer in time, or the connection was lost.
-            RpcFailed: its handler raised.
+            RpcUnavailable: the RPC was not executed; `__cause__` says why the node cannot be reached.
+            RpcUncertain: the RPC may have been executed, but it timed out or the connection was lost.
+            RpcFailed: the RPC's handler raised an error.
         """
         deadline = trio.current_time() + timeout
         try:
@@ -195,7 +195,7 @@ class RpcClient:
             self._running(address)
             failed_at, failure = self._failures.pop(address, (0.0, None))
             if failure is not None and failed_at >= arrived:
-                # Everybody who waited for the same attempt learns its outcome; nobody queues for another.
+                # All callers that waited for the same attempt share its failure, instead of each retrying.
                 self._failures[address] = failed_at, failure
                 raise RpcUnavailable(str(failure)) from failure
             try:
@@ -214,13 +214,13 @@ class RpcClient:
             return channel
 
     def _running(self, address: str) -> trio.Nursery:
-        """What the streams live in; it may end while one is opened."""
+        """Return the nursery that runs the streams; it may close while a stream is being opened."""
         if self._nursery is None:
             raise RpcUnavailable(f"{address}: this node is not running")
         return self._nursery
 
     async def _keep(self, address: str, channel: _Channel) -> None:
-        """Send and receive until either direction ends, or the stream has been idle for long."""
+        """Serve a channel until either direction ends, or the stream reaches its idle timeout."""
 
         async def send() -> None:
             await channel.calls.run()
@@ -230,7 +230,7 @@ class RpcClient:
             with channel.scope:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(send)
-                    await _read_answers(address, channel)
+                    await _read_responses(address, channel)
                     channel.scope.cancel()
         finally:
             if self._channels.get(address) is channel:
@@ -239,7 +239,7 @@ class RpcClient:
             await trio.aclose_forcefully(channel.calls.stream)
 
 
-async def _read_answers(address: str, channel: _Channel) -> None:
+async def _read_responses(address: str, channel: _Channel) -> None:
     try:
         while (response := await channel.calls.receive()) is not None:
             channel.pending.resolve(response.number, response)

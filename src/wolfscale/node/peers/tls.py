@@ -1,12 +1,12 @@
-"""Certificates that prove the cluster secret: TLS 1.3 only, both ends.
+"""Nodes authenticate each other with mutual TLS 1.3, using certificates derived from the cluster secret.
 
-The secret determines a certificate authority's Ed25519 key, the same on every node. Each process issues
-itself a certificate under it at start; whoever can show one knows the secret. Nothing expires (a wrong
-clock must not split a cluster), nothing is written to a disk. Certificates of one's own can be given
-instead.
+The secret determines the Ed25519 key of a CA, which is the same on every node. At startup each process issues
+itself a certificate under that CA, so a valid certificate shows knowledge of the secret. The certificates
+never expire (a wrong clock must not split a cluster) and are never written to disk. The operator can provide
+certificates instead.
 
-The key is stretched with scrypt (RFC 7914): a server shows its certificate to whoever connects, so a
-weak secret could otherwise be guessed from it at leisure.
+The secret is stretched with scrypt (RFC 7914). A server presents its certificate to any client, so a weak
+secret could otherwise be guessed offline.
 """
 
 import datetime
@@ -30,7 +30,7 @@ from wolfscale.security.certificates import file_identity, no_password, why_unus
 log = logs.logger("wolfscale.node.tls")
 
 HOSTNAME = "node.wolfscale.internal"
-"""Every node's certificate carries this name: it proves membership of the cluster, not an address."""
+"""Every node's certificate carries this name, since it authenticates cluster membership, not an address."""
 
 _NOT_BEFORE = datetime.datetime(2000, 1, 1)
 _NOT_AFTER = datetime.datetime(9999, 12, 31)
@@ -39,7 +39,7 @@ _SALT = b"wolfscale peer authority 1"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CertificateFiles:
-    """Certificates that the operator provides instead of the ones the cluster makes itself (PEM)."""
+    """The operator provides these PEM files instead of the certificates derived from the secret."""
 
     certificate: Path
     key: Path
@@ -53,45 +53,45 @@ class _Contexts:
 
 
 class Credentials:
-    """What a process needs to prove itself and to demand proof: TLS contexts for both directions."""
+    """Credentials hold the client and server TLS contexts with which nodes authenticate each other."""
 
     def __init__(
         self, contexts: _Contexts, files: CertificateFiles | None = None, seen: tuple[object, ...] = ()
     ) -> None:
-        """Called by `from_secret` and `from_files`."""
+        """Wrap existing TLS contexts; callers use `from_secret` or `from_files` instead."""
         self._contexts = contexts
         self._files = files
         self._seen = seen
 
     @property
     def client(self) -> ssl.SSLContext:
-        """For the next connection to another node."""
+        """Return the TLS context for the next outgoing connection."""
         return self._current().client
 
     @property
     def server(self) -> ssl.SSLContext:
-        """For the next connection from another one."""
+        """Return the TLS context for the next incoming connection."""
         return self._current().server
 
     @classmethod
     def from_secret(cls, secret: bytes, name: str) -> "Credentials":
-        """Issue a certificate for this process under the authority that the secret determines.
+        """Issue a certificate for this process under the CA that the secret determines.
 
-        Takes some 50 ms of computing for the first use of a secret in a process.
+        The first use of a secret in a process takes about 50 ms of CPU.
 
         Args:
             secret: the cluster's secret.
-            name: shows up in the certificate, for whoever looks at the traffic.
+            name: the certificate's common name, which helps when inspecting the traffic.
         """
-        authority_key = _authority_key(secret)
-        authority = _authority_certificate(authority_key)
+        ca_key = _ca_key(secret)
+        authority = _ca_certificate(ca_key)
         key = Ed25519PrivateKey.generate()
-        certificate = _node_certificate(key, authority_key, authority, name)
+        certificate = _node_certificate(key, ca_key, authority, name)
         chain = key.private_bytes(
             serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
         ) + certificate.public_bytes(serialization.Encoding.PEM)
         trusted = authority.public_bytes(serialization.Encoding.PEM).decode()
-        # ssl loads a key from a file name only; this file is memory and never has a name on a disk.
+        # `ssl` loads a key only from a path; this file lives in memory and never has a name on disk.
         descriptor = os.memfd_create("wolfscale-node-key")
         try:
             os.write(descriptor, chain)
@@ -102,12 +102,12 @@ class Credentials:
 
     @classmethod
     def from_files(cls, files: CertificateFiles) -> "Credentials":
-        """Use given certificates; any certificate under the given authority is a node of the cluster.
+        """Load the operator's certificates; any certificate under their CA counts as a cluster node.
 
-        They are read again when a file changes.
+        The files are reloaded when one of them changes.
 
         Raises:
-            NodeError: a file cannot be read or does not fit the others.
+            NodeError: a file cannot be read or does not match the other files.
         """
         seen = _identity(files)
         return cls(_contexts_from(files), files, seen)
@@ -116,7 +116,7 @@ class Credentials:
         if self._files is not None and (identity := _identity(self._files)) != self._seen:
             self._seen = identity
             try:
-                # New ones: an authority that is no longer in its file must not be trusted any longer.
+                # Build new contexts, since a CA that was removed from its file must no longer be trusted.
                 self._contexts = _contexts_from(self._files)
                 log.info("using the certificates for peers that were renewed", path=self._files.certificate)
             except NodeError as error:
@@ -140,14 +140,14 @@ def _contexts_from(files: CertificateFiles) -> _Contexts:
 
 
 @functools.lru_cache(maxsize=4)
-def _authority_key(secret: bytes) -> Ed25519PrivateKey:
+def _ca_key(secret: bytes) -> Ed25519PrivateKey:
     stretched = hashlib.scrypt(secret, salt=_SALT, n=2**14, r=8, p=1, dklen=32)
     seed = HKDF(algorithm=hashes.SHA256(), length=32, salt=_SALT, info=b"ed25519").derive(stretched)
     return Ed25519PrivateKey.from_private_bytes(seed)
 
 
-def _authority_certificate(key: Ed25519PrivateKey) -> x509.Certificate:
-    # Every field is fixed and Ed25519 signs deterministically (RFC 8032): all nodes make the same bytes.
+def _ca_certificate(key: Ed25519PrivateKey) -> x509.Certificate:
+    # Every field is fixed and Ed25519 signs deterministically (RFC 8032), so all nodes get the same bytes.
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "WolfScale cluster")])
     return (
         x509.CertificateBuilder()
@@ -165,9 +165,9 @@ def _authority_certificate(key: Ed25519PrivateKey) -> x509.Certificate:
 
 
 def _node_certificate(
-    key: Ed25519PrivateKey, authority_key: Ed25519PrivateKey, authority: x509.Certificate, name: str
+    key: Ed25519PrivateKey, ca_key: Ed25519PrivateKey, authority: x509.Certificate, name: str
 ) -> x509.Certificate:
-    issuer = authority_key.public_key()
+    issuer = ca_key.public_key()
     usages = [ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH]
     return (
         x509.CertificateBuilder()
@@ -182,7 +182,7 @@ def _node_certificate(
         .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
         .add_extension(x509.SubjectAlternativeName([x509.DNSName(HOSTNAME)]), critical=False)
         .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer), critical=False)
-        .sign(authority_key, None)
+        .sign(ca_key, None)
     )
 
 
@@ -214,11 +214,11 @@ def _server_context(chain: str, key: str | None, trusted: str | Path) -> ssl.SSL
 
 def _restricted(context: ssl.SSLContext, chain: str, key: str | None, trusted: str | Path) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_3
-    # Python before 3.11.4 would take a connection that is torn for one that was ended.
+    # Python before 3.11.4 would mistake a broken connection for a cleanly closed one.
     context.options &= ~getattr(ssl, "OP_IGNORE_UNEXPECTED_EOF", 0)
     context.verify_mode = ssl.CERT_REQUIRED
     if isinstance(trusted, Path):
-        # OpenSSL reads it, since a file may have a byte-order mark, and names in any language as comments.
+        # OpenSSL reads the file itself, since it may have a byte-order mark or non-ASCII comments.
         context.load_verify_locations(cafile=trusted)
     else:
         context.load_verify_locations(cadata=trusted)

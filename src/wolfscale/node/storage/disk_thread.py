@@ -1,7 +1,7 @@
-"""One thread that does a node's writes, one after the other; the loop hears of them through an eventfd.
+"""One thread executes a node's disk writes in order, and notifies the event loop through an eventfd.
 
-Being told wakes the loop, which costs more than most of what it does then. So whoever has something else to
-wait for takes what is done when that comes.
+A notification wakes the loop, which costs more than most of the work that follows. A loop that is waiting for
+another event anyway therefore collects finished writes when that event arrives.
 """
 
 import contextlib
@@ -20,22 +20,22 @@ from wolfscale.net.reactor import EventLoop
 _Result = TypeVar("_Result")
 
 Done = Callable[[Any, Exception | None], None]
-"""Gets what the work returned, or what it raised."""
+"""A completion callback receives a job's result, or the exception that the job raised."""
 
 _Job = tuple[Callable[[], Any], Done, "threading.Lock | None"]
-"""The lock is released at its end; None: a task waits for it."""
+"""A job's lock is released when the job ends; a job without a lock has a task waiting for it."""
 
 WAIT_SECONDS = 0.003
-"""The longest that the loop stands still for a write; not at all after one that took longer."""
+"""The loop blocks for at most this long on a write, and not at all if the previous write took longer."""
 
 
 class DiskThread:
-    """Does work in a thread of its own, in order. Everything but the work belongs to the loop's thread.
+    """The disk thread executes jobs in order; its methods and callbacks run in the event loop's thread.
 
-    A thread that hangs with its disk holds nothing up but those who wait for the work.
+    If the disk hangs, only the callers that wait for a job are blocked.
 
     Attributes:
-        tells: whether the loop is woken for what `submit` was given; else `collect` finds it.
+        tells: True if a job from `submit` wakes the loop when it ends; otherwise `collect` finds the result.
     """
 
     def __init__(self, loop: EventLoop) -> None:
@@ -49,14 +49,14 @@ class DiskThread:
         self._is_quick = True
 
     def start(self) -> None:
-        """Begin; what was submitted before is done now."""
+        """Start the thread, which first executes any jobs that were already submitted."""
         self._event = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
         self._loop.watch(self._event, self._on_event)
         self._thread = threading.Thread(target=self._run, name="log writer", daemon=True)
         self._thread.start()
 
     async def stop(self) -> None:
-        """End after the work that is under way; what waits behind it is not done. Cannot be cancelled."""
+        """Stop the thread after its current job and drop the queued jobs; this cannot be cancelled."""
         thread, self._thread = self._thread, None
         if thread is None:
             return
@@ -70,13 +70,13 @@ class DiskThread:
         os.close(self._event)
 
     def submit(self, work: Callable[[], Any], done: Done) -> None:
-        """Have work done; `done` is called from the loop, or from `collect`."""
+        """Queue a job; the event loop or `collect` calls `done` when the job has ended."""
         ended = self._ended = threading.Lock()
         ended.acquire()
         self._jobs.put((work, done, ended))
 
     def collect(self) -> bool:
-        """Take what is done, told or not; whether there was anything."""
+        """Run the callbacks of all finished jobs, and return whether there were any."""
         if not self._results:
             return False
         while self._results:
@@ -85,9 +85,9 @@ class DiskThread:
         return True
 
     def wait(self) -> bool:
-        """Block for a moment if what was submitted last should end in it; then as `collect`.
+        """Block briefly for the last submitted job if the disk is fast, and then call `collect`.
 
-        Both threads would else take turns at the interpreter's lock, and the loop be woken once more.
+        Otherwise both threads would contend for the GIL, and the loop would need another wake-up.
         """
         ended, self._ended = self._ended, None
         if ended is not None and self._is_quick:
@@ -97,7 +97,7 @@ class DiskThread:
         return self.collect()
 
     async def run(self, work: Callable[[], _Result]) -> _Result:
-        """Have work done and wait for it; cancelling leaves it to itself."""
+        """Execute a job in the disk thread and return its result; cancelling does not stop the job."""
         finished = trio.Event()
         results: list[_Result] = []
         errors: list[Exception] = []
@@ -124,7 +124,7 @@ class DiskThread:
             except Exception as error:
                 self._results.append((done, None, error))
             self._is_quick = monotonic() - began < WAIT_SECONDS
-            # After the result: who sets `tells` looks for results then, so one of the two sees the other.
+            # Read `tells` after storing the result: the loop collects after setting it, so none is missed.
             if self.tells or ended is None:
                 os.eventfd_write(self._event, 1)
             if ended is not None:

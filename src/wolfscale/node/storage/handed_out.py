@@ -1,4 +1,4 @@
-"""Readys on their way to the disk: what was handed out and is not durable yet, and several as one write."""
+"""This module tracks the Readys that are not durable yet, and merges several Readys into one write."""
 
 from collections.abc import Sequence
 from typing import Protocol
@@ -11,26 +11,26 @@ from wolfscale.wal import Record
 
 
 class Persistable(Protocol):
-    """The part of a `Ready` that goes to the disk."""
+    """This protocol describes the part of a `Ready` that is written to disk."""
 
     @property
     def hard_state(self) -> HardState | None:
-        """The new term and vote."""
+        """Return the new term and vote, or None if they are unchanged."""
         ...
 
     @property
     def base(self) -> LogBase | None:
-        """The base that the log begins again after."""
+        """Return the base after which the log restarts, or None if the log continues."""
         ...
 
     @property
     def entries(self) -> tuple[Entry, ...]:
-        """Consecutive entries; the first one's index may lie within the log."""
+        """Return consecutive entries, which replace any existing entries from their first index on."""
         ...
 
 
 class Batch(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """A `Persistable` for those who have no Ready at hand."""
+    """A batch is a `Persistable` for callers that have no Ready."""
 
     hard_state: HardState | None = None
     base: LogBase | None = None
@@ -38,17 +38,17 @@ class Batch(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class HandedOut(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """What was handed out at one time and is not durable yet."""
+    """This record describes a Ready whose base and entries are readable but not durable yet."""
 
     first: int
     count: int
     base: LogBase | None
     keys: list[int]
     durable_limit: int
-    """While this waits, no more than this is durable of the log as it is read."""
+    """Until the Ready is persisted, the readable log is durable up to this index at most."""
 
     def matches(self, batch: Persistable) -> bool:
-        """Whether this is that Ready."""
+        """Return whether this record describes the given Ready."""
         return (
             batch.base == self.base
             and len(batch.entries) == self.count
@@ -59,18 +59,18 @@ class HandedOut(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 def merge(
     batches: Sequence[Persistable], waiting: Sequence[HandedOut]
 ) -> tuple[HardState | None, LogBase | None, list[Record], int]:
-    """Make one write of several Readys.
+    """Merge several Readys into one write.
 
     Args:
-        batches: the Readys, in their order.
-        waiting: all that was handed out and is not durable, oldest first.
+        batches: the Readys, in order.
+        waiting: the records of all Readys that are handed out but not durable, oldest first.
 
     Returns:
-        the term and vote if they are told, the base if it moves, the records to be appended, and how many of
-        the waiting are done with that.
+        the newest term and vote if any, the new base if any, the records to append, and the number of items
+        of `waiting` that the write completes.
 
     Raises:
-        InvariantError: these are not the Readys that were handed out next.
+        InvariantError: the Readys are not the next ones that were handed out.
     """
     hard_state: HardState | None = None
     base: LogBase | None = None

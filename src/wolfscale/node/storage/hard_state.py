@@ -1,4 +1,4 @@
-"""A member's term and vote on the disk: what it must never forget, or it could vote twice in one term."""
+"""A member stores its term and vote on disk, since forgetting them could let it vote twice in one term."""
 
 import struct
 from pathlib import Path
@@ -13,32 +13,32 @@ _TERM_AND_VOTED = struct.Struct("<Q?")
 
 
 class HardStateFile:
-    """The term and vote, replaced as a whole. One thread at a time may write."""
+    """The hard-state file holds the term and vote and is replaced atomically, by one thread at a time."""
 
     def __init__(self, files: Files, directory: Path) -> None:
         self._file = StableFile(files, directory / FILE_NAME, magic=_MAGIC)
 
     @property
     def path(self) -> Path:
-        """Where it is."""
+        """Return the path of the hard-state file."""
         return self._file.path
 
     def read(self) -> HardState | None:
-        """The durable term and vote; None when there is no such file.
+        """Return the durable term and vote, or None if the file does not exist.
 
         Raises:
             WalCorrupt: the file is damaged.
-            OSError: it cannot be read.
+            OSError: the file cannot be read.
         """
         payload = self._file.read()
         return None if payload is None else _decode(payload, self.path)
 
     def write(self, hard_state: HardState) -> None:
-        """Replace them; durable on return.
+        """Replace the stored term and vote; the new values are durable on return.
 
         Raises:
-            WalFull, WalWriteFailed: the old ones stand.
-            WalSyncFailed: the old or the new ones stand.
+            WalFull, WalWriteFailed: the file keeps the old term and vote.
+            WalSyncFailed: the file has either the old or the new term and vote.
         """
         self._file.write(_encode(hard_state))
 

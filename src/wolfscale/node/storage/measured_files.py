@@ -1,4 +1,4 @@
-"""The log's files with a clock beside them: what is written to its segments, and how long syncs take."""
+"""These wrappers count the bytes written to the log's segments, and time the syncs."""
 
 import time
 from pathlib import Path
@@ -11,26 +11,26 @@ SEGMENT_SUFFIX = ".wal"
 
 
 class MeasuredFiles:
-    """A file system that counts what is done to segments; all else passes through."""
+    """This file system measures writes and syncs of segments, and passes all other operations through."""
 
     def __init__(self, files: Files, statistics: DiskStatistics) -> None:
         self._files = files
         self._statistics = statistics
 
     def make_directory(self, path: Path) -> None:
-        """See `Files`."""
+        """Create the directory and its parents durably, unless they already exist."""
         self._files.make_directory(path)
 
     def list(self, directory: Path) -> list[str]:
-        """See `Files`."""
+        """Return the sorted names in a directory."""
         return self._files.list(directory)
 
     def create(self, path: Path) -> File:
-        """See `Files`."""
+        """Create a file, which is measured if it is a segment."""
         return self._measured(self._files.create(path), path)
 
     def open(self, path: Path, *, writable: bool = False) -> File:
-        """See `Files`."""
+        """Open an existing file, which is measured if it is a writable segment."""
         file = self._files.open(path, writable=writable)
         return self._measured(file, path) if writable else file
 
@@ -38,20 +38,20 @@ class MeasuredFiles:
         return _MeasuredFile(file, self._statistics) if path.suffix == SEGMENT_SUFFIX else file
 
     def rename(self, source: Path, target: Path) -> None:
-        """See `Files`."""
+        """Rename `source` to `target`, replacing the target atomically."""
         self._files.rename(source, target)
 
     def remove(self, path: Path) -> None:
-        """See `Files`."""
+        """Unlink the file at `path`."""
         self._files.remove(path)
 
     def sync_directory(self, directory: Path) -> None:
-        """See `Files`."""
+        """Wait until the directory's entries are on disk."""
         self._files.sync_directory(directory)
 
 
 class _MeasuredFile:
-    """A segment that is written."""
+    """This wrapper measures the writes and syncs of one writable segment."""
 
     __slots__ = ("_file", "_statistics", "close", "lock", "read_at", "size", "truncate", "write_zeros")
 
@@ -66,13 +66,13 @@ class _MeasuredFile:
         self.write_zeros = file.write_zeros
 
     def write_at(self, offset: int, data: bytes) -> None:
-        """See `File`."""
+        """Write `data` at `offset`, and count the write and its bytes."""
         self._file.write_at(offset, data)
         self._statistics.appended_bytes += len(data)
         self._statistics.writes += 1
 
     def sync(self) -> None:
-        """See `File`."""
+        """Sync the segment, and record how long the sync took."""
         started = time.perf_counter()
         self._file.sync()
         self._statistics.fsync_seconds.observe(time.perf_counter() - started)

@@ -1,8 +1,9 @@
-"""What a member keeps on disk, as the Raft core sees it: its log over the WAL, and its term and vote.
+"""The Raft storage keeps a member's log in the write-ahead log, and its term and vote in a separate file.
 
-The core appends at once and learns later what is durable. So a log has two ends here: entries are
-*handed out* (readable from then on, held in memory), and later *persisted* by a worker thread, several Readys
-by one sync. Recent entries stay in memory, which serves the leader's sends and the feed without the disk.
+The core appends at once and learns later which entries are durable, so the log has two ends here. Entries are
+first *handed out* (held in memory and readable from then on). A worker thread later *persists* them, several
+Readys with one sync. Recent entries stay in memory, so the leader's sends and the feed (the node's binlog
+server) need no disk reads.
 """
 
 import threading
@@ -33,18 +34,18 @@ from wolfscale.wal import (
 
 WAL_NAME = "wal"
 CACHE_BYTES = 16 << 20
-"""What durable entries take in memory; those not yet durable come on top."""
+"""The cache holds this many bytes of durable entries; entries that are not durable yet come on top."""
 
 _EVENTS = EntryKind.EVENTS
 _KINDS = {kind.value: kind for kind in EntryKind}
 
 
 class RaftStorage:
-    """One member's durable state; the core's `LogReader`.
+    """The storage holds one member's durable state, and serves as the Raft core's `LogReader`.
 
-    Reading, `handed_out`, `move_base` and the properties belong to one thread, the loop's, and never wait for
-    a sync. `persist`, `base_after` and `truncate_prefix` are for one worker thread at a time and run beside
-    them. Entries below the recent ones are read from the disk.
+    Only the event loop's thread may read, use the properties, or call `handed_out` and `move_base`; these
+    never wait for a sync. One worker thread at a time may concurrently call `persist`, `base_after` and
+    `truncate_prefix`. Entries older than the cache are read from disk.
     """
 
     def __init__(
@@ -58,7 +59,7 @@ class RaftStorage:
         cache_bytes: int,
         statistics: DiskStatistics,
     ) -> None:
-        """Use `open`."""
+        """Assemble a storage from its opened parts; callers use `RaftStorage.open` instead."""
         self.statistics = statistics
         self._lock = threading.Lock()
         self._wal = wal
@@ -83,26 +84,27 @@ class RaftStorage:
         files: Files | None = None,
         cache_bytes: int = CACHE_BYTES,
     ) -> "RaftStorage":
-        """Open what is in the directory, or begin there with an empty log and term 0.
+        """Open the storage in a directory, or create one there with an empty log and term 0.
 
         Args:
-            directory: made if need be; it gets the file `hard-state` and the directory `wal`.
-            wal_options: how the log is kept.
-            key_of: the key of an `EVENTS` entry's data: 0, or greater than all before it in the log.
+            directory: the directory for the file `hard-state` and the subdirectory `wal`; it is created if
+                necessary.
+            wal_options: the options of the write-ahead log.
+            key_of: a function that returns the key of an `EVENTS` entry's data, which is either 0 or greater
+                than all earlier keys in the log.
             files: the file system.
-            cache_bytes: what durable entries may take in memory.
+            cache_bytes: the memory limit for cached durable entries.
 
         Raises:
-            WalCorrupt: something that had been synced is missing or damaged.
-            WalBusy: another process has it open.
-            WalError, OSError: the directory cannot be written.
+            WalCorrupt: synced data is missing or damaged.
+            WalBusy: another process has the log open.
         """
         statistics = DiskStatistics()
         files = MeasuredFiles(files or OsFiles(), statistics)
         files.make_directory(directory)
         hard_state_file = HardStateFile(files, directory)
         if hard_state_file.read() is None:
-            # It is there before the log is: a vote that got lost must not pass for one never given.
+            # The file is created before the log, so that a lost vote cannot pass for a vote never cast.
             if files.list(directory / WAL_NAME):
                 raise WalCorrupt(hard_state_file.path, 0, "the file is missing, although there is a log")
             hard_state_file.write(HardState())
@@ -111,7 +113,7 @@ class RaftStorage:
             hard_state = hard_state_file.read()
             if hard_state is None:
                 raise WalCorrupt(hard_state_file.path, 0, "the file has vanished")
-            # A process may have died between the file's rename and the sync of that.
+            # A process may have died between renaming the file and syncing the directory.
             files.sync_directory(directory)
             return cls(
                 wal=wal,
@@ -127,44 +129,45 @@ class RaftStorage:
             raise
 
     def close(self) -> None:
-        """Close the files; what was persisted is durable already."""
+        """Close the storage's files; all persisted entries are already durable."""
         self._wal.close()
 
     @property
     def hard_state(self) -> HardState:
-        """The durable term and vote."""
+        """Return the durable term and vote."""
         return self._hard_state
 
     @property
     def base(self) -> LogBase:
-        """What stands before the first entry."""
+        """Return the log's base, which precedes the first entry."""
         return self._base
 
     @property
     def first_stored(self) -> Index:
-        """The first entry on the disk: one up to the base while `truncate_prefix` has not succeeded."""
+        """Return the first index on disk, which is at or below the base until `truncate_prefix` succeeds."""
         return Index(self._wal.base_index + 1)
 
     @property
     def first_index(self) -> Index:
-        """The index that the first entry has, or would have."""
+        """Return the index of the first entry, or of the next entry if the log is empty."""
         return Index(self._base.index + 1)
 
     @property
     def last_index(self) -> Index:
-        """The last entry's index, durable or not; or the base's."""
+        """Return the index of the last entry, durable or not, or of the base if the log is empty."""
         return Index(self._last_index)
 
     @property
     def durable_index(self) -> Index:
-        """Up to here the log as it is read is durable.
+        """Return the index up to which the readable log is durable.
 
-        Falls when entries that were durable are overwritten, and rises again with their successors.
+        The index falls when durable entries are overwritten, and rises again as their replacements are
+        persisted.
         """
         return Index(self._durable_index)
 
     def term(self, index: Index) -> Term:
-        """The term of an entry, from the base to the last.
+        """Return the term at `index`, which must lie between the base and the last entry.
 
         Raises:
             LogCompacted: the entry is below the base.
@@ -183,17 +186,17 @@ class RaftStorage:
             raise LogCompacted(index, self._base.index) from error
 
     def entries(self, first: Index, last: Index, max_bytes: int) -> Sequence[Entry]:
-        """The entries from `first` to `last`, inclusive, as many as fit.
+        """Return the entries from `first` to `last`, inclusive, that fit in `max_bytes`.
 
         Args:
-            first: the first one's index.
-            last: the last one's index at most.
-            max_bytes: the sum of their data; the first entry is given however large.
+            first: the index of the first entry.
+            last: the highest index to return.
+            max_bytes: the limit on the entries' total data; the first entry is returned whatever its size.
 
         Raises:
-            LogCompacted: the first is at the base or below.
-            InvariantError: the last is above the log's.
-            WalCorrupt: one of them is damaged on the disk.
+            LogCompacted: `first` is at or below the base.
+            InvariantError: `last` is beyond the end of the log.
+            WalCorrupt: an entry in the range is damaged on disk.
         """
         if first > last:
             return []
@@ -213,7 +216,7 @@ class RaftStorage:
         if following < recent_first or following > last or left <= 0:
             return result
         with self._lock:
-            # The worker may have let go of entries meanwhile; then the caller asks for the rest.
+            # The worker may have evicted entries meanwhile; the caller then asks again for the rest.
             if following >= self._recent.first:
                 more = self._recent.take(following, last, left)
                 if len(more[0].data) <= left:
@@ -227,17 +230,17 @@ class RaftStorage:
             raise InvariantError(f"entry {index} was asked for, the last is {self._last_index}")
 
     def find_key(self, key: int) -> Index | None:
-        """The index of the entry with that key, durable or not."""
+        """Return the index of the entry with exactly this key, durable or not, or None."""
         index, found = self._floor(key)
         return Index(index) if index and found == key else None
 
     def floor_key(self, key: int) -> Index | None:
-        """The index of the entry with the greatest key that is at most `key`; None when the log has none."""
+        """Return the index of the entry with the greatest key that is at most `key`, or None."""
         index, _ = self._floor(key)
         return Index(index) if index else None
 
     def recent_key(self, index: int) -> int:
-        """The greatest key of the entries up to an index; 0 where memory does not tell."""
+        """Return the greatest key of the entries up to `index`, or 0 if the cache does not have it."""
         with self._lock:
             return self._recent.greatest_key(index)
 
@@ -255,7 +258,7 @@ class RaftStorage:
         return older, self._wal.newest_key(older)
 
     def memberships(self) -> list[tuple[Index, Membership]]:
-        """The `MEMBERSHIP` entries of the log, oldest first; cheap however long the log is."""
+        """Return the log's `MEMBERSHIP` entries, oldest first; this is cheap even for a long log."""
         with self._lock:
             recent_first, base_index = self._recent.first, self._base.index
             recent = [entry for entry in self._recent.entries if entry.kind is EntryKind.MEMBERSHIP]
@@ -267,15 +270,15 @@ class RaftStorage:
         return older + [(entry.index, decode_membership(entry.data)) for entry in recent]
 
     def segments(self) -> list[SegmentInfo]:
-        """The log's segments, oldest first, for deciding what may go."""
+        """Return the log's segments, oldest first, so that the caller can decide which to purge."""
         return self._wal.segments()
 
     def handed_out(self, entries: Sequence[Entry], base: LogBase | None = None) -> None:
-        """Make a Ready's base and entries readable; to be called once for each, in order, before `persist`.
+        """Make a Ready's base and entries readable; call this once per Ready, in order, before `persist`.
 
         Args:
-            entries: consecutive; the first one's index may lie within the log, which then ends before it.
-            base: where the log begins again, empty, before the entries.
+            entries: consecutive entries, which replace any existing entries from their first index on.
+            base: if given, the log is emptied and restarts after this base before the entries are added.
 
         Raises:
             InvariantError: the entries do not follow the log or each other.
@@ -314,16 +317,16 @@ class RaftStorage:
             self._durable_index = min(self._durable_index, durable_limit)
 
     def persist(self, batches: Sequence[Persistable]) -> None:
-        """Make Readys durable that were handed out, in that order; several cost no more than one.
+        """Make handed-out Readys durable, in order; several Readys cost no more than one.
 
-        First the term and vote, when they changed, then the base, then the entries by one sync: after a crash
-        in between, the term is at least the entries'. When it raises, the same Readys may be given again with
-        others behind them, unless it was `WalSyncFailed`.
+        The term and vote are written first if they changed, then the base, then the entries with one sync.
+        After a crash in between, the stored term is therefore at least the entries' term. After any error but
+        `WalSyncFailed`, the caller may pass the same Readys again, followed by newer ones.
 
         Raises:
-            WalFull, WalWriteFailed: something is not durable; the call may be repeated.
-            WalSyncFailed: it is unknown what is durable; nothing more is written.
-            InvariantError: these are not the Readys that were handed out next.
+            WalFull, WalWriteFailed: the Readys are not fully durable; the call may be retried.
+            WalSyncFailed: a sync failed, so the state on disk is unknown; all further writes are refused.
+            InvariantError: the Readys are not the next ones that were handed out.
         """
         if self._failed is not None:
             raise self._failed
@@ -348,10 +351,10 @@ class RaftStorage:
             self._recent.evict(self._durable_index, self._cache_bytes)
 
     def base_after(self, index: int) -> LogBase:
-        """The base behind the log's oldest segments whose entries are all at `index` or before.
+        """Return the base that results from dropping the oldest segments with no entry after `index`.
 
         Args:
-            index: the last entry that may go; it must be committed.
+            index: the index of the last entry that may be dropped, which must be committed.
         """
         end = self._wal.prefix_end(min(index, self._durable_index))
         membership = decode_membership(self._wal.base_data) if self._wal.base_data else Membership()
@@ -361,9 +364,10 @@ class RaftStorage:
         return LogBase(index=Index(end), term=Term(self._wal.term_at(end)), membership=membership)
 
     def move_base(self, base: LogBase) -> None:
-        """Show no entry up to a base of `base_after` any more.
+        """Advance the log's base to a result of `base_after`, hiding all entries up to that base.
 
-        Between two steps of the core, and before the files go: it reads whatever lies above the base.
+        Call this between two steps of the core and before the files are removed, because the core may read
+        any entry above the base.
         """
         with self._lock:
             if base.index > self._base.index:
@@ -371,11 +375,11 @@ class RaftStorage:
                 self._recent.drop_until(base.index)
 
     def truncate_prefix(self, base: LogBase) -> None:
-        """Drop the segments up to a base that `move_base` has been given.
+        """Drop the segments up to a base that was already passed to `move_base`.
 
         Raises:
             WalFull, WalWriteFailed: nothing was changed.
-            WalSyncFailed: it is unknown whether something was; nothing more is written.
+            WalSyncFailed: a sync failed, so the state on disk is unknown; all further writes are refused.
         """
         if self._failed is not None:
             raise self._failed

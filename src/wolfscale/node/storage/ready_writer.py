@@ -1,6 +1,6 @@
-"""Readys on their way to the disk, in their order: what gathers during one write is the next.
+"""Readys are written to disk in order, and all Readys that arrive during one write form the next write.
 
-One fsync serves whatever has arrived meanwhile. A disk that is full is tried again.
+One fsync covers the whole group. A write to a full disk is retried.
 """
 
 from collections.abc import Callable, Sequence
@@ -20,26 +20,26 @@ from wolfscale.wal.errors import WalFull, WalWriteFailed
 log = logs.logger("wolfscale.node.driver")
 
 FULL_DISK_RETRY = 1.0
-"""Seconds between attempts to write when the disk is full."""
+"""A write to a full disk is retried after this many seconds."""
 
 
 class ReadyWriter:
-    """Has a node's Readys made durable; belongs to the loop's thread.
+    """The writer makes a node's Readys durable; only the event loop's thread may use it.
 
     Args:
-        storage: where they go.
-        disk: does the writes.
-        patience_ticks: a write that lasts for longer counts as one that hangs.
-        on_written: called with Readys that are durable now.
-        on_full: called when they cannot be written for the moment, again and again while a write hangs.
-        on_failure: called with an error that nothing can be done about.
+        storage: the storage that the Readys are written to.
+        disk: the thread that executes the writes.
+        patience_ticks: the timeout in ticks after which a write counts as hung.
+        on_written: a callback for Readys that have become durable.
+        on_full: a callback for when Readys cannot be written now; it repeats while a write hangs.
+        on_failure: a callback for an unrecoverable error.
 
     Attributes:
-        problem: why nothing can be written at the moment, which may pass.
-        persists: writes so far; with `persisted_readys` it tells how well they are batched.
-        queued_bytes: data of the entries that are waiting.
-        ticks: for so many the write that is under way has lasted; those that a stall of the process
-            swallowed say nothing about the disk.
+        problem: the possibly temporary reason why nothing can be written, or None.
+        persists: the number of writes so far; with `persisted_readys` it shows how well they are batched.
+        queued_bytes: the total data size of the waiting entries.
+        ticks: the duration of the current write in ticks. Ticks dropped in a stall of the process are not
+            counted, since they say nothing about the disk.
     """
 
     def __init__(
@@ -59,7 +59,7 @@ class ReadyWriter:
         self.ticks = 0
         self._storage = storage
         self._disk = disk
-        self._patience_ticks = patience_ticks
+        self._timeout_ticks = patience_ticks
         self._on_written = on_written
         self._on_full = on_full
         self._on_failure = on_failure
@@ -71,26 +71,26 @@ class ReadyWriter:
 
     @property
     def busy(self) -> bool:
-        """Whether Readys are waiting, which the next one must not overtake."""
+        """Return whether Readys are queued or being written, so that a new Ready must queue too."""
         return bool(self._queue or self._writing)
 
     @property
     def behind(self) -> bool:
-        """Whether the next write has to begin as soon as the present one has ended."""
+        """Return whether Readys are queued for the write after the current one."""
         return bool(self._queue)
 
     @property
     def writing_for(self) -> float:
-        """Seconds for which the write that is under way has lasted; 0 when there is none."""
+        """Return the seconds for which the current write has been running, or 0 if there is none."""
         return 0.0 if self._writing_since is None else monotonic() - self._writing_since
 
     def put(self, ready: Ready) -> None:
-        """Queue a Ready behind those that are waiting."""
+        """Queue a Ready for the next write."""
         self._queue.append(ready)
         self.queued_bytes += data_bytes(ready.entries)
 
     def write(self) -> bool:
-        """Begin to write what has gathered; true when the disk was not needed for it."""
+        """Start writing the queued Readys; return True if they completed without needing the disk."""
         if self._writing or not self._queue:
             return False
         self._writing, self._queue = self._queue, []
@@ -104,10 +104,10 @@ class ReadyWriter:
         return True
 
     def tick(self, due: int) -> None:
-        """Let ticks of time pass; what a full disk did not take is written again when it is time."""
+        """Advance by `due` ticks, detect a hung write, and retry a failed write when its delay is over."""
         if self._writing_since is not None:
             self.ticks += due
-            if self.ticks > self._patience_ticks:
+            if self.ticks > self._timeout_ticks:
                 self._cannot_write(self.problem or "the disk hangs: a write does not end")
         if trio.current_time() >= self._write_again_at:
             self._persist()
@@ -118,7 +118,7 @@ class ReadyWriter:
 
     def _on_persisted(self, _result: None, error: Exception | None) -> None:
         if isinstance(error, WalFull | WalWriteFailed):
-            # Nothing was written and nothing promised: there may be room again soon.
+            # Nothing was written or acknowledged, and the disk may have space again soon.
             self._write_again_at = trio.current_time() + FULL_DISK_RETRY
             self._cannot_write(str(error))
             return

@@ -1,4 +1,4 @@
-"""The last entries of a member's log, in memory, with their keys."""
+"""A member caches the last entries of its log in memory, together with their keys."""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
@@ -6,24 +6,24 @@ from collections.abc import Sequence
 from wolfscale.raft.types import Entry, data_bytes
 
 _ENTRY_OVERHEAD_BYTES = 256
-"""What the objects of an entry take beside its data, about."""
+"""The Python objects of an entry take about this many bytes in addition to its data."""
 
 
 class RecentEntries:
-    """The log's last entries, consecutive, with the keys for finding them."""
+    """The cache holds the log's last consecutive entries, and finds them by index or by key."""
 
     __slots__ = ("_bytes", "_dropped_key", "_keys", "entries", "first")
 
     def __init__(self, *, first: int) -> None:
         self.first = first
         self.entries: list[Entry] = []
-        # The greatest key among the entries up to each one, so that it can be bisected.
+        # Each item is the greatest key up to the corresponding entry, so the list can be bisected.
         self._keys: list[int] = []
         self._dropped_key = 0
         self._bytes = 0
 
     def clear(self, first: int) -> None:
-        """Forget everything; the next entry has that index."""
+        """Empty the cache; the next entry will have the index `first`."""
         self.first = first
         self.entries.clear()
         self._keys.clear()
@@ -31,19 +31,19 @@ class RecentEntries:
         self._bytes = 0
 
     def get(self, index: int) -> Entry | None:
-        """The entry of that index, if it is among them."""
-        place = index - self.first
-        return self.entries[place] if 0 <= place < len(self.entries) else None
+        """Return the entry at `index`, or None if it is not cached."""
+        position = index - self.first
+        return self.entries[position] if 0 <= position < len(self.entries) else None
 
     def put(self, entries: Sequence[Entry], keys: Sequence[int]) -> None:
-        """Put entries at the end, or over the end, or in the place of everything."""
-        place = entries[0].index - self.first
-        if place < 0 or place > len(self.entries):
+        """Add entries, replacing any cached entries from their first index on, or all after a gap."""
+        position = entries[0].index - self.first
+        if position < 0 or position > len(self.entries):
             self.clear(entries[0].index)
-        elif place < len(self.entries):
-            self._bytes -= _cost(self.entries[place:])
-            del self.entries[place:]
-            del self._keys[place:]
+        elif position < len(self.entries):
+            self._bytes -= _cost(self.entries[position:])
+            del self.entries[position:]
+            del self._keys[position:]
         greatest = self._keys[-1] if self._keys else self._dropped_key
         for key in keys:
             if key > greatest:
@@ -53,7 +53,7 @@ class RecentEntries:
         self._bytes += _cost(entries)
 
     def take(self, first: int, last: int, max_bytes: int) -> list[Entry]:
-        """The entries from `first` to `last`, as many as fit but one at least; `first` is among them."""
+        """Return entries from the cached `first` to `last` that fit in `max_bytes`, but at least one."""
         start = end = first - self.first
         stop = min(last - self.first + 1, len(self.entries))
         while end < stop:
@@ -64,22 +64,23 @@ class RecentEntries:
         return self.entries[start:end]
 
     def greatest_key(self, index: int) -> int:
-        """The greatest key of the entries up to one that is among them, as far as seen; else 0."""
-        place = index - self.first
-        return self._keys[place] if 0 <= place < len(self._keys) else 0
+        """Return the greatest key that the cache has seen up to `index`, or 0 if `index` is not cached."""
+        position = index - self.first
+        return self._keys[position] if 0 <= position < len(self._keys) else 0
 
     def floor_key(self, key: int) -> tuple[int, int]:
-        """The index and key of the entry with the greatest key at most `key`; zeros when there is none."""
-        place = bisect_right(self._keys, key) - 1
-        if place < 0 or self._keys[place] <= self._dropped_key:
-            return 0, 0  # it belongs to an entry that is not held any more, or to none
-        found = self._keys[place]
+        """Return the index and key of the entry with the greatest key up to `key`, or zeros if none."""
+        position = bisect_right(self._keys, key) - 1
+        if position < 0 or self._keys[position] <= self._dropped_key:
+            return 0, 0  # the key belongs to an evicted entry, or to no entry
+        found = self._keys[position]
         return self.first + bisect_left(self._keys, found), found
 
     def evict(self, durable_index: int, max_bytes: int) -> None:
-        """Let go of the oldest durable entries beyond that size.
+        """Evict the oldest durable entries if the cache exceeds `max_bytes`.
 
-        Of an eighth more: letting go moves all the others in memory, which is too much for each commit.
+        The cache shrinks to an eighth below the limit, because an eviction moves all remaining entries in
+        memory, which is too costly for each commit.
         """
         size = self._bytes
         if size <= max_bytes:
@@ -94,7 +95,7 @@ class RecentEntries:
         self._drop(dropped)
 
     def drop_until(self, index: int) -> None:
-        """Let go of the entries up to that one."""
+        """Drop the cached entries up to and including `index`."""
         self._drop(min(max(0, index + 1 - self.first), len(self.entries)))
 
     def _drop(self, count: int) -> None:
