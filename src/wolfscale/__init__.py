@@ -1,3 +1,3 @@
-"""WolfScale: MariaDB on several machines, kept identical through a Raft-replicated binary log."""
+"""WolfScale keeps MariaDB servers on several machines identical through a Raft-replicated binary log."""
 
 __version__ = "0.2.0"

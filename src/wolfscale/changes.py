@@ -1,4 +1,4 @@
-"""A broadcast for "something changed": the one way in which tasks here wait for state."""
+"""Tasks wait for a change of state through the broadcast notification in this module."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -7,20 +7,20 @@ import trio
 
 
 class Changes:
-    """Wakes every waiting task at once; carries no value, so that nothing can be missed or queued.
+    """A change notifier wakes all waiting tasks at once; it carries no value that could be missed or queued.
 
-    The usual loop is `await changes.wait_until(lambda: ready)`: the predicate is read before the first
-    wait and after each notice, so a change between the two is never lost.
+    The usual pattern is `await changes.wait_until(lambda: ready)`. The predicate is checked before the first
+    wait and after each notification, so no change is lost.
     """
 
     __slots__ = ("_event", "_listeners")
 
     def __init__(self) -> None:
-        self._event: trio.Event | None = None  # made by whoever waits
+        self._event: trio.Event | None = None  # created by the first waiter
         self._listeners: dict[object, Callable[[], None]] = {}
 
     def notify(self) -> None:
-        """Call the listeners and wake all tasks that wait now."""
+        """Call the listeners and wake all tasks that are waiting."""
         if self._listeners:
             for listener in tuple(self._listeners.values()):
                 listener()
@@ -30,9 +30,9 @@ class Changes:
 
     @contextmanager
     def calling(self, listener: Callable[[], None]) -> Iterator[None]:
-        """Have a function called within each `notify`: for what cannot wait for a task's turn.
+        """Call `listener` within each `notify`, for work that cannot wait until a task is scheduled.
 
-        It must neither block nor raise.
+        The listener must neither block nor raise.
         """
         key = object()
         self._listeners[key] = listener
@@ -45,22 +45,22 @@ class Changes:
     def move_on_when(self, predicate: Callable[[], bool]) -> Iterator[trio.CancelScope]:
         """Cancel the block as soon as the predicate holds, as `trio.move_on_after` does after a time."""
 
-        def look() -> None:
+        def check() -> None:
             if predicate():
                 scope.cancel()
 
-        with trio.CancelScope() as scope, self.calling(look):
-            look()
+        with trio.CancelScope() as scope, self.calling(check):
+            check()
             yield scope
 
     async def wait(self) -> None:
-        """Return after the next notice. A checkpoint; cancelling it leaves nothing behind."""
+        """Wait for the next notification; this is a trio checkpoint and is safe to cancel."""
         if self._event is None:
             self._event = trio.Event()
         await self._event.wait()
 
     async def wait_until(self, predicate: Callable[[], bool]) -> None:
-        """Return as soon as the predicate holds; always a checkpoint."""
+        """Wait until the predicate holds; this is always a trio checkpoint."""
         await trio.lowlevel.checkpoint()
         while not predicate():
             await self.wait()

@@ -1,4 +1,4 @@
-"""The root of every error that WolfScale raises on purpose.
+"""This module defines the base class of every error that WolfScale raises deliberately.
 
 Each package adds its own errors under `WolfScaleError` in its `errors` module. A message says what
 happened, to what, and what to do next.
@@ -6,8 +6,8 @@ happened, to what, and what to do next.
 
 
 class WolfScaleError(Exception):
-    """The root of every error of ours; never raised itself."""
+    """All WolfScale errors derive from this class, which is never raised itself."""
 
 
 class InvariantError(WolfScaleError):
-    """A rule that must hold did not: a bug of ours. The node stops rather than go on."""
+    """An invariant was violated, which indicates a bug in WolfScale; the node stops rather than continue."""

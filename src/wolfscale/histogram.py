@@ -1,4 +1,7 @@
-"""A histogram with fixed bounds, cheap enough for every commit: one bisection and two additions a value."""
+"""A histogram with fixed buckets is cheap enough to record every commit.
+
+Each value costs one bisection and two additions.
+"""
 
 from bisect import bisect_left
 from collections.abc import Sequence
@@ -7,15 +10,15 @@ LATENCY_BOUNDS_SECONDS = (
     *(round(step * 10.0**decade, 6) for decade in range(-4, 1) for step in (1, 1.5, 2, 3, 5, 7)),
     10.0,
 )
-"""0.1 ms to 10 s, so close that a quantile between two bounds is right to a fifth or so."""
+"""The latency buckets span 0.1 ms to 10 s, and give quantiles that are accurate to about 20%."""
 
 
 class Histogram:
-    """Counts values by the bound that they do not exceed. One thread writes, any may read.
+    """A histogram counts values in buckets with inclusive upper bounds; one thread writes, any may read.
 
     Attributes:
-        bounds: ascending; a last bucket takes what exceeds them all.
-        counts: how many values fell into each bucket, one more than there are bounds.
+        bounds: the buckets' upper bounds in ascending order; an extra last bucket takes all larger values.
+        counts: the number of values in each bucket; the list is one longer than `bounds`.
         total: the sum of all values.
     """
 
@@ -27,23 +30,23 @@ class Histogram:
         self.total = 0.0
 
     def observe(self, value: float, times: int = 1) -> None:
-        """Count a value, as often as it was seen."""
+        """Record that `value` was observed `times` times."""
         self.counts[bisect_left(self.bounds, value)] += times
         self.total += value * times
 
     @property
     def count(self) -> int:
-        """How many values were counted."""
+        """Return the number of values observed."""
         return sum(self.counts)
 
 
 def counts_between(earlier: Sequence[int], later: Sequence[int]) -> list[int]:
-    """What was counted between two moments of one histogram."""
+    """Return the increase of each bucket between two snapshots of a histogram."""
     return [after - before for before, after in zip(earlier, later, strict=True)]
 
 
 def quantile(bounds: Sequence[float], counts: Sequence[int], share: float) -> float | None:
-    """What `share` of the values stay below, interpolated within its bucket; None when there are none.
+    """Return the `share` quantile, interpolated within its bucket, or None for an empty histogram.
 
     Values beyond the last bound count as the last bound.
     """

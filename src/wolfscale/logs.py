@@ -1,11 +1,11 @@
-"""One line an event, for a terminal or as JSON, and never a secret in it.
+"""WolfScale logs one line per event, as text or JSON, and removes secrets from every line.
 
-A part of the system logs what happened as a fixed event text and named fields:
+Code logs an event as a fixed message with named fields:
 
     log = logs.logger(__name__)
     log.info("leader elected", term=7, leader="node-2")
 
-Records of other libraries (plain `logging`) come out in the same two forms.
+Records that other libraries write through the standard `logging` module get the same two formats.
 """
 
 import datetime
@@ -28,12 +28,12 @@ _SECRET_FIELD = re.compile(
 _PLAIN_VALUE = re.compile(r"[^\s\"'=\\]+")
 _FIELDS = "wolfscale_fields"
 _TIMES = "times"
-# Replacing shorter texts would hide half of the language and give the secret away by what is missing.
-_SHORTEST_HIDDEN = 4
+# Hiding shorter strings would mangle ordinary words, and the gaps would reveal the secret.
+_MIN_HIDDEN_LENGTH = 4
 
 
 class LogFormat(StrEnum):
-    """What a line looks like."""
+    """A log line is formatted either as text or as JSON."""
 
     TEXT = "text"
     JSON = "json"
@@ -41,15 +41,15 @@ class LogFormat(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LoggedEvent:
-    """An event as a line shows it, without secrets.
+    """A logged event holds the content of one log line, with secrets removed.
 
     Attributes:
-        time: in seconds since 1970.
-        level: as in `logging`.
-        logger: name of the module's logger.
-        template: the event's text before any argument was put in; the same for each event of its kind.
-        text: the event's text.
-        fields: the event's fields as text.
+        time: the event's time in seconds since 1970.
+        level: the event's level, as in `logging`.
+        logger: the name of the module's logger.
+        template: the message before its arguments were inserted, which is equal for all events of a kind.
+        text: the complete message.
+        fields: the event's fields as strings.
     """
 
     time: float
@@ -61,7 +61,7 @@ class LoggedEvent:
 
 
 class EventLogger:
-    """Logs events with fields under one name; cheap to make, safe from any thread."""
+    """An event logger logs events with fields under one name; it is cheap to create and thread-safe."""
 
     __slots__ = ("_bound", "_logger")
 
@@ -70,23 +70,23 @@ class EventLogger:
         self._bound = dict(bound or {})
 
     def bind(self, **fields: object) -> "EventLogger":
-        """A logger that adds these fields to each of its events."""
+        """Return a logger that adds the given fields to each of its events."""
         return EventLogger(self._logger, {**self._bound, **fields})
 
     def debug(self, event: str, /, **fields: object) -> None:
-        """Something for whoever looks into the system's workings; not shown by default."""
+        """Log a detail for debugging, which is not shown by default."""
         self._log(logging.DEBUG, event, fields)
 
     def info(self, event: str, /, **fields: object) -> None:
-        """Something an operator wants to find in the log afterwards."""
+        """Log an event that an operator may want to find later."""
         self._log(logging.INFO, event, fields)
 
     def warning(self, event: str, /, **fields: object) -> None:
-        """Something that an operator should look at, though the node goes on by itself."""
+        """Log a problem that an operator should check, although the node continues by itself."""
         self._log(logging.WARNING, event, fields)
 
     def error(self, event: str, /, *, error: BaseException | None = None, **fields: object) -> None:
-        """Something that failed; the error's type, text and place are added when given."""
+        """Log a failure, with the type, message and traceback of `error` if it is given."""
         self._log(logging.ERROR, event, fields, error)
 
     def _log(
@@ -97,14 +97,14 @@ class EventLogger:
 
 
 class Repetition:
-    """Thins out an event that comes again and again: its first line, then one a minute that tells how often.
+    """This rate limiter logs a repeated event's first occurrence, and then one line a minute with a count.
 
-    What is tried every second until it works would otherwise fill the log, and hide everything else in it. A
-    line's field `times` has the number; lines leave it out where it is 1.
+    An operation that is retried every second would otherwise flood the log. The count appears in a line's
+    `times` field, which is omitted when it is 1.
 
     Args:
-        quiet_seconds: between two lines that say the same.
-        clock: seconds that only grow.
+        quiet_seconds: the minimum interval between two lines for the same event.
+        clock: a monotonic clock in seconds.
     """
 
     def __init__(self, quiet_seconds: float = 60.0, clock: Callable[[], float] = time.monotonic) -> None:
@@ -115,9 +115,9 @@ class Repetition:
         self._times = 0
 
     def times(self, event: object) -> int:
-        """How often this event has come since its last line, this time included; 0: no line is due now.
+        """Count an occurrence; return the event's count since its last line, or 0 if no line is due.
 
-        An event that differs from the last one always gets its line.
+        An event that differs from the previous event is always logged.
         """
         now = self._clock()
         if event != self._last:
@@ -130,7 +130,7 @@ class Repetition:
 
 
 class _RefusedByTheSystem(logging.Filter):
-    """Thins out what trio logs ten times a second while the system lets no connection be accepted."""
+    """This filter throttles the error that trio logs ten times a second while `accept` lacks resources."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -154,7 +154,7 @@ _refused_by_the_system = _RefusedByTheSystem()
 
 
 def logger(name: str) -> EventLogger:
-    """The logger of one module; pass `__name__`."""
+    """Return the event logger for a module; pass `__name__`."""
     return EventLogger(logging.getLogger(name))
 
 
@@ -165,13 +165,13 @@ def configure(
     stream: TextIO | None = None,
     secrets: Iterable[str] = (),
 ) -> None:
-    """Send every event of the process to one stream; replaces an earlier configuration.
+    """Send all log events of the process to one stream, replacing any earlier configuration.
 
     Args:
         format: text for people, JSON for machines.
-        level: events below it are dropped.
-        stream: standard error unless given.
-        secrets: texts that must not appear in any line, whatever message or error they are part of.
+        level: the lowest level that is logged.
+        stream: the output stream, standard error by default.
+        secrets: strings that must not appear in any line, not even within a message or an error.
     """
     handler = logging.StreamHandler(stream or sys.stderr)
     handler.setFormatter(_EventFormatter(format, secrets))
@@ -186,7 +186,7 @@ def configure(
 
 
 def current_format() -> LogFormat:
-    """The format that `configure` was told; text before it was called."""
+    """Return the log format that was passed to `configure`, or text if it has not been called."""
     for handler in logging.getLogger().handlers:
         if isinstance(handler.formatter, _EventFormatter):
             return handler.formatter.line_format
@@ -194,12 +194,12 @@ def current_format() -> LogFormat:
 
 
 def current_level() -> int:
-    """The level that `configure` was told."""
+    """Return the log level that was passed to `configure`."""
     return logging.getLogger().level
 
 
 def hide(*secrets: str) -> None:
-    """Keep further texts out of every line: secrets that are read or derived after `configure`."""
+    """Hide more secrets from every log line, such as those read or derived after `configure`."""
     for handler in logging.getLogger().handlers:
         if isinstance(handler.formatter, _EventFormatter):
             handler.formatter.hide(secrets)
@@ -209,12 +209,12 @@ def hide(*secrets: str) -> None:
 def subscription(
     receive: Callable[[LoggedEvent], None], *, under: str = "wolfscale", level: int = logging.INFO
 ) -> Iterator[None]:
-    """Give a function every event while the context lasts; secrets hidden from lines are hidden from it too.
+    """Pass every log event to `receive` while the context lasts, with secrets hidden as in log lines.
 
     Args:
-        receive: called in the thread that logs; must be quick and must not log.
-        under: name of the logger, with all below it.
-        level: events below it are not given.
+        receive: the callback, which runs in the logging thread; it must be quick and must not log.
+        under: the name of the logger whose events, including its descendants' events, are passed.
+        level: the lowest level that is passed.
     """
     formatter = _EventFormatter(LogFormat.TEXT, ())
     for handler in logging.getLogger().handlers:
@@ -224,7 +224,7 @@ def subscription(
     handler.setFormatter(formatter)
     root, source = logging.getLogger(), logging.getLogger(under)
     level_before = source.level
-    # The lines' own level stays with their handler: it may be higher than what is subscribed to.
+    # The output handler keeps its own level, which may be higher than the subscription's.
     source.setLevel(min(level, source.getEffectiveLevel()))
     root.addHandler(handler)
     try:
@@ -246,7 +246,7 @@ class _Subscription(logging.Handler):
 
 
 class _EventFormatter(logging.Formatter):
-    """A record as one line, without secrets."""
+    """The formatter renders a log record as one line, without secrets."""
 
     def __init__(self, format: LogFormat, secrets: Iterable[str]) -> None:
         super().__init__()
@@ -257,19 +257,19 @@ class _EventFormatter(logging.Formatter):
 
     @property
     def hidden(self) -> frozenset[str]:
-        """The texts that are replaced."""
+        """Return the secret strings that the formatter hides."""
         return self._texts
 
     def hide(self, secrets: Iterable[str]) -> None:
-        """Replace these texts too wherever they appear; texts of under four characters are left."""
-        self._texts |= {text for text in secrets if len(text) >= _SHORTEST_HIDDEN}
+        """Hide these secrets too, except for strings of fewer than four characters."""
+        self._texts |= {text for text in secrets if len(text) >= _MIN_HIDDEN_LENGTH}
         longest_first = sorted(self._texts, key=len, reverse=True)
         self._secrets = re.compile("|".join(map(re.escape, longest_first))) if longest_first else None
 
     def event(self, record: logging.LogRecord) -> LoggedEvent:
-        """The record as a value."""
+        """Convert a log record to a `LoggedEvent` without secrets."""
         text = record.getMessage()
-        # Our own loggers pass the text as an argument, so that no character in it has a meaning.
+        # `EventLogger` passes the message as an argument, so that a % in it has no special meaning.
         template = text if record.msg == "%s" else str(record.msg)
         fields = {name: self._clean(str(value)) for name, value in _fields_of(record).items()}
         return LoggedEvent(
@@ -317,7 +317,7 @@ class _EventFormatter(logging.Formatter):
 
 
 def _word(value: object) -> str:
-    """A value on a terminal; what JSON has words for is written with the same ones, but for null."""
+    """Format a value for a text line, spelling booleans as JSON does and None as `none`."""
     if value is None:
         return "none"
     return str(value).lower() if isinstance(value, bool) else str(value)

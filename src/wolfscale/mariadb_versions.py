@@ -1,4 +1,7 @@
-"""What MariaDB's versions differ in, as far as the code goes by it; docs/upgrades.md tells users."""
+"""This module lists the differences between MariaDB versions that the code depends on.
+
+docs/upgrades.md describes them for users.
+"""
 
 import functools
 import re
@@ -7,9 +10,12 @@ from dataclasses import dataclass
 Version = tuple[int, ...]
 
 OLDEST: Version = (10, 6)
-"""The first series with atomic DDL (MDEV-17567): before it a crash could leave half a table behind."""
+"""The oldest supported series is the first with atomic DDL (MDEV-17567).
+
+In earlier series, a crash could leave half a table behind.
+"""
 NEWEST_TRIED: Version = (11, 8)
-"""A server of a later series is run all the same, with a warning."""
+"""WolfScale was tested up to this series; it runs a later series too, but with a warning."""
 
 _PARALLEL_SINCE: dict[Version, Version] = {
     since[:2]: since for since in ((10, 6, 24), (10, 11, 15), (11, 4, 9), (11, 8, 4))
@@ -19,47 +25,48 @@ _NUMBERS = re.compile(r"(?:\b5\.5\.5-)?(\d+)\.(\d+)\.(\d+)")
 
 @functools.lru_cache(maxsize=64)
 def parse_version(text: str) -> Version | None:
-    """The version in what a server says of itself, e.g. "5.5.5-10.11.19-MariaDB-log"; None: it names none."""
+    """Parse a server's version string, such as "5.5.5-10.11.19-MariaDB-log"; None if it has no version."""
     found = _NUMBERS.search(text)
     return tuple(int(part) for part in found.groups()) if found is not None else None
 
 
 def shown(version: Version) -> str:
-    """A version as people write it."""
+    """Format a version with dots, as in "10.11.19"."""
     return ".".join(map(str, version))
 
 
 @functools.lru_cache(maxsize=64)
 def series_of(text: str) -> Version | None:
-    """The release series, (10, 11), that a version's text names; None: it names none."""
+    """Return the release series of a version string, such as (10, 11), or None if it has no version."""
     version = parse_version(text)
     return version[:2] if version is not None else None
 
 
 def series_name(text: str) -> str:
-    """The same as people write it; empty where it names none."""
+    """Return the release series of a version string as in "10.11", or "" if it has no version."""
     return shown(series_of(text) or ())
 
 
 def is_newer(text: str, than: str) -> bool:
-    """Whether a version is of a newer series than another; false when one of them is not known.
+    """Return whether version `text` is of a newer series than `than`; False if either is unknown.
 
-    Within a series servers understand each other both ways. Across series a server understands an older one's
-    data and binary log, not a newer one's.
+    Servers of one series are compatible in both directions. Across series, a server can read an older
+    server's data and binary log, but not a newer server's.
     """
     series, other = series_of(text), series_of(than)
     return series is not None and other is not None and series > other
 
 
 def is_untried(text: str) -> bool:
-    """Whether what a server says of itself names a newer series than all that WolfScale was tried with."""
+    """Return whether a version string names a series newer than any that WolfScale was tested with."""
     return (series_of(text) or ()) > NEWEST_TRIED
 
 
 def can_apply_in_parallel(text: str) -> bool:
-    """Whether a version has the fixes that parallel replication needs beside a backup.
+    """Return whether a version has the fixes that parallel replication needs during a backup.
 
-    Earlier ones can skip transactions (MDEV-31509), or crash when a worker thread retries one (MDEV-37453).
+    Earlier versions can skip transactions (MDEV-31509), or crash when a worker thread retries a transaction
+    (MDEV-37453).
     """
     version = parse_version(text) or ()
     return version >= _PARALLEL_SINCE.get(version[:2], (12, 1, 2))
@@ -67,38 +74,39 @@ def can_apply_in_parallel(text: str) -> bool:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Trait:
-    """Something that only some versions have.
+    """A trait is a feature or behaviour that only some MariaDB versions have.
 
     Attributes:
-        since: the first that has it.
-        until: the first that has it no more.
+        since: the first version that has the trait.
+        until: the first version that no longer has the trait.
     """
 
     since: Version = OLDEST
     until: Version | None = None
 
     def is_in(self, version: Version) -> bool:
-        """Whether a version has it."""
+        """Return whether the given version has this trait."""
         return version >= self.since and (self.until is None or version < self.until)
 
 
 STORAGE_ENGINE = Trait(until=(12, 0))
-"""`storage_engine`, the older name of `default_storage_engine`."""
+"""The server accepts `storage_engine`, the older name of `default_storage_engine`."""
 TRANSACTION_VARIABLES = Trait(since=(11, 1))
-"""`transaction_isolation` and `transaction_read_only`; the older names, `tx_...`, cause warnings since."""
+"""The server has `transaction_isolation` and `transaction_read_only`, and warns about the `tx_...` names."""
 REPORTS_EACH_OPTION = Trait(until=(11, 0))
-"""Session tracking tells each variable by its own name.
+"""Session tracking reports each variable under its own name.
 
-Later only one is told of those that share their storage: `autocommit` for `sql_auto_is_null`,
-`skip_replication`, `foreign_key_checks` and fourteen others. So it is in 11.8, and not in 10.11; what is told
-in between was not tried, but to ask for what was told anyway does no harm.
+Later versions report only one of the variables that share their storage: `autocommit` stands for
+`sql_auto_is_null`, `skip_replication`, `foreign_key_checks` and fourteen others. 11.8 behaves this way and
+10.11 does not. The versions in between were not tested, but querying a variable that was already reported
+does no harm.
 """
 SNAPSHOT_ISOLATION = Trait(since=(11, 6))
-"""`innodb_snapshot_isolation` is ON unless somebody chooses."""
+"""`innodb_snapshot_isolation` is ON by default."""
 REVERSED_COMMENTS = 130000
-"""The first version, as comments write it, for which `/*!!140000 ... */` holds what only older ones run."""
+"""From this version (13.0.0, as comments write it), `/*!!140000 ... */` runs only on older servers."""
 BLOCK_ENCRYPTION_MODE = Trait(since=(11, 2))
-"""The variable of this name, by which AES_ENCRYPT() chooses its algorithm."""
+"""The server has `block_encryption_mode`, which selects the algorithm of AES_ENCRYPT()."""
 
 NOT_EVERYWHERE = frozenset(
     {
@@ -108,7 +116,7 @@ NOT_EVERYWHERE = frozenset(
         "wsrep_on",  # in servers built with Galera
     }
 )
-"""Variables among the settings of servers that some supported server lacks."""
+"""Some supported MariaDB versions or builds lack these server settings."""
 
 SAME_VARIABLE: tuple[frozenset[str], ...] = tuple(
     frozenset(names.split())
@@ -125,9 +133,9 @@ SAME_VARIABLE: tuple[frozenset[str], ...] = tuple(
         "tx_read_only transaction_read_only",
     )
 )
-"""Names of one and the same variable. Not every version knows each."""
+"""Each set holds the aliases of one system variable; not every version knows every alias."""
 
 
 def other_names(variable: str) -> frozenset[str]:
-    """The other names of a variable, all in lower case."""
+    """Return the aliases of a system variable; the argument and the results are in lower case."""
     return next((names - {variable} for names in SAME_VARIABLE if variable in names), frozenset())
