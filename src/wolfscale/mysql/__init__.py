@@ -1,9 +1,9 @@
-"""MariaDB's client/server protocol: packets, login, commands, results, and an async client.
+"""This package implements MariaDB's client/server protocol: packets, login, commands, results and a client.
 
-Knows the bytes, from both ends, and nothing about clusters: who asks what of which server is decided
-elsewhere. Only `transport`, `server`, `client` and what builds on it do input and output (trio streams); the
-rest are pure functions and small state machines that are fed bytes. The binary log's events are in
+The package knows the wire format of both ends, and nothing about clusters: other packages decide which server
+gets which statement. Only `transport`, `server`, `client` and the modules that build on them do I/O (on trio
+streams); the rest are pure functions and small state machines that are fed bytes. Binlog events are in
 `wolfscale.mysql.binlog`.
 
-Importing this package imports none of them.
+Importing this package imports none of its modules.
 """

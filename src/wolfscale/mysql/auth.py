@@ -1,8 +1,8 @@
-"""mysql_native_password: the challenge, its answer, and what an answer gives away.
+"""These functions compute and verify the auth responses of mysql_native_password.
 
-With P = SHA1(password) and H = SHA1(P), the server stores H ("the double hash", `*` and 40 hexadecimal
-digits in mysql.global_priv) and checks that SHA1(answer XOR SHA1(salt + H)) = H. So whoever knows H and sees
-an answer knows P, and P opens any later connection as that user.
+With P = SHA1(password) and H = SHA1(P), the server stores H ("the double hash", `*` and 40 hexadecimal digits
+in mysql.global_priv) and checks that SHA1(response XOR SHA1(salt + H)) = H. So anybody who knows H and sees
+an auth response knows P, and P is enough for any later login as that user.
 Source: MariaDB sql/password.c, plugin native_password_authenticate in sql/sql_acl.cc.
 """
 
@@ -14,26 +14,26 @@ from wolfscale.mysql.constants import SALT_BYTES
 from wolfscale.mysql.errors import LocalProtocolError
 
 PROOF_BYTES = 20
-_OF_SALT = bytes(byte % 94 + 33 if byte % 94 + 33 != 0x24 else 0x25 for byte in range(256))
+_SALT_ALPHABET = bytes(byte % 94 + 33 if byte % 94 + 33 != 0x24 else 0x25 for byte in range(256))
 
 
 def new_salt() -> bytes:
-    """Twenty random bytes without NUL and `$`, as MariaDB's create_random_string makes them."""
-    return secrets.token_bytes(SALT_BYTES).translate(_OF_SALT)
+    """Return a salt of 20 random bytes without NUL and `$`, like MariaDB's create_random_string."""
+    return secrets.token_bytes(SALT_BYTES).translate(_SALT_ALPHABET)
 
 
 def sha1_of_password(password: str) -> bytes:
-    """SHA1(password): enough to log in, so as secret as the password itself."""
+    """Return SHA1(password), which is enough to log in and so is as secret as the password itself."""
     return sha1(password.encode()).digest()
 
 
 def double_sha1(sha1_password: bytes) -> bytes:
-    """What the server stores: SHA1 of the SHA1."""
+    """Return SHA1(SHA1(password)), the hash that the server stores."""
     return sha1(sha1_password).digest()
 
 
 def scramble(sha1_password: bytes, salt: bytes) -> bytes:
-    """The answer to a challenge, from SHA1(password) alone.
+    """Compute the auth response to a challenge from SHA1(password) alone.
 
     Raises:
         LocalProtocolError: the hash or the salt is not 20 bytes long.
@@ -44,18 +44,18 @@ def scramble(sha1_password: bytes, salt: bytes) -> bytes:
 
 
 def proof_from_answer(answer: bytes, salt: bytes, double_hash: bytes) -> bytes | None:
-    """SHA1(password) if the answer proves it against the stored double hash, else None.
+    """Return SHA1(password) if an auth response matches the stored double hash, else None.
 
-    An empty answer (no password) proves nothing. Hostile lengths are refused, not raised.
+    An empty auth response (no password) never matches. Wrong lengths give None and raise no exception.
     """
     if len(answer) != PROOF_BYTES or len(double_hash) != PROOF_BYTES or len(salt) != SALT_BYTES:
         return None
-    proof = _xor(answer, sha1(salt + double_hash).digest())
-    return proof if hmac.compare_digest(double_sha1(proof), double_hash) else None
+    sha1_password = _xor(answer, sha1(salt + double_hash).digest())
+    return sha1_password if hmac.compare_digest(double_sha1(sha1_password), double_hash) else None
 
 
 def parse_stored_hash(text: str) -> bytes | None:
-    """The double hash from `*` and 40 hexadecimal digits; None when the text is anything else."""
+    """Parse a stored password hash (`*` and 40 hexadecimal digits); return None for any other string."""
     if len(text) != 2 * PROOF_BYTES + 1 or text[0] != "*":
         return None
     try:
@@ -66,21 +66,22 @@ def parse_stored_hash(text: str) -> bytes | None:
 
 
 def stored_hash(double_hash: bytes) -> str:
-    """The text that MariaDB's PASSWORD() gives for a double hash."""
+    """Format a double hash as MariaDB's PASSWORD() does."""
     return "*" + double_hash.hex().upper()
 
 
 def certificate_proof(password_hash: bytes, challenge: bytes, fingerprint: bytes) -> bytes:
-    """What a server says in the OK packet of a login, so that its client trusts the certificate.
+    """Build the hash that a server sends in a login's OK packet to make the client trust its certificate.
 
-    Clients since 11.4 verify a server's certificate by default. One that no authority of theirs has signed is
-    taken if the server knows the account's password: it proves that with the certificate in the same hash, so
-    that nobody in between can pass the proof on. Source: MariaDB Connector/C, plugins/auth/my_auth.c.
+    Clients since 11.4 verify a server's certificate by default. They accept a certificate that none of their
+    CAs has signed if the server knows the account's password. The server hashes the password together with
+    the certificate, so that a man in the middle cannot forward the hash. Source: MariaDB Connector/C,
+    plugins/auth/my_auth.c.
 
     Args:
-        password_hash: what the account's plugin makes of the password on both sides.
-        challenge: the newest one of mysql_native_password that the client was sent, 20 bytes.
-        fingerprint: SHA-256 of the certificate that the client was shown.
+        password_hash: the hash that the account's plugin computes from the password on both sides.
+        challenge: the latest mysql_native_password challenge that the client was sent, 20 bytes.
+        fingerprint: the SHA-256 of the certificate that the client was shown.
     """
     return b"\1" + sha256(password_hash + challenge + fingerprint).hexdigest().upper().encode()
 

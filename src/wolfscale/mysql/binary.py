@@ -1,8 +1,8 @@
-"""The binary protocol of prepared statements: parameters built, rows read.
+"""This module builds parameters and parses rows in the binary protocol of prepared statements.
 
-Values that have a type of their own in the protocol become Python's (`int`, `float`); everything else stays
-as the server gave it: `bytes` for strings, blobs and decimals, `str` for dates and times, in the text form
-that the server itself would use. Source: MariaDB sql/protocol.cc (Protocol_binary), sql/sql_prepare.cc
+Integers and floating-point values become Python's `int` and `float`. All other values stay as the server sent
+them: `bytes` for strings, blobs and decimals, and `str` for dates and times, formatted as the server itself
+would format them. Source: MariaDB sql/protocol.cc (Protocol_binary), sql/sql_prepare.cc
 (setup_one_conversion_function).
 """
 
@@ -18,13 +18,13 @@ from wolfscale.mysql.errors import LocalProtocolError, RemoteProtocolError
 from wolfscale.mysql.results import Column
 
 Parameter: TypeAlias = int | float | str | bytes | Decimal | None
-"""What may be bound: `bytes` as binary, `str` as utf8mb4, `Decimal` exactly."""
+"""A parameter has one of these types; `bytes` is bound as binary, `str` as utf8mb4 and `Decimal` exactly."""
 
 Value: TypeAlias = int | float | bytes | str | None
-"""What a row holds; see the module."""
+"""A value in a binary row has one of these types; the module's docstring says which column gives which."""
 
 UNSIGNED_FLAG = 0x20
-"""Of a column definition's flags."""
+"""This bit in a column definition's flags marks the column as UNSIGNED."""
 
 _UNSIGNED_TYPE = 0x80
 _MAX_SIGNED = (1 << 63) - 1
@@ -36,7 +36,7 @@ _MAX_FRACTION_DIGITS = 6
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Prepared:
-    """The head of the answer to COM_STMT_PREPARE."""
+    """The first packet of the response to COM_STMT_PREPARE holds these fields."""
 
     statement_id: int
     columns: int
@@ -44,10 +44,10 @@ class Prepared:
 
 
 def parse_prepared(payload: bytes) -> Prepared:
-    """Read it.
+    """Parse the first packet of the response to COM_STMT_PREPARE.
 
     Raises:
-        RemoteProtocolError: it is cut short, or something else.
+        RemoteProtocolError: the packet is truncated or of another kind.
     """
     buffer = PacketBuffer(payload)
     if buffer.uint8() != 0:
@@ -58,10 +58,10 @@ def parse_prepared(payload: bytes) -> Prepared:
 
 
 def build_parameters(values: Sequence[Parameter]) -> bytes:
-    """The part of COM_STMT_EXECUTE behind its head.
+    """Build the parameter block that follows the fixed header of COM_STMT_EXECUTE.
 
     Raises:
-        LocalProtocolError: an integer does not fit into 64 bits, or a text is no Unicode.
+        LocalProtocolError: an integer does not fit into 64 bits, or a string is not valid Unicode.
     """
     if not values:
         return b""
@@ -99,10 +99,10 @@ def _encode(value: int | float | str | bytes | Decimal) -> tuple[int, int, bytes
 
 
 def parse_binary_row(payload: bytes, columns: Sequence[Column]) -> tuple[Value, ...]:
-    """Read a row.
+    """Parse a row of the binary protocol.
 
     Raises:
-        RemoteProtocolError: it is cut short, has trailing bytes, or is no binary row.
+        RemoteProtocolError: the packet is truncated, has trailing bytes, or is not a binary row.
     """
     buffer = PacketBuffer(payload)
     if buffer.uint8() != 0:
@@ -139,7 +139,7 @@ def _decode_null(_buffer: PacketBuffer, _column: Column) -> None:
 
 
 def _decode_float(buffer: PacketBuffer, _column: Column) -> float:
-    """The shortest decimal that means this single-precision number, so that 3.14 stays 3.14."""
+    """Decode a FLOAT as the shortest decimal with the same single-precision value, so 3.14 stays 3.14."""
     packed = buffer.take(4)
     (value,) = struct.unpack("<f", packed)
     for digits in range(6, 10):

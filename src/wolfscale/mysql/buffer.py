@@ -1,4 +1,4 @@
-"""A reader of one packet's payload that never reads past its end."""
+"""This module reads the fields of a packet's payload within its bounds, and builds length-encoded values."""
 
 import struct
 
@@ -9,14 +9,14 @@ _UINT32 = struct.Struct("<I")
 _UINT64 = struct.Struct("<Q")
 _NULL_STRING = 0xFB
 _LENENC_BYTES = {0xFC: 3, 0xFD: 4, 0xFE: 9}
-"""The size of a length-encoded integer by its first byte, if that is not the number itself."""
+"""The first byte of a multi-byte length-encoded integer determines its size in bytes."""
 
 
 class PacketBuffer:
-    """Reads integers and strings off a payload, front to back.
+    """A packet buffer reads integers and strings from a payload, front to back.
 
-    Every method raises `RemoteProtocolError` when the payload is too short for what it promises; none
-    allocates more than the payload holds, whatever length the peer claims.
+    Every method raises `RemoteProtocolError` when the payload is too short for the field. No method allocates
+    more than the payload holds, whatever length the peer claims.
     """
 
     __slots__ = ("_data", "_end", "position")
@@ -28,7 +28,7 @@ class PacketBuffer:
 
     @property
     def remaining(self) -> int:
-        """Bytes not yet read."""
+        """Return the number of unread bytes."""
         return self._end - self.position
 
     def _take(self, count: int, what: str) -> int:
@@ -41,43 +41,43 @@ class PacketBuffer:
         return start
 
     def peek(self) -> int | None:
-        """The next byte, left unread; None at the end."""
+        """Return the next byte without consuming it, or None at the end of the payload."""
         return self._data[self.position] if self.position < self._end else None
 
     def uint8(self) -> int:
-        """One byte."""
+        """Read a one-byte unsigned integer."""
         return self._data[self._take(1, "integer")]
 
     def uint16(self) -> int:
-        """Two bytes, little-endian like all integers here."""
+        """Read a two-byte unsigned integer, which is little-endian like all integers of the protocol."""
         return int(_UINT16.unpack_from(self._data, self._take(2, "integer"))[0])
 
     def uint24(self) -> int:
-        """Three bytes."""
+        """Read a three-byte unsigned integer."""
         start = self._take(3, "integer")
         return int.from_bytes(self._data[start : start + 3], "little")
 
     def uint32(self) -> int:
-        """Four bytes."""
+        """Read a four-byte unsigned integer."""
         return int(_UINT32.unpack_from(self._data, self._take(4, "integer"))[0])
 
     def uint64(self) -> int:
-        """Eight bytes."""
+        """Read an eight-byte unsigned integer."""
         return int(_UINT64.unpack_from(self._data, self._take(8, "integer"))[0])
 
     def take(self, count: int) -> bytes:
-        """Exactly so many bytes."""
+        """Read exactly `count` bytes."""
         start = self._take(count, "string")
         return self._data[start : start + count]
 
     def rest(self) -> bytes:
-        """All bytes that are left."""
+        """Read all remaining bytes of the payload."""
         start = self.position
         self.position = self._end
         return self._data[start:]
 
     def lenenc_int(self) -> int:
-        """A length-encoded integer of one, three, four or nine bytes."""
+        """Read a length-encoded integer of one, three, four or nine bytes."""
         first = self.uint8()
         if first < _NULL_STRING:
             return first
@@ -92,10 +92,10 @@ class PacketBuffer:
         )
 
     def lenenc_bytes(self) -> bytes:
-        """A string preceded by its length."""
+        """Read a length-encoded string."""
         start = self.position + 1
         if start <= self._end and self._data[start - 1] < _NULL_STRING:
-            # Nearly all are short, and their length is one byte.
+            # Nearly all strings are short enough for a one-byte length.
             end = start + self._data[start - 1]
             if end <= self._end:
                 self.position = end
@@ -103,14 +103,14 @@ class PacketBuffer:
         return self.take(self.lenenc_int())
 
     def lenenc_bytes_or_null(self) -> bytes | None:
-        """A text row's value: 0xFB stands for NULL."""
+        """Read a value of a text-protocol row; return None for NULL (0xFB)."""
         if self.peek() == _NULL_STRING:
             self.position += 1
             return None
         return self.lenenc_bytes()
 
     def null_terminated(self) -> bytes:
-        """A string up to a NUL byte, which is read too."""
+        """Read a NUL-terminated string, and consume the NUL byte."""
         end = self._data.find(b"\0", self.position)
         if end < 0:
             raise RemoteProtocolError(
@@ -121,17 +121,17 @@ class PacketBuffer:
         return self._data[start:end]
 
     def null_terminated_or_rest(self) -> bytes:
-        """A string up to a NUL byte or, as some clients send it, to the payload's end."""
+        """Read a string up to a NUL byte or, since some clients omit the NUL, to the end of the payload."""
         if self._data.find(b"\0", self.position) < 0:
             return self.rest()
         return self.null_terminated()
 
 
 def lenenc_at(data: bytes | bytearray, at: int, end: int) -> tuple[int, int]:
-    """A length-encoded integer that begins at an offset, and the offset behind it: for where calls count.
+    """Return the length-encoded integer at an offset and the offset after it; hot paths save calls this way.
 
     Raises:
-        RemoteProtocolError: there is none before `end`.
+        RemoteProtocolError: there is no complete integer before `end`.
     """
     if at < end:
         first = data[at]
@@ -144,7 +144,7 @@ def lenenc_at(data: bytes | bytearray, at: int, end: int) -> tuple[int, int]:
 
 
 def lenenc_int(value: int) -> bytes:
-    """A length-encoded integer."""
+    """Encode a number as a length-encoded integer."""
     if value < _NULL_STRING:
         return bytes((value,))
     if value < 1 << 16:
@@ -155,5 +155,5 @@ def lenenc_int(value: int) -> bytes:
 
 
 def lenenc_bytes(value: bytes) -> bytes:
-    """A string preceded by its length."""
+    """Encode bytes as a length-encoded string."""
     return lenenc_int(len(value)) + value

@@ -1,8 +1,8 @@
-"""Python's codecs for MariaDB's character sets, by a collation's id or by their names."""
+"""This module maps MariaDB's character sets and collation ids to Python's codecs."""
 
 from wolfscale.mysql.constants import UTF8MB3_GENERAL_CI
 
-# MariaDB's latin1 is Windows'. Clients cannot have UCS-2, UTF-16 or UTF-32.
+# MariaDB's latin1 is Windows-1252. Clients cannot use UCS-2, UTF-16 or UTF-32.
 _COLLATIONS = {
     "big5": (1, 84),
     "cp1250": (26, 34, 44, 66, 99),
@@ -67,14 +67,14 @@ _DEFAULT_COLLATIONS = {
 
 
 def default_collation(character_set: str) -> int:
-    """The id of a character set's default collation; that of utf8mb3 for those that Python lacks."""
+    """Return the id of a character set's default collation, or utf8mb3's if Python lacks the set."""
     return _DEFAULT_COLLATIONS.get(character_set, UTF8MB3_GENERAL_CI)
 
 
 def codec_of_collation(collation: int) -> str:
-    """The Python codec for names in a collation's character set.
+    """Return the Python codec that decodes names in a collation's character set.
 
-    UTF-8 for all others: newer collations (uca1400 and the like) are nearly all of Unicode sets, and Python
-    lacks the few that remain (dec8, swe7, armscii8, geostd8, keybcs2).
+    Unlisted collations get UTF-8: the newer ones (uca1400 and the like) nearly all belong to Unicode
+    character sets, and Python lacks the few sets that remain (dec8, swe7, armscii8, geostd8, keybcs2).
     """
     return _CODECS.get(collation, "utf-8")

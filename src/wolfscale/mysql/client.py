@@ -1,4 +1,4 @@
-"""An async client for the node's own work on its MariaDB: text protocol, one statement at a time."""
+"""The node runs its own statements on MariaDB with this async client, one at a time, in the text protocol."""
 
 import contextlib
 import errno as oserrors
@@ -53,16 +53,16 @@ ATTRIBUTES = {b"program_name": b"wolfscale"}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Result:
-    """What one statement gave.
+    """A result holds the rows and the status that one statement returned.
 
     Attributes:
-        columns: names, empty for a statement without rows.
-        rows: values as text, None for NULL. What is not UTF-8 is kept by `surrogateescape`:
-            `value.encode(errors="surrogateescape")` gives the bytes.
-        affected_rows: rows changed (0 for a result set).
-        gtid: the GTID the statement wrote, if the server tracks `last_gtid`.
-        info: the server's remark, e.g. "Records: 3  Duplicates: 0  Warnings: 0".
-        status: server status flags after it.
+        columns: the column names; empty for a statement without a result set.
+        rows: the values as strings, None for NULL. Bytes that are not UTF-8 are kept by `surrogateescape`:
+            `value.encode(errors="surrogateescape")` restores them.
+        affected_rows: the number of rows changed (0 for a result set).
+        gtid: the GTID that the statement wrote, if the server tracks `last_gtid`.
+        info: the server's info string, e.g. "Records: 3  Duplicates: 0  Warnings: 0".
+        status: the server status flags after the statement.
     """
 
     columns: tuple[str, ...] = ()
@@ -76,36 +76,36 @@ class Result:
 
     @property
     def value(self) -> str | None:
-        """The first value of the first row; None when there is none."""
+        """Return the first value of the first row, or None if there are no rows."""
         return self.rows[0][0] if self.rows else None
 
     def mappings(self) -> list[dict[str, str | None]]:
-        """The rows as dictionaries by column name."""
+        """Return the rows as dictionaries keyed by column name."""
         return [dict(zip(self.columns, row, strict=True)) for row in self.rows]
 
 
 @dataclass(slots=True)
 class Exchange:
-    """One command and its answer.
+    """An exchange consists of one command and its response.
 
     Attributes:
-        over: the answer has been read to its end, so that the connection can be used again.
+        over: whether the response has been read to its end, so that the connection can be used again.
     """
 
     over: bool = False
 
 
 class Connection:
-    """A logged-in connection.
+    """A connection is logged in to a MariaDB server and runs statements on it.
 
-    Several tasks may use one connection: statements wait for each other. A statement that is cancelled or
-    breaks in the middle closes the connection, since what it would have answered can no longer be told from
-    the next answer; an error that the server answers (`ServerError`) does not.
+    Several tasks may use one connection: their statements wait for each other. A statement that is cancelled
+    or interrupted halfway closes the connection, since the rest of its response could not be distinguished
+    from the next response. An error that the server returns (`ServerError`) leaves the connection open.
 
     Attributes:
-        packets: raw access, for commands such as COM_BINLOG_DUMP.
-        capabilities: those that hold on this connection.
-        greeting: the server's, with its version, connection id and challenge.
+        packets: the underlying packet stream, for commands such as COM_BINLOG_DUMP.
+        capabilities: the capability flags negotiated for this connection.
+        greeting: the server's greeting, with its version, connection id and challenge.
     """
 
     def __init__(self, packets: PacketStream, greeting: Greeting, capabilities: int) -> None:
@@ -117,17 +117,17 @@ class Connection:
 
     @property
     def connection_id(self) -> int:
-        """The server's id of this connection, as CONNECTION_ID() gives it."""
+        """Return the server's id of this connection, as CONNECTION_ID() does."""
         return self.greeting.connection_id
 
     @property
     def server_version(self) -> str:
-        """The server's version without the "5.5.5-" that MariaDB greets with."""
+        """Return the server's version without the "5.5.5-" prefix of MariaDB's greeting."""
         return self.greeting.server_version.removeprefix("5.5.5-")
 
     @property
     def closed(self) -> bool:
-        """Whether the connection can no longer be used."""
+        """Return whether the connection can no longer be used."""
         return self._closed
 
     @classmethod
@@ -145,29 +145,29 @@ class Connection:
         capabilities: int = int(DEFAULT_CAPABILITIES),
         stream: trio.abc.Stream | None = None,
     ) -> "Connection":
-        """Connect and log in.
+        """Connect to a server and log in.
 
         Args:
-            user: account name.
-            password: its password; None or "" means none.
-            sha1_password: SHA1(password) instead, see `wolfscale.mysql.auth`.
-            socket_path: a unix socket; else `host` and `port`; else `stream`, which is connected already.
-            host: name or address.
-            port: 3306 unless said otherwise.
-            database: default schema.
+            user: the user name.
+            password: the account's password; None or "" means no password.
+            sha1_password: SHA1(password), in place of the password; see `wolfscale.mysql.auth`.
+            socket_path: the server's unix socket; the alternatives are `host` and `port`, or `stream`.
+            host: the server's host name or address.
+            port: the server's port, 3306 by default.
+            database: the default schema.
             proxy_header: a PROXY protocol header to send before anything else.
-            capabilities: what to ask for; what the server lacks is dropped.
-            stream: a connected stream; closed by this connection, also when the login fails.
+            capabilities: the capability flags to request; flags that the server lacks are dropped.
+            stream: a connected stream, which this connection closes, even when the login fails.
 
         Raises:
             ConnectionLost: the server cannot be reached, or went away.
-            ServerError: the server refused.
+            ServerError: the server refused the login.
             LocalProtocolError: the account's plugin is neither mysql_native_password nor unix_socket.
         """
         packets = PacketStream(stream or await _open_stream(socket_path, host, port))
         try:
             if proxy_header:
-                # A server that is full has said so by now, and reads no more.
+                # A server at its connection limit has already sent its error, and reads no more.
                 with contextlib.suppress(ConnectionLost):
                     await packets.send_raw(proxy_header)
             greeting = parse_greeting(await packets.read())
@@ -193,13 +193,13 @@ class Connection:
         return cls(packets, greeting, shared)
 
     async def query(self, sql: str | bytes) -> Result:
-        """Run one statement and read all it answers.
+        """Run one statement and read its whole response.
 
-        Of several results (CALL, or several statements where the capability was asked for) the first with
-        columns is given, else the last; the GTID is the last one told.
+        If there are several results (CALL, or multi-statements where that capability was requested), return
+        the first one with columns, or else the last one. The GTID is the last one that the server reported.
 
         Raises:
-            ServerError: the server's error; the connection stays usable.
+            ServerError: the server returned an error; the connection stays usable.
             ConnectionLost: the outcome is unknown; the connection is closed.
         """
         results = await self.query_all(sql)
@@ -219,10 +219,10 @@ class Connection:
         )
 
     async def query_all(self, sql: str | bytes) -> list[Result]:
-        """Run statements and give every result; see `query`."""
-        text = sql if isinstance(sql, bytes) else sql.encode(errors="surrogateescape")
+        """Run statements and return all their results; see `query`."""
+        statement = sql if isinstance(sql, bytes) else sql.encode(errors="surrogateescape")
         async with self.exchange() as exchange:
-            await self.packets.command(bytes((Command.QUERY,)) + text)
+            await self.packets.command(bytes((Command.QUERY,)) + statement)
             results = []
             while True:
                 outcome = await self.read_result()
@@ -235,14 +235,14 @@ class Connection:
                     return results
 
     async def value(self, sql: str | bytes) -> str | None:
-        """The first value of the first row of a statement; None when it is NULL or there is none."""
+        """Run a statement and return its first value, or None if that is NULL or there are no rows."""
         return (await self.query(sql)).value
 
     async def ping(self) -> None:
-        """Have the server answer.
+        """Send COM_PING and wait for the server's response.
 
         Raises:
-            ConnectionLost: it did not.
+            ConnectionLost: the server did not respond.
         """
         async with self.exchange() as exchange:
             await self.packets.command(bytes((Command.PING,)))
@@ -253,12 +253,12 @@ class Connection:
 
     @asynccontextmanager
     async def exchange(self) -> AsyncIterator["Exchange"]:
-        """Have the connection for one command and its answer, on `packets`; used by further commands.
+        """Reserve the connection for one command and its response, which the caller exchanges on `packets`.
 
-        On the way out the connection is closed unless the answer was declared `over`.
+        On exit the connection is closed, unless the caller has marked the exchange as `over`.
 
         Raises:
-            ConnectionLost: it is closed already.
+            ConnectionLost: the connection is already closed.
         """
         async with self._lock:
             if self._closed:
@@ -271,12 +271,12 @@ class Connection:
                     await self.aclose_forcefully()
 
     async def aclose_forcefully(self) -> None:
-        """Close at once, also while another task waits for an answer: it gets `ConnectionLost`."""
+        """Close the connection at once; a task that is waiting for a response gets `ConnectionLost`."""
         self._closed = True
         await self.packets.aclose_forcefully()
 
     async def aclose(self) -> None:
-        """Say good-bye and close; harmless when closed already. Cancelled, it closes at once."""
+        """Send COM_QUIT and close the connection if it is open. If cancelled, close it at once."""
         if self._closed:
             return
         self._closed = True
@@ -295,7 +295,7 @@ class Connection:
         await self.aclose()
 
     async def read_result(self) -> Result | bytes:
-        """Read one result, or the payload of the error that came instead; within an `exchange`."""
+        """Read one result, or the payload of the ERR packet that came instead, within an `exchange`."""
         first = await read_past_progress(self.packets)
         if not first:
             raise RemoteProtocolError("an empty packet starts no result")
@@ -326,7 +326,7 @@ class Connection:
 
 @functools.lru_cache(maxsize=256)
 def _column_name(payload: bytes, capabilities: int) -> str:
-    """A node asks its server the same every second, and the definitions are most of each answer."""
+    """Parse a column's name, cached: a node repeats its queries each second, and metadata dominates them."""
     return parse_column(payload, capabilities).name.decode(errors="replace")
 
 
@@ -344,7 +344,7 @@ def _result(columns: tuple[str, ...], rows: list[tuple[str | None, ...]], ok: Ok
 
 
 async def read_past_progress(packets: PacketStream) -> bytes:
-    """The next packet that is no report of progress, which counts for nothing; raises as `packets.read`."""
+    """Read the next packet, skipping MariaDB's progress reports; raise the same errors as `packets.read`."""
     while True:
         payload = await packets.read()
         if payload[:3] != b"\xff\xff\xff":

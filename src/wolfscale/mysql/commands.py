@@ -1,6 +1,6 @@
-"""What a client asks: the commands, parsed from hostile bytes and built.
+"""This module parses a client's commands from untrusted bytes, and builds them.
 
-Texts and names stay bytes, in the connection's character set.
+Statements and names stay bytes, in the connection's character set.
 """
 
 import struct
@@ -26,83 +26,83 @@ from wolfscale.mysql.prepared_commands import (
 
 @dataclass(frozen=True, slots=True)
 class Simple:
-    """A command that is a byte alone, such as PING, QUIT, STATISTICS, RESET_CONNECTION."""
+    """A simple command is a command byte alone, like PING, QUIT, STATISTICS or RESET_CONNECTION."""
 
     command: Command
 
     def build(self) -> bytes:
-        """The payload."""
+        """Build the one-byte payload of the command."""
         return bytes((self.command,))
 
 
 @dataclass(frozen=True, slots=True)
 class Query:
-    """COM_QUERY: run a text."""
+    """COM_QUERY runs SQL in the text protocol."""
 
     sql: bytes
     command: ClassVar[Command] = Command.QUERY
 
     def build(self) -> bytes:
-        """The payload."""
+        """Build the COM_QUERY payload."""
         return bytes((self.command,)) + self.sql
 
 
 @dataclass(frozen=True, slots=True)
 class InitDatabase:
-    """COM_INIT_DB: change the default schema."""
+    """COM_INIT_DB changes the default schema."""
 
     schema: bytes
     command: ClassVar[Command] = Command.INIT_DB
 
     def build(self) -> bytes:
-        """The payload."""
+        """Build the COM_INIT_DB payload."""
         return bytes((self.command,)) + self.schema
 
 
 @dataclass(frozen=True, slots=True)
 class FieldList:
-    """COM_FIELD_LIST: a table's columns, whose names match a pattern."""
+    """COM_FIELD_LIST lists the columns of a table whose names match a pattern."""
 
     table: bytes
     wildcard: bytes = b""
     command: ClassVar[Command] = Command.FIELD_LIST
 
     def build(self) -> bytes:
-        """The payload."""
+        """Build the COM_FIELD_LIST payload."""
         return bytes((self.command,)) + self.table + b"\0" + self.wildcard
 
 
 @dataclass(frozen=True, slots=True)
 class ProcessKill:
-    """COM_PROCESS_KILL: end a connection."""
+    """COM_PROCESS_KILL ends a connection."""
 
     connection_id: int
     command: ClassVar[Command] = Command.PROCESS_KILL
 
     def build(self) -> bytes:
-        """The payload."""
+        """Build the COM_PROCESS_KILL payload."""
         return struct.pack("<BI", self.command, self.connection_id)
 
 
 @dataclass(frozen=True, slots=True)
 class SetOption:
-    """COM_SET_OPTION: several statements in one text, 0 = on, 1 = off."""
+    """COM_SET_OPTION turns multi-statements on (option 0) or off (option 1)."""
 
     option: int
     command: ClassVar[Command] = Command.SET_OPTION
 
     def build(self) -> bytes:
-        """The payload."""
+        """Build the COM_SET_OPTION payload."""
         return struct.pack("<BH", self.command, self.option)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ChangeUser:
-    """COM_CHANGE_USER: log in anew on the same connection, made for `SECURE_CONNECTION`.
+    """COM_CHANGE_USER logs in again on the same connection; this is its `SECURE_CONNECTION` layout.
 
     Attributes:
-        answer: to the greeting's challenge, or to the newest one that the server gave.
-        collation: two bytes here, 0 when the packet ends before.
+        answer: the auth response to the greeting's challenge, or to the server's latest challenge.
+        collation: the collation id, two bytes in this packet; 0 if the packet ends before it.
     """
 
     user: bytes
@@ -114,10 +114,10 @@ class ChangeUser:
     command: ClassVar[Command] = Command.CHANGE_USER
 
     def build(self) -> bytes:
-        """The payload; with a plugin or attributes if there are any.
+        """Build the COM_CHANGE_USER payload, with the plugin and the attributes if there are any.
 
-        A server with CONNECT_ATTRS wants a list of attributes behind a plugin, be it empty (else it answers
-        1047), and one without does not read so far.
+        A server with CONNECT_ATTRS requires an attribute list after the plugin, even an empty one (otherwise
+        it returns error 1047). A server without CONNECT_ATTRS does not read that far.
         """
         if len(self.answer) > 255:
             raise LocalProtocolError("the answer in COM_CHANGE_USER has at most 255 bytes")
@@ -135,7 +135,7 @@ class ChangeUser:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RegisterSlave:
-    """COM_REGISTER_SLAVE: a replica's introduction."""
+    """COM_REGISTER_SLAVE introduces a replica to its primary."""
 
     server_id: int
     host: bytes = b""
@@ -147,7 +147,7 @@ class RegisterSlave:
     command: ClassVar[Command] = Command.REGISTER_SLAVE
 
     def build(self) -> bytes:
-        """The payload."""
+        """Build the COM_REGISTER_SLAVE payload."""
         return (
             struct.pack("<BI", self.command, self.server_id)
             + lenenc_bytes(self.host)
@@ -159,13 +159,13 @@ class RegisterSlave:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BinlogDump:
-    """COM_BINLOG_DUMP: from now on, send events.
+    """COM_BINLOG_DUMP asks the server to start streaming binlog events.
 
     Attributes:
-        position: byte offset in the file, at least 4; ignored when the session has `@slave_connect_state`.
-        flags: 1 = end instead of waiting for more.
-        server_id: the replica's.
-        file: name of the binlog file, empty for the first.
+        position: the offset in the file, at least 4; ignored when the session has `@slave_connect_state`.
+        flags: the dump flags; 1 ends the dump instead of waiting for more events.
+        server_id: the replica's server id.
+        file: the name of the binlog file; empty for the first file.
     """
 
     server_id: int
@@ -175,7 +175,7 @@ class BinlogDump:
     command: ClassVar[Command] = Command.BINLOG_DUMP
 
     def build(self) -> bytes:
-        """The payload."""
+        """Build the COM_BINLOG_DUMP payload."""
         return struct.pack("<BIHI", self.command, self.position, self.flags, self.server_id) + self.file
 
 
@@ -211,14 +211,14 @@ _SIMPLE = frozenset(
 
 
 def parse_command(payload: bytes, capabilities: int) -> AnyCommand:
-    """Read a command.
+    """Parse a client's command packet.
 
     Args:
         payload: the whole logical payload.
-        capabilities: those that hold on the connection.
+        capabilities: the capability flags negotiated for the connection.
 
     Raises:
-        RemoteProtocolError: malformed (1835), or a command that we do not know (1047).
+        RemoteProtocolError: the packet is malformed (1835), or the command is unknown (1047).
     """
     buffer = PacketBuffer(payload)
     number = buffer.uint8()
@@ -264,7 +264,7 @@ def parse_command(payload: bytes, capabilities: int) -> AnyCommand:
 
 def _parse_change_user(buffer: PacketBuffer, capabilities: int) -> ChangeUser:
     user = buffer.null_terminated()
-    answer = buffer.take(buffer.uint8())
+    auth_data = buffer.take(buffer.uint8())
     database = buffer.null_terminated()
     collation = buffer.uint16() if buffer.remaining >= 2 else 0
     plugin = b""
@@ -275,7 +275,7 @@ def _parse_change_user(buffer: PacketBuffer, capabilities: int) -> ChangeUser:
         attributes = parse_attributes(buffer)
     return ChangeUser(
         user=user,
-        answer=answer,
+        answer=auth_data,
         database=database,
         collation=collation,
         plugin=plugin,

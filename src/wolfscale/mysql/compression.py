@@ -1,11 +1,10 @@
-"""The compressed protocol: the stream of packets, cut into pieces that zlib has made shorter.
+"""The compressed protocol cuts the stream of packets into pieces and compresses each piece with zlib.
 
-Pure functions and a buffer, no input or output. A compressed packet is seven bytes of header, little-endian
-(3: length of the body, 1: sequence number, 3: length of the body when it is inflated, 0: it is not
-compressed), and the body. The bytes inside are ordinary packets one after the other; where one begins or ends
-has nothing to do with where a compressed packet does. Numbers are counted apart from those of the packets
-inside, but likewise: from 0 with each command, on both sides together.
-
+This module does no I/O. A compressed packet has a seven-byte little-endian header and a body. The header
+holds the length of the body (3 bytes), a sequence number (1), and the inflated length of the body (3; 0 if
+the body is not compressed). The bodies hold ordinary packets one after the other, whose boundaries are
+independent of those of the compressed packets. Compressed packets have their own sequence numbers, which
+follow the usual rule: they start at 0 with each command, and both sides share the counter.
 Sources: MariaDB documentation, "0-Packet" (compressed packet); sql/net_serv.cc (net_write_packet,
 my_real_read).
 """
@@ -18,25 +17,27 @@ from wolfscale.mysql.framing import HEADER_BYTES as PACKET_HEADER_BYTES
 
 HEADER_BYTES = 7
 MIN_COMPRESSED_BYTES = 50
-"""A shorter piece is sent as it is (MIN_COMPRESS_LENGTH in MariaDB's include/my_sys.h)."""
+"""A piece shorter than this is sent uncompressed (MIN_COMPRESS_LENGTH in MariaDB's include/my_sys.h)."""
 PIECE_BYTES = 1 << 16
-"""As many whole packets are put into one compressed packet. zlib looks back half as far: more win little."""
+"""A compressed packet holds whole packets up to this size. More gains little: zlib's window is half of it."""
 MAX_INFLATED_BYTES = 0xFFFFFF - (1 << 13)
-"""Into one compressed packet at most: what zlib cannot shorten becomes up to 5 KiB longer."""
+"""A compressed packet holds at most this many bytes, since incompressible data grows by up to 5 KiB."""
 LEVEL = 1
-"""Of zlib: the fastest, since one thread compresses for all sessions. 6, MariaDB's, takes three times as
-long (60 and 20 MB/s were measured) and sends a tenth less."""
+"""The fastest zlib level is used, since one thread compresses for all sessions.
+
+MariaDB's level, 6, takes three times as long (60 and 20 MB/s were measured) and sends a tenth less.
+"""
 
 _INFLATE_FROM_BYTES = 1 << 14
-"""So many compressed bytes are given to zlib at a time: it copies what it had no room to inflate."""
+"""The reader gives zlib this many bytes at a time, since zlib copies the input that it leaves unconsumed."""
 
 
 def compressed_packet(data: bytes | bytearray | memoryview, sequence: int) -> bytes:
-    """One compressed packet.
+    """Build one compressed packet.
 
     Args:
         data: at most `MAX_INFLATED_BYTES` of the stream.
-        sequence: the packet's number; its low byte is used.
+        sequence: the packet's sequence number; only its low byte is used.
     """
     length = len(data)
     if length >= MIN_COMPRESSED_BYTES:
@@ -51,32 +52,33 @@ def _header(length: int, sequence: int, inflated: int) -> bytes:
 
 
 class CompressedWriter:
-    """Turns a stream of packets, which comes in pieces cut anywhere, into compressed packets.
+    """The writer turns a stream of packets, which may arrive cut anywhere, into compressed packets.
 
-    Each holds whole packets, and a packet longer than `PIECE_BYTES` has one for itself, or two: there are
-    clients (mysql-connector-python) that can read nothing else. Of such a packet the compressed form is kept
-    until it is whole, 16 MiB at most; else less than `PIECE_BYTES`.
+    Each compressed packet holds whole packets, and a packet longer than `PIECE_BYTES` gets one or two of its
+    own, because some clients (mysql-connector-python) can read nothing else. The writer buffers the
+    compressed form of such a long packet until it is complete, 16 MiB at most. Otherwise it buffers less than
+    `PIECE_BYTES`.
     """
 
     __slots__ = ("_deflated", "_deflater", "_given", "_left", "_run")
 
     def __init__(self) -> None:
         self._run = bytearray()
-        """Begins with a packet, of which not all is there yet."""
+        """This buffer begins with a packet that is still incomplete."""
         self._deflater: zlib._Compress | None = None
-        """Takes a long packet as it comes."""
+        """This compressor takes a long packet as its bytes arrive."""
         self._deflated = bytearray()
         self._given = 0
-        """Bytes that it has been given for this compressed packet."""
+        """The compressor has been given this many bytes for the current compressed packet."""
         self._left = 0
-        """Bytes that the long packet still lacks."""
+        """This many bytes of the long packet are still to come."""
 
     def feed(self, data: bytes | bytearray | memoryview, sequence: int) -> list[bytes]:
-        """The compressed packets that are complete with these bytes.
+        """Add bytes of the stream, and return the compressed packets that they complete.
 
         Args:
-            data: more of the stream.
-            sequence: the number of the first of them; its low byte is used.
+            data: the next bytes of the stream.
+            sequence: the sequence number of the first compressed packet; only its low byte is used.
         """
         run, packets, whole = self._run, list[bytes](), 0
         run += data
@@ -106,7 +108,7 @@ class CompressedWriter:
         return packet
 
     def _deflate(self, sequence: int, packets: list[bytes]) -> None:
-        """Go on with the long packet that `_run` begins with."""
+        """Continue to compress the long packet at the start of `_run`."""
         run = self._run
         while self._left and run:
             assert self._deflater is not None
@@ -126,14 +128,14 @@ class CompressedWriter:
 
 
 class CompressedReader:
-    """Turns received compressed packets into the stream that they hold.
+    """The reader turns received compressed packets back into the stream of ordinary packets.
 
-    What a packet holds is inflated only as it is taken, so that no packet, whatever it announces, has more
-    in memory than what was fed and one piece. Sequence numbers are reported, not checked, as of ordinary
-    packets.
+    A body is inflated only as the caller consumes it. So whatever length a packet announces, memory holds
+    only the bytes that were fed and one piece. As with ordinary packets, sequence numbers are reported but
+    not checked.
 
     Attributes:
-        sequence: the number of the packet that the last piece came from; -1 before the first.
+        sequence: the sequence number of the packet that the last piece came from; -1 before the first.
     """
 
     __slots__ = ("_buffer", "_due", "_inflater", "_left", "_open", "_start", "sequence")
@@ -142,32 +144,32 @@ class CompressedReader:
         self._buffer = bytearray()
         self._start = 0
         self._open = False
-        """Whether a header has been read whose body has not been taken to its end."""
+        """This is true from when a header has been read until its body has been consumed."""
         self._left = 0
-        """Bytes of the body that zlib, or the caller, has not been given yet."""
+        """This many bytes of the body have not yet been passed to zlib or to the caller."""
         self._due = 0
-        """Bytes that the body still has to give."""
+        """The body must still yield this many bytes."""
         self._inflater: zlib._Decompress | None = None
         self.sequence = -1
 
     def feed(self, data: bytes | bytearray | memoryview) -> None:
-        """Add received bytes."""
+        """Add received bytes to the buffer."""
         del self._buffer[: self._start]
         self._start = 0
         self._buffer += data
 
     def next(self, most: int) -> bytes | None:
-        """The next bytes of the stream, all from one packet, or None until more is fed.
+        """Return the next bytes of the stream, all from one packet, or None until more bytes are fed.
 
         Args:
-            most: so many at most; at least one.
+            most: the maximum number of bytes to return; at least one.
 
         Raises:
-            RemoteProtocolError: a body is no zlib stream, or not of the length that was announced (1157).
+            RemoteProtocolError: a body is not a zlib stream, or lacks the announced length (1157).
         """
         while self._open or self._begin():
             inflater = self._inflater
-            piece = self._plain(most) if inflater is None else self._inflated(inflater, most)
+            piece = self._uncompressed(most) if inflater is None else self._inflated(inflater, most)
             if piece:
                 return piece
             if self._open:
@@ -175,7 +177,7 @@ class CompressedReader:
         return None
 
     def _begin(self) -> bool:
-        """Read the next header, if it is there."""
+        """Read the next compressed packet's header, and return whether it was there."""
         start, buffer = self._start, self._buffer
         if len(buffer) - start < HEADER_BYTES:
             return False
@@ -189,7 +191,7 @@ class CompressedReader:
         return True
 
     def _take(self, most: int) -> bytes:
-        """Some of the body's bytes, as they are on the wire."""
+        """Consume up to `most` bytes of the body, as they came over the wire."""
         start = self._start
         with memoryview(self._buffer) as view:
             data = bytes(view[start : start + min(most, self._left)])
@@ -197,7 +199,7 @@ class CompressedReader:
         self._left -= len(data)
         return data
 
-    def _plain(self, most: int) -> bytes:
+    def _uncompressed(self, most: int) -> bytes:
         data = self._take(most)
         self._open = self._left > 0
         return data
@@ -206,7 +208,7 @@ class CompressedReader:
         while True:
             source = inflater.unconsumed_tail or self._take(_INFLATE_FROM_BYTES)
             try:
-                # One more than what is due: that there is more shows without inflating it all.
+                # Asking for one extra byte detects an oversized body without inflating all of it.
                 piece = inflater.decompress(source, min(most, self._due + 1))
             except zlib.error as error:
                 raise _broken(f"its body cannot be inflated ({error})") from error

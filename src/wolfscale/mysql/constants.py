@@ -1,14 +1,14 @@
-"""The numbers of the protocol: capabilities, commands, status flags, column types.
+"""This module defines the protocol's numbers: capabilities, commands, status flags and column types.
 
 Sources: MariaDB include/mysql_com.h of 10.11, and the "Client/Server Protocol" pages of the MariaDB
-documentation. mysql-mimic has enums of the same numbers, without MariaDB's own ones; importing it costs a
-process 40 MiB, so `wolfscale.mysql.mimic` uses it and nothing else here does. A test holds the two equal.
+documentation. mysql-mimic has enums of the same numbers, without MariaDB's own. Importing it costs a process
+40 MiB, so only `wolfscale.mysql.mimic` uses it. A test checks that the two sets agree.
 """
 
 from enum import IntEnum
 
 MAX_PACKET_PAYLOAD = 0xFFFFFF
-"""Bytes of payload in one packet at most; a packet that is full is continued by the next one."""
+"""A packet holds at most this many payload bytes; a full packet is continued by the next one."""
 
 SALT_BYTES = 20
 NATIVE_PASSWORD = "mysql_native_password"
@@ -18,12 +18,11 @@ BINARY_COLLATION = 63
 
 
 class Capability(IntEnum):
-    """What client and server can do; a connection has those that both announce.
+    """Capability flags say what client and server can do; a connection has the flags that both announce.
 
-    Bits, which make plain integers together: flags of `enum` would cost each login a hundred calls.
-
-    Bits from 32 up are MariaDB's own, sent in bytes that MySQL keeps reserved, and only by a peer that
-    leaves `MYSQL` (in MySQL: CLIENT_LONG_PASSWORD) unset.
+    The bits combine into ordinary integers, because `enum.IntFlag` would cost each login a hundred calls.
+    Bits from 32 up are MariaDB's own. They are sent in bytes that MySQL keeps reserved, and only by a peer
+    that leaves `MYSQL` (in MySQL: CLIENT_LONG_PASSWORD) unset.
     """
 
     MYSQL = 1 << 0
@@ -67,7 +66,7 @@ class Capability(IntEnum):
 
 
 class Command(IntEnum):
-    """The first byte of a command packet."""
+    """The first byte of a command packet identifies the command."""
 
     SLEEP = 0x00
     QUIT = 0x01
@@ -105,7 +104,7 @@ class Command(IntEnum):
 
 
 class Status(IntEnum):
-    """The server status that ends each response: bits, as in `Capability`."""
+    """The server status flags end each response; they combine into ordinary integers, as in `Capability`."""
 
     IN_TRANS = 0x0001
     AUTOCOMMIT = 0x0002
@@ -125,7 +124,7 @@ class Status(IntEnum):
 
 
 class ColumnType(IntEnum):
-    """The type byte of a column definition or a bound parameter."""
+    """This byte gives the data type in a column definition or of a bound parameter."""
 
     DECIMAL = 0x00
     TINY = 0x01

@@ -1,10 +1,10 @@
-"""The numbers of MariaDB's errors, by its own names without ER_; those from 3000 to 3999 are MySQL's."""
+"""This module lists MariaDB's error numbers by their names without ER_; 3000 to 3999 are MySQL's."""
 
 from enum import IntEnum
 
 
 class Errno(IntEnum):
-    """What a server's error packet says first."""
+    """The error number is the first field of a server's ERR packet."""
 
     AUTOINCREMENT_OUT_OF_RANGE = 167
     DB_CREATE_EXISTS = 1007

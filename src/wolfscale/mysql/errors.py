@@ -1,8 +1,8 @@
-"""What can go wrong on a MariaDB connection, and whose fault it was.
+"""These exceptions say what went wrong on a MariaDB connection, and whose fault it was.
 
-`LocalProtocolError` is a mistake of the calling code, `RemoteProtocolError` one of the peer (it carries
-what to answer), `ConnectionLost` nobody's, and `ServerError` is the server's own answer, passed on
-unchanged.
+`LocalProtocolError` is a mistake of the calling code, and `RemoteProtocolError` is a mistake of the peer (it
+carries the error to respond with). `ConnectionLost` is nobody's fault. `ServerError` is the server's own
+error, passed on unchanged.
 """
 
 from wolfscale.errors import WolfScaleError
@@ -10,7 +10,7 @@ from wolfscale.mysql.error_numbers import Errno
 
 
 class ProtocolError(WolfScaleError):
-    """The root of the errors about the wire protocol."""
+    """All errors of the wire protocol derive from this class."""
 
 
 class LocalProtocolError(ProtocolError):
@@ -18,11 +18,11 @@ class LocalProtocolError(ProtocolError):
 
 
 class RemoteProtocolError(ProtocolError):
-    """The peer sent bytes that mean nothing, or more of them than it may.
+    """The peer sent malformed bytes, or more bytes than it is allowed to.
 
     Attributes:
-        errno: the error number to answer with before closing (1835, malformed packet, unless said otherwise).
-        sqlstate: the SQLSTATE that belongs to it.
+        errno: the error number to respond with before closing; by default 1835, malformed packet.
+        sqlstate: the SQLSTATE of that error number.
     """
 
     def __init__(self, message: str, *, errno: int = Errno.MALFORMED_PACKET, sqlstate: str = "HY000") -> None:
@@ -36,12 +36,12 @@ class ConnectionLost(ProtocolError):
 
 
 class ServerError(WolfScaleError):
-    """An error that a MariaDB server answered.
+    """A MariaDB server responded with an error.
 
     Attributes:
         errno: the server's error number, e.g. 1062.
-        sqlstate: five characters, "HY000" where the server gave none.
-        message: the server's text, unchanged.
+        sqlstate: the five-character SQLSTATE; "HY000" if the server sent none.
+        message: the server's error message, unchanged.
     """
 
     def __init__(self, errno: int, sqlstate: str, message: str) -> None:

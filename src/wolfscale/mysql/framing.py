@@ -1,7 +1,7 @@
-"""Packets: a three-byte length, a sequence number, a payload; payloads of 16 MiB - 1 and more are split.
+"""This module frames packets, each of which has a three-byte length, a sequence number and a payload.
 
-Pure functions and a buffer, no input or output. A logical payload of exactly a multiple of
-`MAX_PACKET_PAYLOAD` bytes ends with an empty packet.
+It does no I/O. Payloads of 16 MiB - 1 bytes and more are split into several packets. A logical payload of an
+exact multiple of `MAX_PACKET_PAYLOAD` bytes ends with an empty packet.
 """
 
 import struct
@@ -13,23 +13,23 @@ from wolfscale.mysql.errors import RemoteProtocolError
 
 HEADER_BYTES = 4
 DEFAULT_MAX_PAYLOAD_BYTES = (1 << 30) + MAX_PACKET_PAYLOAD
-"""MariaDB's own upper limit of max_allowed_packet, 1 GiB, and what a command adds to it."""
+"""The default payload limit is MariaDB's maximum max_allowed_packet, 1 GiB, plus a command's overhead."""
 
 # Consumed bytes are kept in front of the buffer until there are this many of them: cutting the front
 # of a bytearray moves everything behind it.
 _COMPACT_BYTES = 1 << 18
 
 read_header = struct.Struct("<I").unpack_from
-"""A packet's length in three bytes, and its number above them: cheaper than putting the bytes together."""
+"""This reads a packet header as one integer, sequence number on top, which is cheaper than byte by byte."""
 
 
 def header(length: int, sequence: int) -> bytes:
-    """The header of one packet of `length` payload bytes."""
+    """Build the header of a packet with `length` payload bytes."""
     return (length | (sequence & 0xFF) << 24).to_bytes(4, "little")
 
 
 def packet(payload: bytes, sequence: int) -> bytes:
-    """One packet from a payload that is known to fit, such as every answer we build ourselves."""
+    """Frame a payload for the wire; this is fastest for a one-packet payload, such as our own responses."""
     length = len(payload)
     if length >= MAX_PACKET_PAYLOAD:
         return b"".join(pieces(payload, sequence))
@@ -37,12 +37,12 @@ def packet(payload: bytes, sequence: int) -> bytes:
 
 
 def packet_count(length: int) -> int:
-    """How many packets carry a payload of `length` bytes."""
+    """Return the number of packets that carry a payload of `length` bytes."""
     return length // MAX_PACKET_PAYLOAD + 1
 
 
 def pieces(payload: bytes | memoryview, sequence: int) -> Iterator[bytes | memoryview]:
-    """Headers and uncopied slices of the payload, in the order in which they go on the wire."""
+    """Yield the packet headers and zero-copy slices of a payload, in wire order."""
     view = memoryview(payload)
     for number, start in enumerate(range(0, len(view) + 1, MAX_PACKET_PAYLOAD)):
         part = view[start : start + MAX_PACKET_PAYLOAD]
@@ -52,15 +52,15 @@ def pieces(payload: bytes | memoryview, sequence: int) -> Iterator[bytes | memor
 
 
 class PacketReader:
-    """Turns received bytes into logical payloads.
+    """A packet reader turns received bytes into logical payloads.
 
-    Sequence numbers are reported, not checked: a server that serves a semi-synchronous dump starts them
-    anew after each acknowledgement, and a proxy passes on what it gets.
+    Sequence numbers are reported but not checked: a server that sends a semi-synchronous dump restarts them
+    after each acknowledgement, and a proxy passes on the numbers that it receives.
 
     Attributes:
-        sequence: the number of the last packet that was read.
-        max_payload_bytes: a longer logical payload raises `RemoteProtocolError` (1153) as soon as its
-            headers say so; may be changed at any time, e.g. raised after login.
+        sequence: the sequence number of the last packet that was read.
+        max_payload_bytes: the limit on a logical payload. A longer one raises `RemoteProtocolError` (1153) as
+            soon as its headers announce it. The limit may be changed at any time, e.g. raised after login.
     """
 
     __slots__ = ("_buffer", "_joined", "_start", "max_payload_bytes", "sequence")
@@ -74,17 +74,17 @@ class PacketReader:
 
     @property
     def buffered_bytes(self) -> int:
-        """Bytes received and not yet handed out, parts of an unfinished payload included."""
+        """Return the number of bytes received but not yet read, including an unfinished payload."""
         joined = len(self._joined) if self._joined is not None else 0
         return len(self._buffer) - self._start + joined
 
     @property
     def inside_payload(self) -> bool:
-        """Whether the first packets of a long payload are joined already: their headers are gone."""
+        """Return whether the first packets of a long payload have been joined, so their headers are gone."""
         return self._joined is not None
 
     def feed(self, data: bytes | bytearray | memoryview) -> None:
-        """Add received bytes."""
+        """Add received bytes to the buffer."""
         if self._start == len(self._buffer):
             self._buffer[:] = data
             self._start = 0
@@ -95,7 +95,7 @@ class PacketReader:
         self._buffer += data
 
     def next(self) -> bytes | None:
-        """The next complete logical payload, or None until more bytes are fed.
+        """Return the next complete logical payload, or None until more bytes are fed.
 
         Raises:
             RemoteProtocolError: the payload is longer than `max_payload_bytes`.
@@ -131,14 +131,14 @@ class PacketReader:
                 return bytes(joined)
 
     def peek_length(self) -> int | None:
-        """The payload length that the next header tells, which is left unread; None until it is there."""
+        """Return the payload length in the next header without consuming it, or None until it has arrived."""
         buffer, start = self._buffer, self._start
         if len(buffer) - start < HEADER_BYTES:
             return None
         return buffer[start] | buffer[start + 1] << 8 | buffer[start + 2] << 16
 
     def take_header(self) -> int | None:
-        """The payload length of the next packet, of which `take_part` gives the payload; None as above."""
+        """Consume the next header and return its payload length, or None; `take_part` reads the payload."""
         length = self.peek_length()
         if length is not None:
             self.sequence = self._buffer[self._start + 3]
@@ -146,7 +146,7 @@ class PacketReader:
         return length
 
     def take_part(self, most: int) -> bytes:
-        """What is there of the payload behind a header that was taken, so many bytes at most."""
+        """Consume up to `most` buffered bytes of the payload that follows `take_header`."""
         start = self._start
         with memoryview(self._buffer) as view:
             part = bytes(view[start : start + most])
@@ -154,7 +154,7 @@ class PacketReader:
         return part
 
     def take_raw(self) -> bytes:
-        """Everything that is buffered, headers included, exactly as it was received.
+        """Consume and return all buffered bytes, headers included, exactly as they were received.
 
         Raises:
             RemoteProtocolError: a payload of several packets is only half read, so its headers are gone.
@@ -168,7 +168,7 @@ class PacketReader:
         return data
 
     def unread(self, data: bytes | memoryview) -> None:
-        """Put raw bytes back in front of what is buffered."""
+        """Put raw bytes back at the front of the buffer."""
         rest = bytes(memoryview(self._buffer)[self._start :])
         self._buffer = bytearray(data)
         self._buffer += rest

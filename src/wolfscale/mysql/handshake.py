@@ -1,8 +1,8 @@
-"""Login packets, both sides: greeting, client's response, TLS request, switch of plugin.
+"""This module parses and builds login packets: greeting, handshake response, TLS request and auth switch.
 
 Layouts: MariaDB documentation, "Connecting"; sql/sql_acl.cc (send_server_handshake_packet,
-parse_client_handshake_packet). What a client sends is hostile until it is logged in: lengths are bounded by
-the packet, connection attributes by `MAX_ATTRIBUTES_BYTES`.
+parse_client_handshake_packet). A client's bytes are untrusted until it has logged in: lengths are limited by
+the packet, and connection attributes by `MAX_ATTRIBUTES_BYTES`.
 """
 
 import functools
@@ -24,21 +24,21 @@ MAX_ATTRIBUTES_BYTES = 1 << 16
 PROTOCOL_VERSION = 10
 _RESPONSE_HEAD = struct.Struct("<IIB19sI")
 _GREETING_MIDDLE = struct.Struct("<I8sxHBHHB6xI12sx")
-"""From the connection's id to the end of the challenge."""
+"""These fields of the greeting run from the connection id to the end of the challenge."""
 _CLIENTS = 16
-"""Whose connection attributes are remembered; a stranger's may be as long as `MAX_ATTRIBUTES_BYTES`."""
+"""The connection attributes of this many clients are cached; each may take `MAX_ATTRIBUTES_BYTES`."""
 
 
 class Greeting(msgspec.Struct, frozen=True, kw_only=True):
-    """The server's first packet.
+    """The greeting is the first packet that a server sends on a new connection.
 
     Attributes:
-        server_version: e.g. "10.11.19-MariaDB-log"; the prefix "5.5.5-" that MariaDB sends is kept.
+        server_version: the version string, e.g. "10.11.19-MariaDB-log"; MariaDB's prefix "5.5.5-" is kept.
         connection_id: the server's thread id.
         salt: the challenge, 20 bytes.
-        capabilities: all the server's, MariaDB's own included.
-        collation: id of the default collation's low byte.
-        status: server status flags.
+        capabilities: all capability flags of the server, including MariaDB's extended flags.
+        collation: the low byte of the default collation's id.
+        status: the server status flags.
         plugin: the authentication plugin that the challenge is meant for.
     """
 
@@ -52,7 +52,7 @@ class Greeting(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def build_greeting(greeting: Greeting) -> bytes:
-    """The greeting's payload (sequence 0)."""
+    """Build the payload of a server's greeting, which is sent with sequence number 0."""
     if len(greeting.salt) != SALT_BYTES:
         raise LocalProtocolError(f"a salt has {SALT_BYTES} bytes, not {len(greeting.salt)}")
     capabilities = greeting.capabilities
@@ -73,11 +73,11 @@ def build_greeting(greeting: Greeting) -> bytes:
 
 
 def parse_greeting(payload: bytes) -> Greeting:
-    """Read a greeting.
+    """Parse a server's greeting.
 
     Raises:
         ServerError: the server refused the connection instead (too many connections, host not allowed).
-        RemoteProtocolError: the peer is no MariaDB or MySQL server of this protocol.
+        RemoteProtocolError: the peer is not a MariaDB or MySQL server of this protocol version.
     """
     buffer = PacketBuffer(payload)
     version = buffer.uint8()
@@ -117,19 +117,19 @@ def parse_greeting(payload: bytes) -> Greeting:
 
 
 class HandshakeResponse(msgspec.Struct, frozen=True, kw_only=True):
-    """A client's answer to the greeting.
+    """A client sends the handshake response after the server's greeting, to log in.
 
-    Names are bytes: they are in the client's character set; see `text`.
+    Names are bytes in the client's character set; `text` decodes them.
 
     Attributes:
-        capabilities: what the client asks for, MariaDB's own included.
-        max_packet_bytes: the longest packet that the client takes.
-        collation: id of its collation; one byte is sent, and MariaDB reads no more at a login.
-        user: account name.
-        answer: the plugin's answer to the greeting's challenge; empty means no password.
-        database: default schema, empty means none.
-        plugin: the plugin that made the answer; empty where the client names none.
-        attributes: connection attributes, in the order sent.
+        capabilities: the capability flags that the client requests, including MariaDB's extended flags.
+        max_packet_bytes: the longest packet that the client accepts.
+        collation: the id of the client's collation; one byte is sent, and MariaDB reads no more at a login.
+        user: the user name.
+        answer: the auth response to the greeting's challenge; empty means no password.
+        database: the default schema; empty means none.
+        plugin: the plugin that computed the auth response; empty if the client names none.
+        attributes: the connection attributes, in the order in which they were sent.
     """
 
     capabilities: int
@@ -142,20 +142,20 @@ class HandshakeResponse(msgspec.Struct, frozen=True, kw_only=True):
     attributes: Mapping[bytes, bytes] = msgspec.field(default_factory=dict)
 
     def text(self, name: bytes) -> str:
-        """What a name says that the client has sent."""
+        """Decode a name from the client's character set."""
         return name.decode(codec_of_collation(self.collation), "replace")
 
     @property
     def user_name(self) -> str:
-        """The account name as text."""
+        """Return the user name, decoded from the client's character set."""
         return self.text(self.user)
 
 
 def build_handshake_response(response: HandshakeResponse) -> bytes:
-    """The response's payload.
+    """Build the payload of a client's handshake response.
 
     Raises:
-        LocalProtocolError: a part does not fit what the capabilities say.
+        LocalProtocolError: a field cannot be encoded with the given capabilities.
     """
     capabilities = response.capabilities
     parts = [_response_head(capabilities, response.max_packet_bytes, response.collation)]
@@ -176,7 +176,7 @@ def build_handshake_response(response: HandshakeResponse) -> bytes:
 
 
 def build_tls_request(capabilities: int, max_packet_bytes: int = 1 << 30, collation: int = 45) -> bytes:
-    """The short packet after which a client starts TLS."""
+    """Build the short SSL request packet after which a client starts TLS."""
     return _response_head(capabilities | Capability.SSL, max_packet_bytes, collation)
 
 
@@ -188,15 +188,15 @@ def _response_head(capabilities: int, max_packet_bytes: int, collation: int) -> 
 
 
 def is_tls_request(payload: bytes) -> bool:
-    """Whether a client's first packet asks for TLS rather than to log in."""
+    """Return whether a client's first packet is a request for TLS rather than a login."""
     return len(payload) >= 4 and len(payload) <= _RESPONSE_HEAD.size and bool(payload[1] & 0x08)
 
 
 def parse_handshake_response(payload: bytes) -> HandshakeResponse:
-    """Read a client's response.
+    """Parse a client's handshake response.
 
     Raises:
-        RemoteProtocolError: malformed, or a client older than MySQL 4.1 (errno 1043, as MariaDB answers).
+        RemoteProtocolError: the packet is malformed, or the client predates MySQL 4.1 (1043, as in MariaDB).
     """
     try:
         return _parse_handshake_response(PacketBuffer(payload))
@@ -218,9 +218,9 @@ def _parse_handshake_response(buffer: PacketBuffer) -> HandshakeResponse:
         capabilities |= extended << 32
     user = buffer.null_terminated()
     if capabilities & Capability.PLUGIN_AUTH_LENENC_CLIENT_DATA:
-        answer = buffer.lenenc_bytes()
+        auth_data = buffer.lenenc_bytes()
     else:
-        answer = buffer.take(buffer.uint8())
+        auth_data = buffer.take(buffer.uint8())
     # Clients set these bits and then leave the fields out (PyMySQL does for the database), so the end of
     # the packet is the end of the list: MariaDB is as lenient.
     database = plugin = b""
@@ -234,7 +234,7 @@ def _parse_handshake_response(buffer: PacketBuffer) -> HandshakeResponse:
     return HandshakeResponse(
         capabilities=capabilities,
         user=user,
-        answer=answer,
+        answer=auth_data,
         database=database,
         plugin=plugin,
         max_packet_bytes=max_packet_bytes,
@@ -244,14 +244,14 @@ def _parse_handshake_response(buffer: PacketBuffer) -> HandshakeResponse:
 
 
 def parse_attributes(buffer: PacketBuffer) -> dict[bytes, bytes]:
-    """Read connection attributes: a length in bytes, then pairs of strings."""
+    """Parse connection attributes, which are a length in bytes followed by pairs of strings."""
     length = buffer.lenenc_int()
     if length > MAX_ATTRIBUTES_BYTES:
         raise RemoteProtocolError(f"{length} bytes of connection attributes, at most {MAX_ATTRIBUTES_BYTES}")
     return dict(_read_pairs(buffer.take(length)))
 
 
-# A client that connects for each request sends the same ones each time.
+# A client that connects for each request sends the same attributes each time.
 @functools.lru_cache(maxsize=_CLIENTS)
 def _read_pairs(data: bytes) -> Mapping[bytes, bytes]:
     pairs = PacketBuffer(data)
@@ -263,7 +263,7 @@ def _read_pairs(data: bytes) -> Mapping[bytes, bytes]:
 
 
 def build_attributes(attributes: Mapping[bytes, bytes]) -> bytes:
-    """Connection attributes with their length in front."""
+    """Encode connection attributes, preceded by their total length."""
     return _build_pairs(tuple(attributes.items()))
 
 
@@ -274,27 +274,27 @@ def _build_pairs(items: tuple[tuple[bytes, bytes], ...]) -> bytes:
 
 
 class AuthSwitch(msgspec.Struct, frozen=True, kw_only=True):
-    """The server's wish to be answered by another plugin, with that plugin's challenge."""
+    """An auth switch request asks the client to use another plugin, and carries that plugin's challenge."""
 
     plugin: str
     data: bytes
 
     @property
     def salt(self) -> bytes:
-        """The challenge without the NUL byte that ends it."""
+        """Return the challenge without its terminating NUL byte."""
         return self.data[:SALT_BYTES]
 
 
 def build_auth_switch(plugin: str, salt: bytes) -> bytes:
-    """A switch request's payload; the client answers with the bare answer."""
+    """Build the payload of an auth switch request, to which the client replies with a bare auth response."""
     return b"\xfe" + plugin.encode() + b"\0" + salt + b"\0"
 
 
 def parse_auth_switch(payload: bytes) -> AuthSwitch:
-    """Read a switch request.
+    """Parse an auth switch request.
 
     Raises:
-        RemoteProtocolError: malformed, or the switch to the passwords of MySQL 4.0 (a lone 0xFE).
+        RemoteProtocolError: the packet is malformed, or asks for a MySQL 4.0 password (a lone 0xFE).
     """
     buffer = PacketBuffer(payload)
     if buffer.uint8() != 0xFE:

@@ -1,4 +1,4 @@
-"""SQL literals for the statements that we compose ourselves."""
+"""These functions quote literals and identifiers for the statements that WolfScale composes itself."""
 
 _ESCAPES = str.maketrans(
     {
@@ -14,9 +14,9 @@ _ESCAPES = str.maketrans(
 
 
 def literal(value: str | bytes | int | None) -> str:
-    """A value as an SQL literal, for sessions whose sql_mode lacks NO_BACKSLASH_ESCAPES.
+    """Format a value as an SQL literal, for sessions whose sql_mode lacks NO_BACKSLASH_ESCAPES.
 
-    Text is quoted for the utf8mb4 connections of `Connection`; bytes become a hexadecimal literal.
+    Strings are quoted for the utf8mb4 connections of `Connection`; bytes become a hexadecimal literal.
     """
     if value is None:
         return "NULL"
@@ -30,5 +30,5 @@ def literal(value: str | bytes | int | None) -> str:
 
 
 def identifier(name: str) -> str:
-    """A name as a quoted identifier."""
+    """Quote a name as an SQL identifier, with backticks."""
     return "`" + name.replace("`", "``") + "`"

@@ -1,12 +1,12 @@
-"""The adapter to mysql-mimic, and the only module that imports it.
+"""This module adapts mysql-mimic, and is the only module that imports it.
 
-What it is used for: typed result sets (Python values to text and binary rows with their column definitions).
-Importing it takes 0.1 s and 40 MiB (it pulls in sqlglot), so only processes that answer statements
-themselves, or parse SQL anyway, import this module.
+WolfScale uses mysql-mimic for typed result sets: it turns Python values into text or binary rows with their
+column definitions. Importing it takes 0.1 s and 40 MiB (it pulls in sqlglot), so only processes that respond
+to statements themselves, or parse SQL anyway, import this module.
 
-What is not used: its parsers and its server. They loop for ever on a string without a NUL, read past the end
-silently, paste prepared parameters unescaped, do not split rows of 16 MiB, and answer 1062 with SQLSTATE
-HY000.
+Its parsers and its server are not used. They loop for ever on a string without a NUL, silently read past the
+end of a packet, paste prepared parameters unescaped, do not split rows of 16 MiB, and report error 1062 with
+SQLSTATE HY000.
 """
 
 from collections.abc import Iterable, Sequence
@@ -25,7 +25,7 @@ from wolfscale.mysql.constants import Capability, ColumnType, Status
 
 @dataclass(frozen=True, slots=True)
 class TypedColumn:
-    """A column of a result set that we make ourselves."""
+    """A typed column describes one column of a result set that WolfScale builds itself."""
 
     name: str
     type: ColumnType = ColumnType.VAR_STRING
@@ -39,20 +39,21 @@ def build_typed_result(
     status: int = int(Status.AUTOCOMMIT),
     binary: bool = False,
 ) -> list[bytes]:
-    """The payloads of a whole result set of Python values, in order.
+    """Build the payloads of a whole result set from Python values, in wire order.
 
     Args:
-        columns: names and types.
-        rows: values: int, float, Decimal, str, bytes, date, datetime, timedelta, bool or None.
-        capabilities: those that hold with the client.
-        status: server status flags of its end.
-        binary: rows for a prepared statement rather than for a text.
+        columns: the names and types of the columns.
+        rows: the rows, whose values are int, float, Decimal, str, bytes, date, datetime, timedelta, bool or
+            None.
+        capabilities: the capability flags negotiated with the client.
+        status: the server status flags that end the result set.
+        binary: whether to build binary rows, for a prepared statement, rather than text rows.
     """
     theirs = _capabilities(capabilities)
     made = [ResultColumn(column.name, MimicColumnType(column.type)) for column in columns]
     count = lenenc_int(len(made))
     if not capabilities & Capability.MYSQL and capabilities & Capability.MARIADB_CACHE_METADATA:
-        count += b"\x01"  # the definitions follow
+        count += b"\x01"  # the column definitions follow
     payloads = [count]
     extended = not capabilities & Capability.MYSQL and capabilities & Capability.MARIADB_EXTENDED_METADATA
     for column in made:
@@ -81,5 +82,5 @@ def build_typed_result(
 
 
 def _capabilities(capabilities: int) -> Capabilities:
-    # Whoever lacks this bit is refused at login; without it EOF packets would have no status.
+    # A client without PROTOCOL_41 is refused at login; without the flag, EOF packets would have no status.
     return Capabilities(capabilities & 0xFFFFFFFF | Capability.PROTOCOL_41)

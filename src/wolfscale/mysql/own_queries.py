@@ -1,4 +1,4 @@
-"""Queries that WolfScale runs in somebody else's session, written so that no session variable changes them.
+"""WolfScale runs these queries in a client's session, so no session variable may change their results.
 
 `sql_select_limit` may be 0, `max_statement_time` a microsecond, and `character_set_results` UTF-16, in which
 the server sends numbers too. `SET STATEMENT` cannot name a character set, and the server would report a
@@ -6,22 +6,22 @@ tracked variable such as `sql_select_limit` as changed: so there are casts and a
 """
 
 NO_ROWS = b"SELECT 1 LIMIT 0"
-"""This query makes FOUND_ROWS() 0, which no reset does: even a new connection has its thread's last value."""
+"""This query sets FOUND_ROWS() to 0, which no reset does: even a new connection inherits its thread's."""
 
 
 def in_utf8(expression: str) -> str:
-    """Return an expression for the same value as text in UTF-8, which the server sends unconverted."""
+    """Wrap an SQL expression so that its value is sent as UTF-8, whatever `character_set_results` is."""
     return f"CAST(CONVERT({expression} USING utf8mb4) AS BINARY)"
 
 
 def select(*expressions: str, rest: str = "", limit: int = 1, reads_tables: bool = False) -> bytes:
-    """Build a query whose values come as text in UTF-8.
+    """Build a SELECT whose values arrive as UTF-8 strings.
 
     Args:
-        expressions: the columns. A variable that is a switch comes as ON or OFF.
+        expressions: the column expressions. A boolean variable arrives as ON or OFF.
         rest: the clauses between the columns and LIMIT.
-        limit: the most rows.
-        reads_tables: `max_join_size` must not refuse it either.
+        limit: the maximum number of rows.
+        reads_tables: whether the query reads tables, in which case `max_join_size` must not refuse it.
     """
     columns = ",".join(map(in_utf8, expressions))
     settings = "max_statement_time=0,sql_big_selects=1" if reads_tables else "max_statement_time=0"

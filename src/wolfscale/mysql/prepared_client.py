@@ -1,7 +1,7 @@
-"""Statements with bound values on a `Connection`: prepared, executed once, and forgotten.
+"""This module runs a statement with bound values on a `Connection`: it prepares, executes and closes it.
 
-Values never become part of the text, so nothing that a value holds can be read as SQL, whatever the
-session's sql_mode and character set are; and the server takes one statement only.
+Values never become part of the SQL, so no value can be read as SQL, whatever the session's sql_mode and
+character set are. The server also accepts only a single statement.
 """
 
 from collections.abc import Sequence
@@ -28,7 +28,7 @@ from wolfscale.mysql.results import (
 )
 
 _MAX_EOF = 8
-_VALUES_AT_ONCE = 2000
+_VALUES_PER_BATCH = 2000
 _FULL_PACKET = 0xFFFFFF
 
 
@@ -36,8 +36,8 @@ class ParameterCountError(LocalProtocolError):
     """A statement has more or fewer placeholders than values were given.
 
     Attributes:
-        expected: placeholders in the text.
-        given: values.
+        expected: the number of placeholders in the statement.
+        given: the number of values.
     """
 
     def __init__(self, expected: int, given: int) -> None:
@@ -48,16 +48,16 @@ class ParameterCountError(LocalProtocolError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TypedResult:
-    """What one statement gave.
+    """A typed result holds the rows and the status that one prepared statement returned.
 
     Attributes:
-        columns: empty for a statement without rows.
-        rows: see `wolfscale.mysql.binary` for their values.
-        truncated: rows were left out because there were more than wanted; the connection is closed then.
-        affected_rows: rows changed (0 for a result set).
-        info: the server's remark, e.g. "Rows matched: 1  Changed: 0  Warnings: 0".
-        gtid: the GTID that the statement wrote, where the server tracks `last_gtid`.
-        status: server status flags after it.
+        columns: the column definitions; empty for a statement without a result set.
+        rows: the rows; `wolfscale.mysql.binary` describes their values.
+        truncated: whether rows were left out because a limit was reached; the connection is then closed.
+        affected_rows: the number of rows changed (0 for a result set).
+        info: the server's info string, e.g. "Rows matched: 1  Changed: 0  Warnings: 0".
+        gtid: the GTID that the statement wrote, if the server tracks `last_gtid`.
+        status: the server status flags after the statement.
     """
 
     columns: tuple[Column, ...] = ()
@@ -83,16 +83,16 @@ async def execute(
     """Run one statement with a value for each `?` in it.
 
     Args:
-        connection: waits for its turn.
-        sql: the text.
+        connection: the connection; the statement waits until it is free.
+        sql: the statement.
         parameters: the values, in order.
-        max_rows: read no more; see `TypedResult.truncated`.
-        max_bytes: likewise for the rows' bytes on the wire, though never less than one row.
-        max_values: likewise for rows times columns.
+        max_rows: the maximum number of rows to read; see `TypedResult.truncated`.
+        max_bytes: the maximum size of the rows on the wire, though it never excludes the first row.
+        max_values: the maximum number of values (rows times columns) to read.
 
     Raises:
-        ServerError: the server's error; the connection stays usable.
-        ParameterCountError: likewise.
+        ServerError: the server returned an error; the connection stays usable.
+        ParameterCountError: the number of values is wrong; the connection stays usable.
         LocalProtocolError: a value cannot be bound; nothing was sent.
         ConnectionLost: the outcome is unknown; the connection is closed.
     """
@@ -107,7 +107,7 @@ async def execute(
         prepared = parse_prepared(payload)
         await _skip_definitions(connection, prepared.parameters)
         await _skip_definitions(connection, prepared.columns)
-        # It has no answer, and goes with whatever is sent next.
+        # COM_STMT_CLOSE has no response, so it is sent together with the next command.
         close = StatementClose(prepared.statement_id).build()
         if prepared.parameters != len(parameters):
             packets.queue(close, sequence=0)
@@ -135,7 +135,7 @@ async def _skip_definitions(connection: Connection, count: int) -> None:
 async def _read_result(
     connection: Connection, max_rows: int | None, max_bytes: int | None, max_values: int | None
 ) -> TypedResult | bytes:
-    """One result, or the payload of the error that came instead."""
+    """Read one binary result, or the payload of the ERR packet that came instead."""
     packets, capabilities = connection.packets, connection.capabilities
     first = await read_past_progress(connection.packets)
     if not first:
@@ -152,8 +152,8 @@ async def _read_result(
     rows: list[tuple[Value, ...]] = []
     size = 0
     if max_values is not None:
-        most = max(1, max_values // max(1, count))
-        max_rows = most if max_rows is None else min(max_rows, most)
+        row_limit = max(1, max_values // max(1, count))
+        max_rows = row_limit if max_rows is None else min(max_rows, row_limit)
     while True:
         payload = await read_past_progress(connection.packets)
         header = payload[0] if payload else -1
@@ -168,8 +168,8 @@ async def _read_result(
         if too_long or (max_rows is not None and len(rows) >= max_rows):
             return TypedResult(columns=columns, rows=rows, truncated=True)
         rows.append(parse_binary_row(payload, columns))
-        if len(rows) * count % _VALUES_AT_ONCE < count:
-            # Rows that have arrived already are read without one.
+        if len(rows) * count % _VALUES_PER_BATCH < count:
+            # Reading rows that are already buffered passes no trio checkpoint.
             await trio.lowlevel.checkpoint()
 
 

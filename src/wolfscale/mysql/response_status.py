@@ -1,4 +1,4 @@
-"""What a server's response says of itself: in its OK, EOF and ERR packets, and in that of a STMT_PREPARE."""
+"""This module collects a response's status from its OK, EOF, ERR and STMT_PREPARE packets."""
 
 import re
 
@@ -15,29 +15,29 @@ _commit = re.compile(
     rb"([\0-\xfa])([\0-\xfa]|\xfc..|\xfd...|\xfe.{8})(....)(\0.\0.\x09%b.)([0-9-]+)" % GTID_VARIABLE,
     re.DOTALL,
 ).fullmatch
-"""The OK of most commits: rows, insert id, status and warnings, no text, and a GTID as the only change."""
+"""The OK packet of most commits has rows, insert id, status, warnings, no info, and only a GTID as change."""
 _BEFORE_GTID = {
     size: b"\0%c\0%c\x09%b%c" % (size + 13, size + 11, GTID_VARIABLE, size) for size in range(1, 64)
 }
-"""What stands there with its lengths, by that of the GTID."""
+"""These bytes, length fields included, precede the GTID in such an OK packet; the key is its length."""
 _read_status_and_warnings = STATUS_WARNINGS.unpack
 
 
 class ResponseStatus:
-    """What one connection's newest response has said so far.
+    """This object holds the status that a connection's latest response has reported so far.
 
     Attributes:
-        status: server status flags of the newest OK or EOF; kept from one command to the next, since errors
-            carry none.
-        warnings: the count in the newest OK or EOF of this response.
-        affected_rows: of the newest OK of this response (0 for a result set).
-        last_insert_id: likewise.
-        error: the ERR that ended this response, else None.
-        changes: what session tracking told in this response, else None.
-        columns: how many columns the newest result has; 0 when there was none.
-        rows: whether a row came.
-        statement_id: from a successful STMT_PREPARE; its parameters are counted by `parameters`, its result's
-            columns by `columns`.
+        status: the server status flags of the latest OK or EOF packet. They are kept from one command to the
+            next, since ERR packets carry none.
+        warnings: the warning count in the latest OK or EOF packet of this response.
+        affected_rows: the affected rows in the latest OK packet of this response (0 for a result set).
+        last_insert_id: the insert id in the latest OK packet of this response.
+        error: the error that ended this response, else None.
+        changes: the changes that session tracking reported in this response, else None.
+        columns: the number of columns of the latest result set; 0 if there was none.
+        rows: whether the response contained a row.
+        statement_id: the id from a successful STMT_PREPARE, after which `parameters` and `columns` count the
+            statement's parameters and result columns.
     """
 
     __slots__ = (
@@ -69,12 +69,12 @@ class ResponseStatus:
 
     @property
     def gtid(self) -> str | None:
-        """The last GTID that this response told."""
+        """Return the last GTID that this response reported."""
         return self.changes.gtid if self.changes is not None else None
 
     @property
     def schema(self) -> bytes | None:
-        """The default schema that this response told of, if it changed."""
+        """Return the new default schema if this response reported a change, else None."""
         return self.changes.schema if self.changes is not None else None
 
     def _on_eof(self, data: bytes | bytearray, body: int, after: int) -> None:
@@ -84,7 +84,7 @@ class ResponseStatus:
         self.status = data[body + 3] | data[body + 4] << 8
 
     def _on_ok(self, data: bytes | bytearray, body: int, after: int) -> None:
-        # Read in place: this is the answer to each write.
+        # The packet is read in place, because every write gets this response.
         if self.changes is None and (found := _commit(data, body + 1, after)):
             rows, insert_id, numbers, before, gtid = found.groups()
             self.status, self.warnings = _read_status_and_warnings(numbers)
@@ -102,7 +102,7 @@ class ResponseStatus:
         self.warnings = data[at + 2] | data[at + 3] << 8
         at += 4
         if status & _STATE_CHANGED and self._capabilities & _SESSION_TRACK and at < after:
-            length, at = lenenc_at(data, at, after)  # of the info text
+            length, at = lenenc_at(data, at, after)  # the info string's length
             at += length
             length, at = lenenc_at(data, at, after) if at < after else (0, at)
             if at + length > after:

@@ -1,4 +1,4 @@
-"""What most of a result's bytes are: a head that is nearly always the same, and runs of rows.
+"""This module skips the bulk of a result set: its metadata, which rarely changes, and runs of rows.
 
 This is on a proxy's hot path: packets are read in place, and compared or counted many at a time.
 """
@@ -8,32 +8,33 @@ import struct
 from wolfscale.mysql.constants import MAX_PACKET_PAYLOAD
 
 read_start = struct.Struct("<IB").unpack_from
-"""A packet's header, whose upper byte is the packet's number, and its payload's first byte.
+"""This reads a packet's header, whose top byte is the sequence number, and the first payload byte.
 
-One call costs less than putting the length together from three bytes, and this runs for each packet."""
+One call costs less than assembling the length from three bytes, and it runs for each packet.
+"""
 read_eof = struct.Struct("<IBHH").unpack_from
-"""An EOF packet with its header."""
+"""This reads an EOF packet together with its header."""
 
 _RUN_ROWS = 8
-"""Rows ahead at which one of the same length is looked for before a run of them is."""
+"""The search for a run of equal-length rows starts only if the row this far ahead seems to match."""
 MAX_HEAD_BYTES = 2048
-"""A longer head of a result is not kept."""
+"""The metadata packets of a result set are cached only up to this size."""
 
 
 class ResultHead:
-    """What stood around the rows of a statement's last results: nearly always the same again.
+    """This cache holds the packets around the rows of a statement's last result, which nearly always repeat.
 
-    Comparing it costs much less than stepping over its packets, and is as exact.
+    Comparing the cached bytes costs much less than stepping over their packets, and is just as exact.
 
     Attributes:
-        data: the packets before the rows; b"" where none are known.
-        deprecates_eof: whether they, and `end`, are of a connection on which EOF is deprecated.
-        columns: what they say.
-        status: likewise.
-        warnings: likewise.
-        end: the packet that ended a response which was one result of one row; b"" where none is known.
-        end_status: what it says.
-        end_warnings: likewise.
+        data: the packets before the rows; b"" if they are unknown.
+        deprecates_eof: whether `data` and `end` come from a connection with CLIENT_DEPRECATE_EOF.
+        columns: the column count in `data`.
+        status: the server status flags after `data`.
+        warnings: the warning count after `data`.
+        end: the last packet of a response that was a single one-row result; b"" if it is unknown.
+        end_status: the server status flags in `end`.
+        end_warnings: the warning count in `end`.
     """
 
     __slots__ = (
@@ -53,14 +54,14 @@ class ResultHead:
         self.columns = self.status = self.warnings = self.end_status = self.end_warnings = 0
 
     def remember_end(self, data: bytes | bytearray, start: int, end: int, status: int, warnings: int) -> None:
-        """Keep the packet that ended a whole response, if that was one row with this head.
+        """Cache the last packet of a complete response, if the response was the cached metadata and one row.
 
         Args:
-            data: has the response.
-            start: where it begins.
-            end: where it ends.
-            status: what its last packet says.
-            warnings: likewise.
+            data: the buffer that holds the response.
+            start: the offset at which the response begins.
+            end: the offset at which the response ends.
+            status: the server status flags in the last packet.
+            warnings: the warning count in the last packet.
         """
         row = start + len(self.data)
         if row + 4 >= end or not data.startswith(self.data, start):
@@ -71,10 +72,10 @@ class ResultHead:
 
 
 def rows_end(data: bytes | bytearray, pos: int, end: int) -> int:
-    """Step over plain rows.
+    """Step over ordinary row packets, and stop at a packet that is empty, full, or may end the result.
 
     Returns:
-        The offset behind the last one, which may be behind the data; `pos` if there is none.
+        The offset after the last row, which may lie beyond the data; `pos` if there is no such row.
     """
     while pos + 4 < end:
         header, first = read_start(data, pos)
@@ -91,12 +92,12 @@ def rows_end(data: bytes | bytearray, pos: int, end: int) -> int:
 
 
 def _run_of_rows(data: bytes | bytearray, pos: int, end: int, step: int) -> int:
-    """How many rows of the same length follow one another, the first one included.
+    """Count the consecutive rows of the same length, including the first.
 
     Args:
-        data: has a whole row at `pos`.
-        pos: where the first begins.
-        end: where the data end.
+        data: a buffer with a whole row at `pos`.
+        pos: the offset of the first row.
+        end: the offset at which the data ends.
         step: a row's length with its header.
     """
     end = pos + (end - pos) // step * step

@@ -1,9 +1,10 @@
-"""What servers answer: OK, ERR, EOF, column definitions and rows in text, built and parsed.
+"""This module builds and parses a server's responses: OK, ERR, EOF, column definitions and text rows.
 
 With CLIENT_DEPRECATE_EOF a result set ends in an OK packet whose first byte is 0xFE, and no EOF follows the
-column definitions. The info text of an OK packet has a length, also without CLIENT_SESSION_TRACK, where
-MySQL's manual says that it runs to the packet's end: MariaDB and MySQL write one (net_send_ok), and to PHP's
-mysqlnd an OK packet without one is broken. With CLIENT_SESSION_TRACK the session's changes may follow.
+column definitions. The info string of an OK packet has a length prefix even without CLIENT_SESSION_TRACK,
+although MySQL's manual says that it then runs to the end of the packet. MariaDB and MySQL write the prefix
+(net_send_ok), and PHP's mysqlnd rejects an OK packet without it. With CLIENT_SESSION_TRACK the session state
+changes may follow.
 """
 
 import struct
@@ -31,12 +32,12 @@ PROGRESS_ERRNO = 0xFFFF
 
 
 class Ok(msgspec.Struct, frozen=True, kw_only=True):
-    """An OK packet, or the OK packet that ends a result set where EOF is deprecated.
+    """An OK packet reports success, and also ends a result set if the client has CLIENT_DEPRECATE_EOF.
 
     Attributes:
-        info: the human-readable text, e.g. b"Rows matched: 1  Changed: 1  Warnings: 0".
-        session_data: the session's changes as sent, empty when none came.
-        header: 0x00, or 0xFE at the end of a result set.
+        info: the human-readable info string, e.g. b"Rows matched: 1  Changed: 1  Warnings: 0".
+        session_data: the session state changes as they were sent; empty if there were none.
+        header: the first byte: 0x00, or 0xFE at the end of a result set.
     """
 
     affected_rows: int = 0
@@ -49,15 +50,15 @@ class Ok(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def session_changes(self) -> SessionChanges:
-        """The session's changes, parsed."""
+        """Parse and return the session state changes in the OK packet."""
         return parse_session_changes(self.session_data)
 
 
 def parse_ok(payload: bytes, capabilities: int) -> Ok:
-    """Read an OK packet that was sent under these capabilities.
+    """Parse an OK packet that was sent with the given capabilities.
 
     Raises:
-        RemoteProtocolError: it is cut short, or no OK packet.
+        RemoteProtocolError: the packet is truncated, or is not an OK packet.
     """
     buffer = PacketBuffer(payload)
     header = buffer.uint8()
@@ -84,7 +85,7 @@ def parse_ok(payload: bytes, capabilities: int) -> Ok:
 
 
 def build_ok(ok: Ok, capabilities: int) -> bytes:
-    """An OK packet's payload for a peer with these capabilities.
+    """Build an OK packet's payload for a peer with the given capabilities.
 
     For a peer without CLIENT_SESSION_TRACK the changes and SERVER_SESSION_STATE_CHANGED are left out.
     """
@@ -106,14 +107,14 @@ def build_ok(ok: Ok, capabilities: int) -> bytes:
 
 
 def rewrite_ok(payload: bytes, received_with: int, sent_with: int) -> bytes:
-    """Rebuild an OK packet received under some capabilities for a peer with others.
+    """Rewrite an OK packet that was received with one set of capabilities for a peer with another set.
 
-    Only CLIENT_SESSION_TRACK matters to an OK packet; the payload is returned as it is where both agree.
+    Only CLIENT_SESSION_TRACK affects an OK packet; if both sets agree on it, the payload is unchanged.
     """
     if not (received_with ^ sent_with) & _SESSION_TRACK:
         return payload
     if received_with & _SESSION_TRACK:
-        # What comes after the info text goes, and the flag that announces it.
+        # Drop the session state after the info string, and the flag that announces it.
         size = len(payload)
         _, at = lenenc_at(payload, 1, size)
         _, at = lenenc_at(payload, at, size)
@@ -128,10 +129,10 @@ def rewrite_ok(payload: bytes, received_with: int, sent_with: int) -> bytes:
 
 
 def parse_error(payload: bytes) -> ServerError:
-    """Read an ERR packet, with the SQLSTATE or, as before login, without it.
+    """Parse an ERR packet, with an SQLSTATE or, as before login, without one.
 
     Raises:
-        RemoteProtocolError: it is cut short, or no ERR packet.
+        RemoteProtocolError: the packet is truncated, or is not an ERR packet.
     """
     buffer = PacketBuffer(payload)
     if buffer.uint8() != ERROR_HEADER:
@@ -145,24 +146,24 @@ def parse_error(payload: bytes) -> ServerError:
 
 
 def build_error(errno: int, sqlstate: str, message: str) -> bytes:
-    """An ERR packet's payload."""
+    """Build an ERR packet's payload."""
     state = sqlstate.encode("ascii", errors="replace")[:5].ljust(5, b"0")
     return b"\xff" + struct.pack("<H", errno) + b"#" + state + message.encode()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Eof:
-    """An EOF packet."""
+    """An EOF packet ends column definitions or rows, and carries the warning count and the server status."""
 
     warnings: int = 0
     status: int = int(Status.AUTOCOMMIT)
 
 
 def parse_eof(payload: bytes) -> Eof:
-    """Read an EOF packet of five bytes.
+    """Parse a five-byte EOF packet.
 
     Raises:
-        RemoteProtocolError: it is cut short, or no EOF packet.
+        RemoteProtocolError: the packet is truncated, or is not an EOF packet.
     """
     buffer = PacketBuffer(payload)
     if buffer.uint8() != EOF_HEADER:
@@ -171,22 +172,22 @@ def parse_eof(payload: bytes) -> Eof:
 
 
 def build_eof(eof: Eof) -> bytes:
-    """An EOF packet's payload."""
+    """Build an EOF packet's payload."""
     return b"\xfe" + STATUS_WARNINGS.pack(eof.warnings, eof.status)
 
 
 def build_result_end(eof: Eof, capabilities: int) -> bytes:
-    """What ends the rows: an EOF packet, or an OK packet where EOF is deprecated."""
+    """Build the packet that ends a result set: an EOF packet, or an OK packet with CLIENT_DEPRECATE_EOF."""
     if capabilities & Capability.DEPRECATE_EOF:
         return build_ok(Ok(status=eof.status, warnings=eof.warnings, header=EOF_HEADER), capabilities)
     return build_eof(eof)
 
 
 def parse_result_end(payload: bytes, capabilities: int) -> Ok:
-    """Read the packet behind the last row, of either kind, as an OK.
+    """Parse the EOF or OK packet that ends a result set, and return it as an OK packet.
 
     Raises:
-        RemoteProtocolError: it is malformed.
+        RemoteProtocolError: the packet is malformed.
     """
     if capabilities & Capability.DEPRECATE_EOF:
         return parse_ok(payload, capabilities)
@@ -196,12 +197,12 @@ def parse_result_end(payload: bytes, capabilities: int) -> Ok:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Column:
-    """A column definition.
+    """A column definition describes one column of a result set.
 
     Attributes:
-        length: the widest value in bytes.
-        flags: NOT NULL, key and sign flags (1 = NOT NULL).
-        extended: MariaDB's extended metadata as sent (only where both sides have that capability).
+        length: the maximum length of a value in bytes.
+        flags: the NOT NULL, key and sign flags (1 = NOT NULL).
+        extended: MariaDB's extended metadata as it was sent (only if both sides have that capability).
     """
 
     name: bytes
@@ -218,10 +219,10 @@ class Column:
 
 
 def parse_column(payload: bytes, capabilities: int) -> Column:
-    """Read a column definition.
+    """Parse a column definition packet.
 
     Raises:
-        RemoteProtocolError: it is malformed.
+        RemoteProtocolError: the packet is malformed.
     """
     buffer = PacketBuffer(payload)
     buffer.lenenc_bytes()  # the catalog, always "def"
@@ -253,7 +254,7 @@ def parse_column(payload: bytes, capabilities: int) -> Column:
 
 
 def build_column(column: Column) -> bytes:
-    """A column definition's payload; extended metadata only where the column has it (even if empty)."""
+    """Build a column definition's payload, with extended metadata only if the column has it, even empty."""
     return b"".join(
         (
             b"\x03def",
@@ -271,10 +272,10 @@ def build_column(column: Column) -> bytes:
 
 
 def parse_text_row(payload: bytes, columns: int) -> tuple[bytes | None, ...]:
-    """Read a row of the text protocol; None is NULL.
+    """Parse a row of the text protocol, with None for NULL.
 
     Raises:
-        RemoteProtocolError: it has fewer values or trailing bytes.
+        RemoteProtocolError: the row has too few values, or trailing bytes.
     """
     buffer = PacketBuffer(payload)
     row = tuple(buffer.lenenc_bytes_or_null() for _ in range(columns))
@@ -284,14 +285,14 @@ def parse_text_row(payload: bytes, columns: int) -> tuple[bytes | None, ...]:
 
 
 def build_text_row(values: Sequence[bytes | None]) -> bytes:
-    """A row's payload; may be longer than one packet (the framing splits it)."""
+    """Build a text row's payload, which may be longer than one packet (the framing splits it)."""
     return b"".join(b"\xfb" if value is None else lenenc_bytes(value) for value in values)
 
 
 def in_character_set(
     columns: Sequence[Column], rows: Sequence[Sequence[bytes | None]], character_set: str
 ) -> tuple[Sequence[Column], Sequence[Sequence[bytes | None]]]:
-    """A result set of texts in UTF-8 as a session gets it that has this character_set_results."""
+    """Convert a result set of UTF-8 strings to a session's character_set_results."""
     collation = default_collation(character_set)
     if collation == UTF8MB3_GENERAL_CI:
         return columns, rows
@@ -314,10 +315,10 @@ def build_text_result(
     status: int = int(Status.AUTOCOMMIT),
     warnings: int = 0,
 ) -> list[bytes]:
-    """The payloads of a whole text result set, in order."""
+    """Build the payloads of a whole text-protocol result set, in wire order."""
     count = lenenc_int(len(columns))
     if not capabilities & Capability.MYSQL and capabilities & Capability.MARIADB_CACHE_METADATA:
-        count += b"\x01"  # the definitions follow
+        count += b"\x01"  # the column definitions follow
     extended = not capabilities & Capability.MYSQL and capabilities & Capability.MARIADB_EXTENDED_METADATA
     payloads = [count]
     for column in columns:

@@ -1,4 +1,4 @@
-"""The server's side of a login, for those who answer clients themselves."""
+"""This module implements the server's side of a login, for code that responds to clients itself."""
 
 import ssl
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -20,7 +20,7 @@ from wolfscale.mysql.results import Ok, build_error, build_ok
 from wolfscale.mysql.transport import PacketStream
 
 LOGIN_PAYLOAD_BYTES = 1 << 17
-"""The longest packet taken from a client that has not proved who it is: attributes and all."""
+"""An unauthenticated client may send a packet of at most this size, connection attributes included."""
 
 SERVER_CAPABILITIES = int(
     Capability.MYSQL
@@ -39,17 +39,18 @@ SERVER_CAPABILITIES = int(
     | Capability.PLUGIN_AUTH_LENENC_CLIENT_DATA
     | Capability.DEPRECATE_EOF
 )
-"""What a server can announce that answers only with what `wolfscale.mysql.results` builds."""
+"""A server can announce these capabilities if `wolfscale.mysql.results` builds all its responses."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LoggedIn:
-    """A client that has proved who it is.
+    """This record describes a client that has authenticated.
 
     Attributes:
-        capabilities: those that both sides have.
-        sha1_password: what opens further connections as that user; None for an account without a password.
-        attributes: what the client says about itself.
+        capabilities: the capability flags that both sides have.
+        sha1_password: SHA1(password), which opens further connections as that user; None for an account
+            without a password.
+        attributes: the client's connection attributes.
     """
 
     user: bytes
@@ -69,23 +70,23 @@ async def accept_login(
     capabilities: int = SERVER_CAPABILITIES,
     tls: ssl.SSLContext | None = None,
 ) -> LoggedIn:
-    """Greet a client, check its password, and answer OK.
+    """Greet a client, check its password, and respond with OK.
 
-    A client that answers by another plugin is asked to switch to mysql_native_password. The caller bounds the
-    time that all this may take, and closes the stream when this raises.
+    A client that uses another plugin is asked to switch to mysql_native_password. The caller must apply a
+    timeout to the login, and close the stream if this function raises.
 
     Args:
         packets: a stream on which nothing was sent or read yet.
-        double_hashes: SHA1(SHA1(password)) of each account of a user name; b"" stands for an account that
-            has no password; nothing for a name that does not exist.
-        server_version: as the client is to see it; MariaDB's own greets with "5.5.5-" in front.
-        connection_id: what the client is to know the connection by.
-        capabilities: what we announce; SSL is added with `tls`.
-        tls: offer TLS with this context.
+        double_hashes: a function that returns SHA1(SHA1(password)) for each account with a user name. It
+            gives b"" for an account without a password, and no hashes for an unknown name.
+        server_version: the version that the client sees; MariaDB itself greets with the prefix "5.5.5-".
+        connection_id: the connection id that the client sees.
+        capabilities: the capability flags to announce; SSL is added if `tls` is given.
+        tls: the context with which TLS is offered; None offers no TLS.
 
     Raises:
-        RemoteProtocolError: refused, and the client was told: 1043 for a bad handshake, 1045 for a wrong
-            password.
+        RemoteProtocolError: the login was refused, and the client was sent the error: 1043 for a bad
+            handshake, 1045 for a wrong password.
         ConnectionLost: the client went away.
     """
     if tls is not None:
@@ -111,11 +112,11 @@ async def accept_login(
             await packets.start_tls(tls, server_side=True)
             payload = await packets.read()
         response = parse_handshake_response(payload)
-        answer = response.answer
+        auth_data = response.answer
         if response.capabilities & Capability.PLUGIN_AUTH and response.plugin != NATIVE_PASSWORD.encode():
             await packets.write(build_auth_switch(NATIVE_PASSWORD, salt))
-            answer = await packets.read()
-        sha1_password = _proof(answer, salt, await double_hashes(response.user), response.user)
+            auth_data = await packets.read()
+        sha1_password = _proof(auth_data, salt, await double_hashes(response.user), response.user)
     except RemoteProtocolError as error:
         await packets.write(build_error(error.errno, error.sqlstate, str(error)))
         raise
@@ -132,15 +133,17 @@ async def accept_login(
     )
 
 
-def _proof(answer: bytes, salt: bytes, double_hashes: Sequence[bytes], user: bytes) -> bytes | None:
-    answer = answer.rstrip(b"\0") if len(answer) == 1 else answer  # some clients answer "none" with a NUL
+def _proof(auth_data: bytes, salt: bytes, double_hashes: Sequence[bytes], user: bytes) -> bytes | None:
+    auth_data = (
+        auth_data.rstrip(b"\0") if len(auth_data) == 1 else auth_data
+    )  # some clients send a NUL for no password
     for double_hash in double_hashes:
-        if not double_hash and not answer:
+        if not double_hash and not auth_data:
             return None
-        proof = proof_from_answer(answer, salt, double_hash)
-        if proof is not None:
-            return proof
-    using = "YES" if answer else "NO"
+        sha1_password = proof_from_answer(auth_data, salt, double_hash)
+        if sha1_password is not None:
+            return sha1_password
+    using = "YES" if auth_data else "NO"
     raise RemoteProtocolError(
         f"Access denied for user '{user.decode(errors='replace')}' (using password: {using})",
         errno=Errno.ACCESS_DENIED_ERROR,

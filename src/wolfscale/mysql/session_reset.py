@@ -1,9 +1,9 @@
-"""The steps between two sessions on one connection, for the proxy's pool and the HTTP API's.
+"""The pools of the proxy and of the HTTP API take these steps between two sessions on one connection.
 
 COM_RESET_CONNECTION and COM_CHANGE_USER run `THD::change_user` (MariaDB sql/sql_class.cc). It ends the
 transaction, drops locks, handlers, temporary tables, prepared statements, user variables and the last values
-of sequences, and copies the session variables from the global ones. It leaves, and a stored function or a
-trigger can have changed:
+of sequences, and copies the session variables from the global ones. It keeps the following state, which a
+stored function or a trigger may have changed:
 
 * the role, which `acl_authenticate` (sql/sql_acl.cc) replaces only with a default role: it is set to NONE;
 * the profiling history: a connection that has one is closed;
@@ -11,7 +11,7 @@ trigger can have changed:
 * the socket's timeouts and packet limits, copied from variables at connect and by SET: they are part of the
   connection's identity, with its account, and a connection whose identity changes at the login is closed.
 
-Only COM_CHANGE_USER reads the account's privileges anew, so every session begins with it.
+Only COM_CHANGE_USER reloads the account's privileges, so every session begins with it.
 """
 
 from collections.abc import Sequence
@@ -43,11 +43,12 @@ END_SESSION = (
 
 
 class Ended(NamedTuple):
-    """A connection whose session has ended without leaving anything.
+    """This record describes a connection whose session has ended without leaving any state behind.
 
     Attributes:
-        identity: its account and its socket's settings, for `identity_check`.
-        is_restricted: its server runs `init_connect` for new connections, or counts those of each account.
+        identity: the connection's account and socket settings, for `identity_check`.
+        is_restricted: whether the server runs `init_connect` for new connections, or limits the connections
+            of each account.
     """
 
     identity: bytes
@@ -55,7 +56,7 @@ class Ended(NamedTuple):
 
 
 def parse_ended(results: Sequence[Sequence[Sequence[bytes | None]]]) -> Ended | None:
-    """Read the rows of each of `END_SESSION`; None means that the connection must be closed."""
+    """Parse the results of the `END_SESSION` commands; return None if the connection must be closed."""
     match results:
         case [[[bytes(identity), restricted]], _, _, []]:
             return Ended(identity, restricted != b"0")
@@ -63,15 +64,15 @@ def parse_ended(results: Sequence[Sequence[Sequence[bytes | None]]]) -> Ended | 
 
 
 def identity_check(identity: bytes) -> bytes:
-    """Build the command that follows the next login: a row means that the connection must be closed.
+    """Build the query that follows the next login, and returns a row if the connection must be closed.
 
-    Without a row it also makes FOUND_ROWS() 0.
+    If the query returns no row, it also sets FOUND_ROWS() to 0.
     """
     return _QUERY + f"SELECT 1 FROM DUAL WHERE {in_utf8(_IDENTITY)}<>X'{identity.hex()}' LIMIT 1".encode()
 
 
 def queue_change_user(packets: PacketStream, command: ChangeUser, sha1: bytes, challenge: bytes) -> None:
-    """Queue a login together with its authentication response, since a server repeats its challenge."""
+    """Queue COM_CHANGE_USER together with its auth response, since the server repeats its challenge."""
     packets.queue(command.build(), sequence=0)
     packets.queue(scramble(sha1, challenge), sequence=2)
 
@@ -79,7 +80,7 @@ def queue_change_user(packets: PacketStream, command: ChangeUser, sha1: bytes, c
 async def read_change_user(packets: PacketStream, challenge: bytes) -> bytes:
     """Read the server's side of a login that `queue_change_user` has sent, and return its OK packet.
 
-    Raises: as `expect_ok`.
+    Raises: the errors of `expect_ok`.
     """
     payload = await packets.read()
     if payload[:1] == bytes((EOF_HEADER,)):
@@ -91,11 +92,11 @@ async def read_change_user(packets: PacketStream, challenge: bytes) -> bytes:
 
 
 def expect_ok(payload: bytes) -> bytes:
-    """Return a packet that is the OK at the end of a login.
+    """Check that a packet is the OK packet that ends a login, and return it.
 
     Raises:
-        ServerError: the server has refused.
-        RemoteProtocolError: it says something else.
+        ServerError: the server refused the login.
+        RemoteProtocolError: the server sent another kind of packet.
     """
     if payload[:1] == bytes((ERROR_HEADER,)):
         raise parse_error(payload)
@@ -105,16 +106,16 @@ def expect_ok(payload: bytes) -> bytes:
 
 
 async def begin_first_session(connection: Connection, setup: str, database: str | None) -> None:
-    """Prepare a new connection, without what `init_connect` has set on it.
+    """Prepare a new connection for its first session, and discard the state that `init_connect` has set.
 
     Args:
-        connection: has just logged in.
-        setup: a statement such as SET.
-        database: the default database; None: there is none.
+        connection: a connection that has just logged in.
+        setup: a statement that sets up the session, such as SET.
+        database: the default database, or None for no default database.
 
     Raises:
         ServerError: the server refused the statement or the database.
-        ConnectionLost: it is gone. After either the connection is closed.
+        ConnectionLost: the server is gone. After either error the connection is closed.
     """
     async with connection.exchange() as exchange:
         await _run(connection, [_RESET, _QUERY + NO_ROWS, *_beginning(setup, database)])
@@ -122,10 +123,10 @@ async def begin_first_session(connection: Connection, setup: str, database: str 
 
 
 async def end_session(connection: Connection) -> None:
-    """Have the server release all that a session holds, without waiting: `begin_next_session` must follow.
+    """Make the server release a session's resources, without waiting; `begin_next_session` must follow.
 
     Raises:
-        ConnectionLost: the connection is gone, and closed now.
+        ConnectionLost: the connection broke, and is now closed.
     """
     async with connection.exchange() as exchange:
         await _send(connection, END_SESSION)
@@ -135,16 +136,16 @@ async def end_session(connection: Connection) -> None:
 async def begin_next_session(
     connection: Connection, setup: str, database: str | None, *, user: str, password: str
 ) -> bool:
-    """Log in again after `end_session`, in one round trip; false means that the connection was closed.
+    """Log in again after `end_session`, in one round trip; return False if the connection was closed.
 
     Args:
-        connection: logged in by mysql_native_password.
-        setup: as for `begin_first_session`.
-        database: likewise.
-        user: the same as before.
-        password: that account's.
+        connection: a connection that logged in with mysql_native_password.
+        setup: a statement that sets up the session, such as SET.
+        database: the default database, or None for no default database.
+        user: the user name of the previous login.
+        password: the password of that user.
 
-    Raises: as `begin_first_session`; the server may also refuse the login.
+    Raises: the errors of `begin_first_session`; the server may also refuse the login.
     """
     packets, challenge = connection.packets, connection.greeting.salt
     login = ChangeUser(

@@ -1,8 +1,8 @@
-"""What a server says about the session's state inside an OK packet.
+"""This module parses and builds the session state changes that a server reports in an OK packet.
 
-With CLIENT_SESSION_TRACK an OK packet ends in a list of changes: type (1 byte), length, data. MariaDB tracks
-the variables named in `session_track_system_variables`; with `last_gtid` among them every OK of a statement
-that wrote carries its GTID.
+With CLIENT_SESSION_TRACK an OK packet ends in a list of changes, each with a type (1 byte), a length and
+data. MariaDB tracks the variables named in `session_track_system_variables`. If they include `last_gtid`, the
+OK packet of every statement that wrote carries its GTID.
 """
 
 import functools
@@ -16,11 +16,11 @@ from wolfscale.mysql.buffer import PacketBuffer, lenenc_bytes
 GTID_VARIABLE = b"last_gtid"
 
 _only_gtid = re.compile(rb"\x00.\x09" + GTID_VARIABLE + rb"(.)([0-9]+-[0-9]+-[0-9]+)", re.DOTALL).fullmatch
-"""What the answer to a write tells, and mostly nothing else: one variable."""
+"""The response to a write usually reports a single change, `last_gtid`, which this pattern matches."""
 
 
 class TrackerType(IntEnum):
-    """The kinds of change (enum_session_state_type in include/mysql_com.h)."""
+    """Each session state change has one of these types (enum_session_state_type in include/mysql_com.h)."""
 
     SYSTEM_VARIABLES = 0
     SCHEMA = 1
@@ -36,15 +36,16 @@ _WITH_VALUE = frozenset(
 
 
 class SessionChanges(msgspec.Struct, kw_only=True, gc=False):
-    """The changes that one or more OK packets told.
+    """This record collects the session state changes that one or more OK packets reported.
 
     Attributes:
         gtid: the last statement's GTID, e.g. "0-7-42"; None when nothing was written.
         schema: the new default schema; None when it did not change.
-        variables: other tracked variables, by name, in the server's bytes.
-        state_changed: the server said that the session state as such changed.
-        transaction_state: e.g. b"T_______"; None when it did not change.
-        transaction_characteristics: SQL that starts such a transaction again; None likewise.
+        variables: the other tracked variables by name, as the server sent them.
+        state_changed: whether the server's general state-change tracker reported a change.
+        transaction_state: the new transaction state, e.g. b"T_______"; None when it did not change.
+        transaction_characteristics: SQL that restarts an equivalent transaction; None when the
+            characteristics did not change.
     """
 
     gtid: str | None = None
@@ -56,14 +57,14 @@ class SessionChanges(msgspec.Struct, kw_only=True, gc=False):
 
 
 def parse_session_changes(data: bytes, into: SessionChanges | None = None) -> SessionChanges:
-    """Read the list of changes; unknown types are skipped.
+    """Parse a list of session state changes, skipping unknown types.
 
     Args:
-        data: the list, without the length in front of it.
-        into: changes seen before, which newer ones override.
+        data: the list, without its length prefix.
+        into: the changes seen before, which newer ones override.
 
     Raises:
-        RemoteProtocolError: the list is cut short.
+        RemoteProtocolError: the list is truncated.
     """
     changes = into if into is not None else SessionChanges()
     usual = _only_gtid(data)
@@ -89,7 +90,7 @@ def parse_session_changes(data: bytes, into: SessionChanges | None = None) -> Se
 
 @functools.lru_cache(maxsize=256)
 def _items(data: bytes) -> tuple[tuple[int, bytes, bytes], ...]:
-    """The kind of each change, a variable's name, and the value; each new connection tells the same ones."""
+    """Return each change's type, variable name and value; all new connections report the same list."""
     items = []
     buffer = PacketBuffer(data)
     while buffer.remaining:
@@ -108,7 +109,7 @@ def _items(data: bytes) -> tuple[tuple[int, bytes, bytes], ...]:
 
 
 def build_session_changes(changes: SessionChanges) -> bytes:
-    """The list of changes, without the length in front of it."""
+    """Encode a list of session state changes, without its length prefix."""
     parts = []
 
     def add(kind: TrackerType, data: bytes) -> None:

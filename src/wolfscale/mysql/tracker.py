@@ -1,17 +1,18 @@
-"""Where a server's response ends, and what it said: a state machine fed the server's bytes.
+"""This state machine is fed a server's bytes, and finds the end and the status of each response.
 
-The rules, for every command (MariaDB documentation, "Result Set Packets" and sql/protocol.cc):
+These rules cover every command (MariaDB documentation, "Result Set Packets", and sql/protocol.cc):
 
-* most commands are answered by one OK or ERR, or by results: column count, definitions, [EOF,] rows, end;
+* most commands get one OK or ERR, or result sets: column count, column definitions, [EOF,] rows, end;
 * a result whose end has MORE_RESULTS_EXISTS is followed by another; an ERR ends everything;
 * EOF is a packet that starts with 0xFE and is shorter than 9 bytes; where EOF is deprecated, an OK packet
   that starts with 0xFE (a row that starts with 0xFE holds a value of 16 MiB, so its packet is full);
-* a result that opens a cursor ends after its definitions, with CURSOR_EXISTS; results inside a procedure
-  that has opened a cursor of its own have this flag too, and rows (and MORE_RESULTS_EXISTS, as more follows);
-* STMT_PREPARE is answered by a fixed packet and two lists of definitions, STATISTICS by bare text, FIELD_LIST
-  by definitions up to an end, STMT_CLOSE and STMT_SEND_LONG_DATA by nothing;
-* 0xFB instead of a column count asks the client for a file; after the client's packets comes OK or ERR;
-* an "error" 65535 is MariaDB's progress report and counts for nothing;
+* a result that opens a cursor ends after its column definitions, with CURSOR_EXISTS; results inside a
+  procedure that has opened a cursor of its own have this flag too, but have rows (and MORE_RESULTS_EXISTS, as
+  more follows);
+* STMT_PREPARE gets a fixed packet and two lists of column definitions, STATISTICS a bare string, FIELD_LIST
+  column definitions up to an end packet, and STMT_CLOSE and STMT_SEND_LONG_DATA no response;
+* 0xFB instead of a column count asks the client for a file; OK or ERR follows the client's packets;
+* an "error" 65535 is MariaDB's progress report and is ignored;
 * a packet of full length is continued by the next, whose bytes mean nothing by themselves.
 
 This is on a proxy's hot path: the states are plain integers and the common packets are read in place.
@@ -31,7 +32,7 @@ _FIRST = 1  # OK, ERR, column count, request for a file
 _COUNTED = 2  # a known number of packets, then _next
 _DEFINITIONS_EOF = 3
 _ROWS = 4
-_FIELDS = 5  # COM_FIELD_LIST: definitions up to an end
+_FIELDS = 5  # COM_FIELD_LIST: column definitions up to an end packet
 _PREPARE = 6
 _TEXT = 7  # COM_STATISTICS
 _AUTHENTICATION = 8  # COM_CHANGE_USER: OK, ERR, or a dialogue
@@ -42,9 +43,9 @@ _CURSOR_EXISTS = int(Status.CURSOR_EXISTS)
 _CURSOR_OR_MORE = _CURSOR_EXISTS | _MORE_RESULTS
 _CHANGED_OR_MORE = int(Status.SESSION_STATE_CHANGED) | _MORE_RESULTS
 _SHORT = 250
-"""The greatest number that takes one byte."""
+"""A length-encoded integer up to this value takes one byte."""
 _SHORT_OK = struct.Struct("<IxBBHH")
-"""An OK packet whose numbers are such, from its header to its warnings."""
+"""This layout covers an OK packet with one-byte row count and insert id, from its header to its warnings."""
 _SHORT_OK_BYTES = _SHORT_OK.size
 
 _UNUSUAL: dict[int, int] = {
@@ -61,18 +62,17 @@ _UNUSUAL: dict[int, int] = {
     Command.TABLE_DUMP: _ENDLESS,
 }
 _FIRST_STATES = tuple(_UNUSUAL.get(command, _FIRST) for command in range(256))
-"""Where the response to a command begins, by the command's byte."""
+"""This table gives the state in which a response begins, indexed by the command byte."""
 
 
 class ResponseTracker(ResponseStatus):
-    """Follows the responses to one connection's commands, one after another.
+    """A response tracker follows the responses to one connection's commands, one after another.
 
-    Call `begin` with each command's first byte, then `feed` with what the server sends until `done`.
+    Call `begin` with each command's first byte, then call `feed` with the server's bytes until `done`.
 
     Attributes:
-        awaiting_client: the server has asked for a file's contents or for a login answer, and it is the
-            client's turn.
-        asked_for_file: it has asked for a file's contents since the command began.
+        awaiting_client: whether the server is waiting for the client to send a file or an auth response.
+        asked_for_file: whether the server has asked for a file's contents since the command began.
         done: whether the response is complete; true before the first command.
     """
 
@@ -93,11 +93,11 @@ class ResponseTracker(ResponseStatus):
     )
 
     def __init__(self, capabilities: int, status: int = int(Status.AUTOCOMMIT)) -> None:
-        """Start with no response under way.
+        """Create a tracker with no response in progress.
 
         Args:
-            capabilities: those that hold between the server and whoever talks to it.
-            status: the status flags that the login's OK gave.
+            capabilities: the capability flags negotiated between the server and its client.
+            status: the server status flags in the login's OK packet.
         """
         super().__init__(capabilities, status)
         self._deprecates_eof = bool(capabilities & Capability.DEPRECATE_EOF)
@@ -119,15 +119,15 @@ class ResponseTracker(ResponseStatus):
     def begin(self, command: int, head: ResultHead | None = None, *, opens_cursor: bool = False) -> None:
         """Expect the response to a command.
 
-        Some commands have none: `done` is true at once then.
+        Some commands have no response; `done` is then true at once.
 
         Args:
-            command: its first byte.
-            head: of the statement's last result, and taken from this one if that is another.
-            opens_cursor: it is an execution that asks for a cursor (`prepared_commands.opens_cursor`).
+            command: the command's first byte.
+            head: the cached metadata of the statement's last result; it is updated if this result differs.
+            opens_cursor: whether the command asks for a cursor (`prepared_commands.opens_cursor`).
 
         Raises:
-            LocalProtocolError: the last response has not ended, or this command's never ends.
+            LocalProtocolError: the last response has not ended, or this command's response never ends.
         """
         if not self.done:
             raise LocalProtocolError("a command was begun before the response to the last one ended")
@@ -148,15 +148,15 @@ class ResponseTracker(ResponseStatus):
         self.awaiting_client = self.asked_for_file = False
 
     def packet(self, payload: bytes | bytearray | memoryview, length: int | None = None) -> bool:
-        """Feed one packet; true when the response is complete.
+        """Feed one packet, and return whether the response is complete.
 
         Args:
-            payload: the packet's payload without its header; of packets that are no OK, ERR or EOF the first
-                16 bytes suffice.
+            payload: the packet's payload without its header; except for OK, ERR and EOF packets, the first 16
+                bytes suffice.
             length: the payload's whole length in bytes, if only its start is given.
 
         Raises:
-            RemoteProtocolError: the packet makes no sense here.
+            RemoteProtocolError: the packet is not valid at this point of the response.
         """
         total = len(payload) if length is None else length
         data = total.to_bytes(4, "little") + payload
@@ -169,21 +169,18 @@ class ResponseTracker(ResponseStatus):
         return self.done
 
     def feed(self, data: bytes | bytearray, start: int = 0) -> int:
-        """Feed received bytes, cut anywhere.
+        """Feed bytes received from the server, which may be cut anywhere.
 
         Args:
-            data: bytes with packet headers.
-            start: where in it to begin.
+            data: the received bytes, with packet headers.
+            start: the offset in `data` at which to begin.
 
         Returns:
-            The offset just behind the response's last byte, or `len(data)` when more is to come
-            (see `done`).
-
-            Bytes behind the end are not looked at: they belong to the next response, or nobody
-            asked for them.
+            The offset just after the response's last byte, or `len(data)` if more is to come (see `done`).
+            Bytes after the end are not examined: they belong to the next response, or are unsolicited.
 
         Raises:
-            RemoteProtocolError: bytes that make no sense here.
+            RemoteProtocolError: the bytes are not valid at this point of the response.
         """
         pending = self._pending
         if pending:
@@ -195,7 +192,7 @@ class ResponseTracker(ResponseStatus):
             return pos
         head = self._head
         if head is not None and head.end and data.startswith(head.data, start):
-            # One row, as a read by key gives: what is around it is known, so its length says it all.
+            # A point select returns one row. The packets around it are cached, so its length is enough.
             row = start + len(head.data)
             header, first = read_start(data, row) if row + 4 < len(data) else (0, 0)
             end = row + 4 + (header & 0xFFFFFF)
@@ -214,7 +211,7 @@ class ResponseTracker(ResponseStatus):
         if size >= start + _SHORT_OK_BYTES and not data[start + 4]:
             header, rows, insert_id, status, warnings = _SHORT_OK.unpack_from(data, start)
             if start + 4 + (header & 0xFFFFFF) == size:
-                # One OK, as a write gives.
+                # A write returns a single OK packet.
                 if rows > _SHORT or insert_id > _SHORT or status & _CHANGED_OR_MORE:
                     self._on_ok(data, start + 4, size)
                     self._result_ended()
@@ -224,7 +221,7 @@ class ResponseTracker(ResponseStatus):
                 self.awaiting_client = False
                 self.done = self._state == _DONE
                 return size
-        pos = self._walk(data, self._plain_result(data, start, len(data)))
+        pos = self._walk(data, self._skip_result(data, start, len(data)))
         self.done = self._state == _DONE and not self._skip and not self._continued
         if head is not None and self.done and self.rows and not self.changes and not self.error:
             head.remember_end(data, start, pos, self.status, self.warnings)
@@ -285,14 +282,14 @@ class ResponseTracker(ResponseStatus):
                 self._skip = after - end
                 return end
             pos = after
-        # A packet that is needed whole is kept until it is: an OK, an ERR, the first of a response.
+        # A packet that must be read whole (an OK, an ERR, a response's first) is buffered until complete.
         self._pending = bytes(data[pos:])
         return end
 
-    def _plain_result(self, data: bytes | bytearray, pos: int, end: int) -> int:
-        """Step over a result of the usual form as far as it is in the data; the loop does what this leaves.
+    def _skip_result(self, data: bytes | bytearray, pos: int, end: int) -> int:
+        """Step over an ordinary result set as far as the data goes; `_walk` handles the rest.
 
-        Nearly all responses are one, and are in one piece: this is the same walk, without its many branches.
+        Nearly all responses are such a result set, in one piece. This is `_walk` without its many branches.
         """
         head = self._head
         if (
@@ -306,7 +303,7 @@ class ResponseTracker(ResponseStatus):
             pos += len(head.data)
         else:
             start = pos
-            pos = self._plain_head(data, pos, end)
+            pos = self._skip_metadata(data, pos, end)
             if self._state != _ROWS:
                 return pos
             if head is not None and pos - start <= MAX_HEAD_BYTES:
@@ -325,8 +322,8 @@ class ResponseTracker(ResponseStatus):
                 return pos + 9
         return pos
 
-    def _plain_head(self, data: bytes | bytearray, pos: int, end: int) -> int:
-        """Step over column count, definitions and what ends them."""
+    def _skip_metadata(self, data: bytes | bytearray, pos: int, end: int) -> int:
+        """Step over the column count, the column definitions and the EOF packet that ends them."""
         if end - pos < 9 or data[pos] != 1 or data[pos + 1] or data[pos + 2] or not 0 < data[pos + 4] < 0xFB:
             return pos
         remaining = self.columns = data[pos + 4]
@@ -358,7 +355,7 @@ class ResponseTracker(ResponseStatus):
         return length < (MAX_PACKET_PAYLOAD if self._deprecates_eof else 9)
 
     def _whole(self, state: int, first: int, data: bytes | bytearray, body: int, after: int) -> None:
-        """Read a packet that decides where to go from here; it is in `data` whole."""
+        """Process a packet that decides the next state; `data` holds all of the packet."""
         self.awaiting_client = False
         if first == 0xFF:
             self._on_error(bytes(data[body:after]))

@@ -1,4 +1,4 @@
-"""Packets over a trio stream: the only module of this package, with `client`, that does input and output."""
+"""This module sends and receives packets on a trio stream; the package's network I/O goes through it."""
 
 import ssl
 
@@ -11,22 +11,22 @@ from wolfscale.net.streams import NonblockingStream
 
 RECEIVE_BYTES = 1 << 18
 
-# Payloads from this size on are handed to the stream as they are, smaller ones are joined first: one
-# system call and one small copy instead of many calls.
+# Payloads of this size or more go to the stream unchanged. Smaller ones are joined first, since one system
+# call and one small copy cost less than many calls.
 _JOIN_BELOW_BYTES = 1 << 16
 
 
 class PacketStream:
-    """Reads and writes packets on a stream.
+    """A packet stream reads and writes MySQL packets on a trio stream.
 
-    One task may read while another writes. Writes are collected by `queue` and sent by `flush`, so that
-    an answer of many packets is one system call. Cancelling a read loses nothing; cancelling `flush` or
-    `write` may leave half a packet on the wire, so the stream is to be closed then.
+    One task may read while another writes. Writes are collected by `queue` and sent by `flush`, so that a
+    response of many packets takes one system call. Cancelling a read loses nothing. Cancelling `flush` or
+    `write` may leave half a packet on the wire, so the stream must then be closed.
 
     Attributes:
-        stream: what is underneath; replaced by `start_tls`.
-        next_sequence: the number of the next packet written. Reading sets it to one more than what was
-            read, as answers want it.
+        stream: the underlying stream, which `start_tls` replaces.
+        next_sequence: the sequence number of the next packet written. A read sets it to one more than the
+            number that was read, as a response requires.
     """
 
     __slots__ = ("_out", "_reader", "_receive_bytes", "next_sequence", "stream")
@@ -46,7 +46,7 @@ class PacketStream:
 
     @property
     def max_payload_bytes(self) -> int:
-        """The longest payload that is accepted from the peer."""
+        """Return the size limit on a payload from the peer."""
         return self._reader.max_payload_bytes
 
     @max_payload_bytes.setter
@@ -55,22 +55,22 @@ class PacketStream:
 
     @property
     def buffered_bytes(self) -> int:
-        """Bytes received that nobody has read yet."""
+        """Return the number of bytes that have been received but not yet read."""
         return self._reader.buffered_bytes
 
     def read_nowait(self) -> bytes | None:
-        """The next payload if it has been received whole, else None."""
+        """Return the next payload if all of it has been received, else None."""
         payload = self._reader.next()
         if payload is not None:
             self.next_sequence = self._reader.sequence + 1 & 0xFF
         return payload
 
     async def read(self) -> bytes:
-        """The next logical payload. A checkpoint only when it has to wait.
+        """Read the next logical payload. The call is a trio checkpoint only if it has to wait.
 
         Raises:
             ConnectionLost: the peer closed, or the connection broke.
-            RemoteProtocolError: a payload longer than allowed.
+            RemoteProtocolError: the payload is longer than `max_payload_bytes`.
         """
         while True:
             payload = self.read_nowait()
@@ -79,14 +79,14 @@ class PacketStream:
             self._reader.feed(await self._receive())
 
     async def read_batch(self) -> list[bytes]:
-        """All payloads received so far; waits for the first one."""
+        """Wait for one payload, and return all payloads that have been received so far."""
         payloads = [await self.read()]
         while (payload := self.read_nowait()) is not None:
             payloads.append(payload)
         return payloads
 
     async def next_length(self) -> int:
-        """The payload length of the next packet, which is left unread. A checkpoint only when it has to wait.
+        """Peek at the next packet's payload length. The call is a trio checkpoint only if it has to wait.
 
         Raises:
             ConnectionLost: the peer closed, or the connection broke.
@@ -96,7 +96,7 @@ class PacketStream:
         return length
 
     async def read_header(self) -> int:
-        """The payload length of the next packet, all of which has to be read by `read_part` then.
+        """Read the next packet's header and return its length; `read_part` must then read the whole payload.
 
         Raises:
             ConnectionLost: the peer closed, or the connection broke.
@@ -107,10 +107,10 @@ class PacketStream:
         return length
 
     async def read_part(self, most: int) -> bytes:
-        """Some of the packet whose header was read; at least a byte.
+        """Read at least one byte of the payload that follows `read_header`.
 
         Args:
-            most: so many bytes at most: what is left of the packet, or less.
+            most: the maximum number of bytes to read, which must not exceed the rest of the packet.
 
         Raises:
             ConnectionLost: the peer closed, or the connection broke.
@@ -120,7 +120,7 @@ class PacketStream:
         return part
 
     async def receive_raw(self) -> bytes | bytearray:
-        """Bytes as they came, headers included: what is buffered, or else the next chunk, uncopied.
+        """Return raw bytes, headers included: the buffered bytes, or else the next chunk without copying it.
 
         Raises:
             ConnectionLost: the peer closed, or the connection broke.
@@ -131,19 +131,19 @@ class PacketStream:
 
     @property
     def inside_payload(self) -> bool:
-        """Whether the beginning of a payload of several packets has been taken apart already."""
+        """Return whether the first packets of a multi-packet payload have already been consumed."""
         return self._reader.inside_payload
 
     def take_buffered(self) -> bytes:
-        """The bytes received that nobody has read yet, as they came.
+        """Consume and return the unread bytes in the buffer, exactly as they were received.
 
         Raises:
-            RemoteProtocolError: they begin in the middle of a payload, see `inside_payload`.
+            RemoteProtocolError: the bytes begin in the middle of a payload; see `inside_payload`.
         """
         return self._reader.take_raw() if self._reader.buffered_bytes else b""
 
     def unread(self, data: bytes | memoryview) -> None:
-        """Put back what `receive_raw` or `take_buffered` gave too much of."""
+        """Put back surplus bytes that `receive_raw` or `take_buffered` returned."""
         self._reader.unread(data)
 
     async def _receive(self) -> bytes | bytearray:
@@ -156,11 +156,11 @@ class PacketStream:
         return data
 
     def queue(self, payload: bytes, *, sequence: int | None = None) -> None:
-        """Add a packet to what the next `flush` sends.
+        """Queue a packet for the next `flush`.
 
         Args:
             payload: a logical payload of any length; not copied if it is long.
-            sequence: the packet's number, if not `next_sequence`.
+            sequence: the packet's sequence number; `next_sequence` by default.
         """
         number = self.next_sequence if sequence is None else sequence
         length = len(payload)
@@ -173,11 +173,11 @@ class PacketStream:
         self.next_sequence = number + packet_count(length) & 0xFF
 
     def queue_raw(self, data: bytes | memoryview) -> None:
-        """Add bytes that are packets already."""
+        """Queue bytes that are already framed as packets."""
         self._out.append(data)
 
     async def flush(self) -> None:
-        """Send what is queued, in as few calls as its size allows.
+        """Send the queued packets, in as few system calls as their size allows.
 
         Raises:
             ConnectionLost: the peer is gone.
@@ -196,26 +196,26 @@ class PacketStream:
             await self.send_raw(b"".join(small))
 
     async def write(self, payload: bytes, *, sequence: int | None = None) -> None:
-        """Queue one packet and flush."""
+        """Queue one packet and flush the queue."""
         self.queue(payload, sequence=sequence)
         await self.flush()
 
     async def command(self, payload: bytes) -> None:
-        """Write a command packet: its sequence numbers start at 0."""
+        """Write a command packet, which restarts the sequence numbers at 0."""
         await self.write(payload, sequence=0)
 
     async def send_raw(self, data: bytes | bytearray | memoryview) -> None:
-        """Send bytes that are packets already, at once and uncopied."""
+        """Send bytes that are already framed as packets, at once and without copying them."""
         try:
             await self.stream.send_all(data)
         except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
             raise ConnectionLost("the connection broke while writing") from error
 
     def send_now(self, data: bytes) -> int:
-        """Send bytes that are packets already, as many as there is room for; returns how many.
+        """Send as many framed bytes as the socket's buffer takes without blocking, and return their number.
 
-        None when the connection is broken, which whoever reads will notice. Only over a `NonblockingStream`,
-        and while no other task sends.
+        Return 0 if the connection is broken, which the reader will notice. The stream must be a
+        `NonblockingStream`, and no other task may be sending.
         """
         assert isinstance(self.stream, NonblockingStream)
         try:
@@ -226,10 +226,10 @@ class PacketStream:
     async def start_tls(
         self, context: ssl.SSLContext, *, server_side: bool, server_hostname: str | None = None
     ) -> None:
-        """Continue under TLS.
+        """Upgrade the connection to TLS.
 
-        A client sends its first TLS record right behind its request, without waiting, so what is buffered
-        already is TLS's: nothing that somebody slipped in before is ever read as a packet.
+        A client sends its first TLS record right after its request, without waiting, so the bytes that are
+        already buffered go to TLS. Bytes injected before the handshake are therefore never read as a packet.
 
         Raises:
             ConnectionLost: the TLS handshake failed.
@@ -251,22 +251,22 @@ class PacketStream:
         self.stream = stream
 
     async def aclose(self) -> None:
-        """Close the stream; a checkpoint. What is queued is dropped."""
+        """Close the stream and drop the queued packets. The call is a trio checkpoint."""
         self._out.clear()
         await self.stream.aclose()
 
     async def aclose_forcefully(self) -> None:
-        """Close at once, also when cancelled."""
+        """Close the stream at once, even if the task is cancelled."""
         self._out.clear()
         if isinstance(self.stream, NonblockingStream):
-            # As trio would have it done, without the cancelled scope, which costs more than the rest of it.
+            # This equals `trio.aclose_forcefully` without its cancel scope, which costs more than the rest.
             self.stream.close(farewell=not self.stream.torn_if_cancelled)
         else:
             await trio.aclose_forcefully(self.stream)
 
 
 class _Preceded(trio.abc.Stream):
-    """A stream in front of which some bytes were read already."""
+    """This wrapper returns the bytes that were already read from a stream, then reads from the stream."""
 
     def __init__(self, first: bytes, stream: trio.abc.Stream) -> None:
         self._first = first

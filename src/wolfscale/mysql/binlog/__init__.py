@@ -1,5 +1,6 @@
-"""MariaDB's binary log: events, GTIDs, event groups, and how they travel from a primary to a replica.
+"""This package handles MariaDB's binary log: events, GTIDs, event groups, and their dump to a replica.
 
-Knows the bytes from both ends and does no input or output but `files.scan_file`; what a group means to a
-cluster is decided elsewhere. Rows are opaque: nothing here reads anybody's data.
+The package knows the format from both ends, and does no I/O except in `files.scan_file`. Other packages
+decide what a group means to a cluster. Row events are opaque except to `rows`, which counts their rows and
+reads single values.
 """

@@ -1,8 +1,8 @@
-"""Events inside the packets of COM_BINLOG_DUMP, both directions.
+"""This module decodes and encodes the events in the packets of COM_BINLOG_DUMP.
 
-A packet's payload is a zero byte and an event; a semi-synchronous primary puts 0xEF and a flag between
+A packet's payload is a zero byte and an event; a semi-synchronous primary puts 0xEF and a flag between them
 (flag 1: acknowledge this event). An ERR packet ends the dump with an error, an EOF packet without one. Events
-of 16 MiB and more run over several packets; they are passed on in parts, so that none stands in memory.
+of 16 MiB and more span several packets; they are passed on in parts, so that none is held in memory whole.
 Source: MariaDB sql/sql_repl.cc, sql/semisync_master.cc.
 """
 
@@ -18,7 +18,7 @@ from wolfscale.mysql.framing import header
 from wolfscale.mysql.results import parse_error
 
 PART_BYTES = 1 << 17
-"""An event of more bytes is handed out in parts, the first of them at least this long."""
+"""An event longer than this is returned in parts, the first of which has at least this length."""
 
 _SEMI_SYNC_MAGIC = 0xEF
 _ACKNOWLEDGE = 1
@@ -29,17 +29,17 @@ _PREFIX_BYTES = 1
 _SEMI_SYNC_PREFIX_BYTES = 3
 _MAX_IN_PACKET = MAX_PACKET_PAYLOAD - _PREFIX_BYTES
 _EVENT_PACKET = struct.Struct("<Ix")
-"""A packet's header, length and number in one, and the zero that stands before an event."""
+"""This layout covers a packet's header, as one integer, and the zero byte that precedes an event."""
 
 
 class EventPart(msgspec.Struct, frozen=True, gc=False):
-    """An event, or a part of a long one.
+    """An event part holds a whole binlog event, or a piece of a long one.
 
     Attributes:
-        data: its bytes.
-        first: the event begins with them.
-        last: the event ends with them.
-        acknowledge: the primary waits for an ACK of this event.
+        data: the bytes of the part.
+        first: whether the event begins with this part.
+        last: whether the event ends with this part.
+        acknowledge: whether the primary waits for an ACK of this event.
     """
 
     data: bytes
@@ -49,39 +49,39 @@ class EventPart(msgspec.Struct, frozen=True, gc=False):
 
 
 class DumpDecoder:
-    """Turns the bytes of a dump into events.
+    """The decoder turns the bytes of a binlog dump into events.
 
     Attributes:
-        ended: the primary has ended the dump in order (an EOF packet).
+        ended: whether the primary has ended the dump normally, with an EOF packet.
     """
 
     def __init__(self, *, semi_sync: bool = True) -> None:
-        """Begin behind the command.
+        """Create a decoder for the bytes that follow COM_BINLOG_DUMP.
 
         Args:
-            semi_sync: the replica announced itself as semi-synchronous, so every event has the flag.
+            semi_sync: whether the replica announced itself as semi-synchronous, so every event has the flag.
         """
         self.ended = False
         self._prefix_bytes = _SEMI_SYNC_PREFIX_BYTES if semi_sync else _PREFIX_BYTES
         self._semi_sync = semi_sync
-        self._rest = b""  # the beginning of a packet that is not whole
-        # A long payload being handed out in parts:
-        self._left = 0  # bytes of the current packet not yet handed out
+        self._rest = b""  # the beginning of an incomplete packet
+        # These fields track a long payload that is being returned in parts.
+        self._left = 0  # bytes of the current packet not yet returned
         self._continues = False  # another packet of the same payload follows
         self._first = False
         self._acknowledge = False
 
     @property
     def is_between_events(self) -> bool:
-        """Whether nothing of the next one has come."""
+        """Return whether no byte of the next event has arrived yet."""
         return not (self._rest or self._left or self._continues)
 
     def feed(self, data: bytes | bytearray) -> list[EventPart]:
-        """Take bytes, give the events and parts of events that they complete.
+        """Add received bytes, and return the events and event parts that they complete.
 
         Raises:
             ServerError: the primary ended the dump with an error.
-            BinlogError: the bytes are no dump.
+            BinlogError: the bytes are not a binlog dump.
         """
         buffer = b"".join((self._rest, data))
         parts: list[EventPart] = []
@@ -124,7 +124,7 @@ class DumpDecoder:
         return parts
 
     def _take_part(self, buffer: bytes, position: int, parts: list[EventPart]) -> int:
-        """Hand out what there is of a long event; returns the bytes used up."""
+        """Append the available part of a long event to `parts`, and return the number of bytes consumed."""
         used = 0
         if not self._left:
             if len(buffer) - position < PACKET_HEADER_BYTES:
@@ -145,7 +145,7 @@ class DumpDecoder:
         return used + count
 
     def _end(self, payload: bytes) -> None:
-        """Take a payload that is no event: the end of the dump, or an error, which is raised."""
+        """Handle a payload that is not an event: record the end of the dump, or raise its error."""
         if payload[:1] == bytes((_ERROR,)):
             raise parse_error(payload)
         if payload[:1] != bytes((_EOF,)) or len(payload) >= 9:
@@ -155,10 +155,10 @@ class DumpDecoder:
 
 
 class DumpEncoder:
-    """Turns events into the packets of a dump; they may arrive cut anywhere.
+    """The encoder turns binlog events, which may arrive cut anywhere, into the packets of a dump.
 
     Attributes:
-        sequence: number of the next packet.
+        sequence: the sequence number of the next packet.
     """
 
     def __init__(self, *, sequence: int = 1) -> None:
@@ -170,14 +170,14 @@ class DumpEncoder:
 
     @property
     def in_event(self) -> bool:
-        """Whether an event has begun whose end has not come."""
+        """Return whether the encoder has received only a part of the current event."""
         return bool(self._pending or self._event_left)
 
     def encode(self, data: bytes | memoryview) -> bytes:
-        """Packets for what `data` completes.
+        """Add event bytes, and return the packet bytes that are ready to be sent.
 
         Raises:
-            BinlogError: an event's length is nonsense.
+            BinlogError: an event's length is invalid.
         """
         out: list[bytes | memoryview] = []
         if self._pending:
@@ -208,7 +208,7 @@ class DumpEncoder:
         return b"".join(out)
 
     def _put_whole(self, view: bytes | memoryview, position: int, out: list[bytes | memoryview]) -> int:
-        """Put out the events that are whole and fit into a packet each; returns where the next begins."""
+        """Encode the complete events that fit into one packet each, and return the next event's offset."""
         sequence, size = self.sequence & 0xFF, len(view)
         last, read, pack = size - HEADER_BYTES, TYPE_AND_LENGTH.unpack_from, _EVENT_PACKET.pack
         while position <= last:

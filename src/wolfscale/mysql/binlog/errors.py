@@ -1,18 +1,18 @@
-"""What can be wrong with a binary log."""
+"""These exceptions report a damaged or invalid binary log."""
 
 from wolfscale.errors import WolfScaleError
 
 
 class BinlogError(WolfScaleError):
-    """Bytes that are no binary log event, or events in an order that makes no sense."""
+    """The bytes are not a binlog event, or the events come in an invalid order."""
 
 
 class ChecksumMismatch(BinlogError):
-    """An event's CRC32 is not that of its bytes: they were damaged on the way or on disk.
+    """An event's CRC32 does not match its bytes, which were damaged in transit or on disk.
 
     Attributes:
         event_type: the type byte of the event.
-        end_position: where the event ends in its binlog file, according to its header.
+        end_position: the offset at which the event ends in its binlog file, according to its header.
     """
 
     def __init__(self, event_type: int, end_position: int) -> None:

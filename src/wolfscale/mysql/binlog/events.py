@@ -1,7 +1,7 @@
-"""The few events whose body matters here, parsed and built.
+"""This module parses and builds the few binlog events whose bodies WolfScale needs.
 
-Bodies are what stands between header and checksum. Source: MariaDB sql/log_event.h and
-sql/log_event.cc of 10.11.
+The body lies between an event's header and its checksum. Source: MariaDB sql/log_event.h and sql/log_event.cc
+of 10.11.
 """
 
 import struct
@@ -25,7 +25,7 @@ from wolfscale.mysql.buffer import PacketBuffer
 from wolfscale.mysql.errors import RemoteProtocolError
 
 MAX_STATEMENT_BYTES = 64 * 1024
-"""How much of a statement's text is kept."""
+"""At most this many bytes of a Query event's statement are kept."""
 
 _ROTATE = struct.Struct("<Q")
 _GTID = struct.Struct("<QIB")
@@ -38,13 +38,13 @@ _COMPRESSED_LENGTH_MASK = 0x07
 
 
 class GroupFlag(IntFlag):
-    """`flags2` of a Gtid event: what kind of group begins."""
+    """The `flags2` bits of a Gtid event say what kind of event group begins."""
 
     STANDALONE = 0x01
-    """One statement without BEGIN and COMMIT."""
+    """The group is a single statement without BEGIN and COMMIT."""
     GROUP_COMMIT_ID = 0x02
     TRANSACTIONAL = 0x04
-    """All its changes are in engines that can roll back."""
+    """All changes of the group are in storage engines that can roll back."""
     ALLOW_PARALLEL = 0x08
     WAITED = 0x10
     DDL = 0x20
@@ -53,7 +53,7 @@ class GroupFlag(IntFlag):
 
 
 class _MoreFlag(IntFlag):
-    """What stands at the end of a Gtid event."""
+    """These extra flags announce the optional fields at the end of a Gtid event."""
 
     ENGINES = 0x01
     START_ALTER = 0x02
@@ -63,15 +63,15 @@ class _MoreFlag(IntFlag):
 
 
 NOT_PLAIN_FLAGS = GroupFlag.STANDALONE | GroupFlag.DDL | GroupFlag.PREPARED_XA | GroupFlag.COMPLETED_XA
-"""A group with any of these is no plain transaction."""
+"""A group with any of these flags counts as non-transactional."""
 
 
 class GtidEvent(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """The event that begins a group.
+    """A Gtid event begins an event group.
 
     Attributes:
-        gtid: the group's id.
-        flags2: `GroupFlag` bits.
+        gtid: the group's GTID.
+        flags2: the group's `GroupFlag` bits.
     """
 
     gtid: Gtid
@@ -79,14 +79,14 @@ class GtidEvent(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 def parse_gtid_event(event: bytes | bytearray | memoryview, server_id: int) -> GtidEvent:
-    """Read a Gtid event.
+    """Parse a Gtid event.
 
     Args:
-        event: at least header and the first 13 bytes of the body.
-        server_id: the header's.
+        event: the event's header and at least the first 13 bytes of its body.
+        server_id: the server id in the event's header.
 
     Raises:
-        BinlogError: it is cut short.
+        BinlogError: the event is truncated.
     """
     if len(event) < HEADER_BYTES + _GTID.size:
         raise BinlogError(f"a Gtid event of {len(event)} bytes is too short")
@@ -106,13 +106,13 @@ def _read_flags(body: PacketBuffer) -> tuple[int, int]:
 
 
 def is_uncommitted_alter(event: bytes | bytearray | memoryview) -> bool:
-    """Tell whether a group is the START or the ROLLBACK of a two-phase ALTER, which change no table.
+    """Return whether a group is the START or ROLLBACK of a two-phase ALTER, neither of which changes a table.
 
     Args:
         event: the group's Gtid event with its checksum.
 
     Raises:
-        BinlogError: it is cut short.
+        BinlogError: the event is truncated.
     """
     end = parse_header(event).length - CHECKSUM_BYTES
     try:
@@ -123,19 +123,19 @@ def is_uncommitted_alter(event: bytes | bytearray | memoryview) -> bool:
 
 
 def thread_of_group(event: bytes | bytearray | memoryview) -> int | None:
-    """The id of the connection that wrote a group; None where it is not logged.
+    """Return the id of the connection that wrote a group, or None if the id is not logged.
 
-    MariaDB logs it with all groups from 11.5 on. Definitions (DDL) have it in any version, in the Query event
-    that follows.
+    MariaDB logs the id with all groups from 11.5 on. DDL has it in any version, in the Query event that
+    follows the Gtid event.
 
-    Layout after flags2: the group commit's id if there is one, an XA transaction's name likewise, then a byte
-    of `_MoreFlag` bits and what they announce.
+    After flags2 come the group commit id and the XA transaction's name, each if there is one, then a byte of
+    `_MoreFlag` bits and the fields that they announce.
 
     Args:
-        event: the group's Gtid event with its checksum, and what follows it.
+        event: the group's Gtid event with its checksum, and the events that follow it.
 
     Raises:
-        BinlogError: it is cut short.
+        BinlogError: the Gtid event is truncated.
     """
     length = parse_header(event).length
     end = length - CHECKSUM_BYTES
@@ -158,10 +158,10 @@ def seconds_of_ddl(events: bytes | bytearray | memoryview) -> int:
     """Return how long a group's DDL ran on the primary, in whole seconds; 0 for other groups.
 
     Args:
-        events: the group's Gtid event with its checksum, and what follows it.
+        events: the group's Gtid event with its checksum, and the events that follow it.
 
     Raises:
-        BinlogError: it is cut short.
+        BinlogError: the Gtid event is truncated.
     """
     header = parse_header(events)
     if not parse_gtid_event(events, header.server_id).flags2 & GroupFlag.DDL:
@@ -171,7 +171,7 @@ def seconds_of_ddl(events: bytes | bytearray | memoryview) -> int:
 
 
 def _query_header(events: bytes | bytearray | memoryview, start: int) -> tuple[int, ...] | None:
-    """Return a Query event's connection, execution time and lengths; None if no such event begins there."""
+    """Return the thread id, execution time and lengths of the Query event at `start`, or None if none is."""
     if len(events) < start + HEADER_BYTES + _QUERY.size:
         return None
     if parse_header(events, start).type not in (EventType.QUERY, EventType.QUERY_COMPRESSED):
@@ -180,7 +180,7 @@ def _query_header(events: bytes | bytearray | memoryview, start: int) -> tuple[i
 
 
 def parse_rotate(event: bytes | bytearray | memoryview, *, checksum: bool = True) -> str:
-    """The file that a Rotate event names."""
+    """Return the name of the binlog file in a Rotate event."""
     end = len(event) - (CHECKSUM_BYTES if checksum else 0)
     start = HEADER_BYTES + _ROTATE.size
     if end < start:
@@ -191,7 +191,7 @@ def parse_rotate(event: bytes | bytearray | memoryview, *, checksum: bool = True
 def build_rotate(
     file: str, *, server_id: int, position: int = 4, checksum: bool = True, timestamp: int = 0
 ) -> bytes:
-    """An artificial Rotate event, such as a dump begins with: it names the file that follows."""
+    """Build an artificial Rotate event, with which a dump begins and which names the next binlog file."""
     body = _ROTATE.pack(position) + file.encode(errors="surrogateescape")
     return build_event(
         EventType.ROTATE,
@@ -204,7 +204,7 @@ def build_rotate(
 
 
 def build_heartbeat(file: str, *, server_id: int, end_position: int) -> bytes:
-    """A heartbeat; it names the file and position that the replica has been sent so far."""
+    """Build a Heartbeat event, which names the file and position up to which the replica has been served."""
     return build_event(
         EventType.HEARTBEAT,
         file.encode(errors="surrogateescape"),
@@ -214,14 +214,14 @@ def build_heartbeat(file: str, *, server_id: int, end_position: int) -> bytes:
 
 
 def build_checkpoint(file: str, *, server_id: int, length: int, end_position: int) -> bytes:
-    """A Binlog_checkpoint event that names a file, padded to a length if it is shorter."""
+    """Build a Binlog_checkpoint event that names a file, padded to `length` bytes if it is shorter."""
     name = file.encode(errors="surrogateescape")
     body = (_UINT32.pack(len(name)) + name).ljust(length - HEADER_BYTES - CHECKSUM_BYTES, b"\0")
     return build_event(EventType.BINLOG_CHECKPOINT, body, server_id=server_id, end_position=end_position)
 
 
 def build_gtid_list(position: Sequence[Gtid], *, server_id: int) -> bytes:
-    """An artificial Gtid_list event: the position from which a dump goes on."""
+    """Build an artificial Gtid_list event with the GTID position from which a dump continues."""
     body = _UINT32.pack(len(position)) + b"".join(
         _GTID_LIST_ENTRY.pack(gtid.domain, gtid.server_id, gtid.sequence) for gtid in position
     )
@@ -229,7 +229,7 @@ def build_gtid_list(position: Sequence[Gtid], *, server_id: int) -> bytes:
 
 
 def parse_gtid_list(event: bytes | bytearray | memoryview, *, checksum: bool = True) -> tuple[Gtid, ...]:
-    """The position in a Gtid_list event."""
+    """Return the GTID position in a Gtid_list event."""
     end = len(event) - (CHECKSUM_BYTES if checksum else 0)
     if end < HEADER_BYTES + _UINT32.size:
         raise BinlogError(f"a Gtid_list event of {len(event)} bytes is too short")
@@ -246,11 +246,11 @@ def parse_gtid_list(event: bytes | bytearray | memoryview, *, checksum: bool = T
 
 
 class Statement(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """A statement as a Query event carries it.
+    """This record holds the statement in a Query event.
 
     Attributes:
         database: the default database; empty for none.
-        sql: the text, its first `MAX_STATEMENT_BYTES` bytes; characters that are not UTF-8 are replaced.
+        sql: the first `MAX_STATEMENT_BYTES` bytes of the statement; bytes that are not UTF-8 are replaced.
     """
 
     database: str
@@ -258,32 +258,32 @@ class Statement(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 def parse_query(event: bytes | bytearray | memoryview, *, end: int, compressed: bool = False) -> Statement:
-    """Read the default database and the text of a Query event.
+    """Parse the default database and the statement of a Query event.
 
     Args:
-        event: the event, or its beginning where it is long.
-        end: where the text ends in `event`: before the checksum, or the last byte there is.
-        compressed: it is a compressed Query event, whose text is zlib's.
+        event: the event, or its beginning if it is long.
+        end: the offset at which the statement ends in `event`: at the checksum, or at the end of the data.
+        compressed: whether it is a compressed Query event, whose statement is a zlib stream.
 
     Raises:
-        BinlogError: the lengths in it do not fit.
+        BinlogError: the lengths in the event do not fit its size.
     """
     database, start = _query_parts(event, end)
-    text = bytes(event[start:end])
+    sql = bytes(event[start:end])
     if compressed:
-        text = _decompressed(text)
+        sql = _decompressed(sql)
     return Statement(
-        database=database.decode(errors="replace"), sql=text[:MAX_STATEMENT_BYTES].decode(errors="replace")
+        database=database.decode(errors="replace"), sql=sql[:MAX_STATEMENT_BYTES].decode(errors="replace")
     )
 
 
 def query_text(event: bytes | bytearray | memoryview, end: int) -> bytes:
-    """The text of a Query event that is not compressed, as bytes."""
+    """Return the statement of an uncompressed Query event, as bytes."""
     return bytes(event[_query_parts(event, end)[1] : end])
 
 
 def _query_parts(event: bytes | bytearray | memoryview, end: int) -> tuple[bytes, int]:
-    """The default database, and where the text begins."""
+    """Return a Query event's default database, and the offset at which its statement begins."""
     if end < HEADER_BYTES + _QUERY.size:
         raise BinlogError(f"a Query event of {len(event)} bytes is too short")
     _, _, database_length, _, variables_length = _QUERY.unpack_from(event, HEADER_BYTES)
@@ -293,15 +293,15 @@ def _query_parts(event: bytes | bytearray | memoryview, end: int) -> tuple[bytes
     return bytes(event[start : start + database_length]), start + database_length + 1
 
 
-def _decompressed(text: bytes) -> bytes:
-    """The beginning of a compressed text.
+def _decompressed(sql: bytes) -> bytes:
+    """Decompress the first `MAX_STATEMENT_BYTES` bytes of a compressed statement.
 
     Layout: one byte 0x80 | algorithm << 4 | bytes of the length, the length (big-endian), zlib's stream.
     """
-    if not text or not text[0] & _COMPRESSED_HEADER:
+    if not sql or not sql[0] & _COMPRESSED_HEADER:
         raise BinlogError("a compressed Query event has no compression header")
-    start = 1 + (text[0] & _COMPRESSED_LENGTH_MASK)
+    start = 1 + (sql[0] & _COMPRESSED_LENGTH_MASK)
     try:
-        return zlib.decompressobj().decompress(text[start:], MAX_STATEMENT_BYTES)
+        return zlib.decompressobj().decompress(sql[start:], MAX_STATEMENT_BYTES)
     except zlib.error as error:
         raise BinlogError(f"a compressed Query event cannot be read: {error}") from error

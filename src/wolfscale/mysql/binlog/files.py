@@ -1,4 +1,4 @@
-"""Reads the groups of a binlog file: of a primary that died, so the file may be torn at its end."""
+"""This module reads the groups in the binlog file of a primary that died, so the file's end may be torn."""
 
 import os
 from dataclasses import dataclass
@@ -18,14 +18,15 @@ READ_BYTES = 1 << 20
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ScannedGroup:
-    """A group as a file has it.
+    """A scanned group describes one event group that was found in a binlog file.
 
     Attributes:
-        gtid: its id.
-        flags2: the bits of its Gtid event.
-        plain: see `groups.GroupEnd`. For a group whose end is missing: nothing in its flags says otherwise.
-        end_position: where it ends in the file; for a group whose end is missing, where the file ends.
-        statement: its first statement; None when it has only rows.
+        gtid: the group's GTID.
+        flags2: the flags of the group's Gtid event.
+        plain: whether the group is transactional; see `groups.GroupEnd`. If the group's end is missing, its
+            flags alone decide.
+        end_position: the offset at which the group ends; the end of the file if the group's end is missing.
+        statement: the group's first statement; None if it has only row events.
     """
 
     gtid: Gtid
@@ -37,15 +38,15 @@ class ScannedGroup:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FileScan:
-    """What a binlog file holds.
+    """A file scan lists the event groups of a binlog file, and any damage at its end.
 
     Attributes:
-        file: its name without directory.
+        file: the file's name without its directory.
         groups: the complete groups, in order.
         incomplete: the group whose end is missing at the end of the file.
         end_position: the end of the last whole event.
-        size: bytes of the file.
-        damage: why the scan ended before the end of the file; None when everything was read.
+        size: the file's size in bytes.
+        damage: the reason why the scan ended before the end of the file; None if everything was read.
     """
 
     file: str
@@ -57,20 +58,20 @@ class FileScan:
 
 
 def scan_file(path: Path, *, start: int = 0, only_not_plain: bool = False) -> FileScan:
-    """Read the groups of a binlog file.
+    """Read the event groups of a binlog file.
 
-    A file that ends in the middle of an event, or in bytes that are no event, is torn: what came before is
-    returned, and `damage` says what is wrong. Reads the whole file in pieces of 1 MiB and checks checksums,
-    so it takes about a second per GiB: call it in a worker thread.
+    A file that ends in the middle of an event, or in bytes that are not an event, is torn: the groups before
+    that point are returned, and `damage` says what is wrong. The scan reads the whole file in pieces of 1 MiB
+    and verifies checksums, so it takes about a second per GiB: call it in a worker thread.
 
     Args:
-        path: the file.
-        start: begin at this event's offset, the end of a group; 0: at the beginning.
-        only_not_plain: leave out the plain groups; there may be a million of them.
+        path: the binlog file.
+        start: the offset at which to begin, which must be the end of a group; 0 for the whole file.
+        only_not_plain: whether to leave out the transactional groups, of which there may be a million.
 
     Raises:
-        BinlogError: the file is encrypted, or is no binlog at all.
-        OSError: it cannot be read.
+        BinlogError: the file is encrypted, or is not a binlog at all.
+        OSError: the file cannot be read.
     """
     with path.open("rb") as file:
         return _Scan(path.name, file, start, only_not_plain=only_not_plain).run()
@@ -123,7 +124,7 @@ class _Scan:
         )
 
     def _read_event(self) -> bool:
-        """Read one event; False when no group can follow in this file."""
+        """Read one event, and return False if no group can follow it in this file."""
         head = self._file.read(HEADER_BYTES)
         if len(head) < HEADER_BYTES:
             raise _TornError(f"the file ends {len(head)} bytes into an event at offset {self._position}")
@@ -180,4 +181,4 @@ class _Scan:
 
 
 class _TornError(Exception):
-    """The file ends before its last event does."""
+    """A binlog file ends in the middle of an event, or in invalid bytes."""

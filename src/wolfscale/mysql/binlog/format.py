@@ -1,11 +1,12 @@
-"""The Format Description event: which server wrote the events that follow, and how long their parts are.
+"""The Format Description event says which server wrote the following events, and how they are laid out.
 
-A replica reads events by it, and by the server version in it: what an older server's Query event means may
-differ. So a replica must be given the format of the server that wrote the events. `BinlogFormat` has
-exactly what matters; the rest of the event (times, checksum) belongs to a file.
+A replica parses events according to this event and the server version in it, since an older server's Query
+event may have a different meaning. So a replica must be given the format of the server that wrote the events.
+`BinlogFormat` holds exactly the fields that matter; the rest of the event (times, checksum) is specific to a
+file.
 
 Body: binlog version u16 = 4, server version 50 bytes, creation time u32, header length u8 = 19, one byte per
-event type (the length of its fixed part), checksum algorithm u8. The event has a checksum always.
+event type (the length of its fixed part), checksum algorithm u8. The event always has a checksum.
 Source: MariaDB sql/log_event.cc, Format_description_log_event.
 """
 
@@ -26,21 +27,21 @@ POST_HEADER_LENGTHS = (
     + bytes(119)  # types that MariaDB does not use
     + bytes.fromhex("041304000d0808080a0a0a")
 )
-"""The lengths of the fixed parts in MariaDB 10.6 to 10.11."""
+"""The fixed parts of the event types have these lengths in MariaDB 10.6 to 10.11."""
 
 
 class ChecksumAlgorithm(IntEnum):
-    """`binlog_checksum`."""
+    """The server variable `binlog_checksum` selects one of these algorithms."""
 
     NONE = 0
     CRC32 = 1
 
 
 class BinlogFormat(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """What a replica must know of the server that wrote the events.
+    """A binlog format holds the facts that a replica needs about the server that wrote the events.
 
     Attributes:
-        server_version: e.g. "10.11.19-MariaDB-log", at most 50 bytes.
+        server_version: the server's version, e.g. "10.11.19-MariaDB-log", at most 50 bytes.
         post_header_lengths: the length of the fixed part of each event type, beginning with type 1.
     """
 
@@ -49,10 +50,10 @@ class BinlogFormat(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 def parse_format_description(event: bytes | bytearray | memoryview) -> tuple[BinlogFormat, ChecksumAlgorithm]:
-    """Read a Format Description event: the format, and the checksums that the events behind it have.
+    """Parse a Format Description event into the format and the checksum algorithm of the following events.
 
     Raises:
-        BinlogError: it is cut short or of another binlog version.
+        BinlogError: the event is truncated, or has another binlog version.
     """
     start = HEADER_BYTES + _HEAD.size
     end = len(event) - CHECKSUM_BYTES - 1
@@ -70,7 +71,7 @@ def parse_format_description(event: bytes | bytearray | memoryview) -> tuple[Bin
 
 
 def build_format_description(binlog_format: BinlogFormat, *, server_id: int, timestamp: int = 0) -> bytes:
-    """The event as a dump sends it: no creation time, no position, events with CRC32 follow."""
+    """Build a Format Description event as a dump sends it: without creation time or position, with CRC32."""
     head = _HEAD.pack(BINLOG_VERSION, binlog_format.server_version.encode(), 0, HEADER_BYTES)
     body = head + binlog_format.post_header_lengths + bytes((ChecksumAlgorithm.CRC32,))
     return build_event(EventType.FORMAT_DESCRIPTION, body, server_id=server_id, timestamp=timestamp)

@@ -1,12 +1,12 @@
-"""Event groups: events go in one after the other, slices of the groups they make up come out.
+"""This module assembles a sequence of binlog events into slices of event groups.
 
-A group is everything under one GTID. It is handed on in slices of bounded size as it arrives, so that a
-group of any length never stands in memory, not even one that is a single event.
+A group consists of all events under one GTID. It is passed on in slices of limited size as it arrives, so a
+long group is never held in memory whole, even if it is a single event.
 
-Where a group ends follows from its events (MariaDB sql/sql_repl.cc, send_event_to_slave): a standalone
-group with its statement, any other with Xid, XA PREPARE, or a Query event that commits or rolls back. A
-semi-synchronous primary also flags the last event of a group that somebody waits for; a flag on an event
-that does not look like the last one is believed, and such a group never counts as plain.
+A group's events show where it ends (MariaDB sql/sql_repl.cc, send_event_to_slave). A standalone group ends
+with its statement; any other group ends with Xid, XA PREPARE, or a Query event that commits or rolls back. A
+semi-synchronous primary also flags the last event of a group that a session waits for. The flag ends the
+group even on an event that does not look like the last one, and such a group never counts as transactional.
 """
 
 import zlib
@@ -43,7 +43,7 @@ _GTID = int(EventType.GTID)
 _XID = int(EventType.XID)
 _STANDALONE = int(GroupFlag.STANDALONE)
 _TRANSACTIONAL = int(GroupFlag.TRANSACTIONAL)
-_TELLING_FLAGS = int(GroupFlag.TRANSACTIONAL | NOT_PLAIN_FLAGS)
+_CLASSIFYING_FLAGS = int(GroupFlag.TRANSACTIONAL | NOT_PLAIN_FLAGS)
 _CONTROL = frozenset(
     {
         EventType.STOP,
@@ -64,20 +64,21 @@ _FRAME_STATEMENTS = (b"BEGIN", b"COMMIT", b"ROLLBACK")
 
 
 def is_transactional(flags2: int) -> bool:
-    """Whether a group with these flags is a plain transaction if it ends in Xid."""
-    return flags2 & _TELLING_FLAGS == _TRANSACTIONAL
+    """Return whether a group with these flags is transactional, provided that it ends in an Xid event."""
+    return flags2 & _CLASSIFYING_FLAGS == _TRANSACTIONAL
 
 
 class GroupEnd(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """What is known once a group is whole.
+    """This record holds the facts about an event group that are known once the group is complete.
 
     Attributes:
-        plain: a transaction of engines that can roll back, and nothing else: it ends in Xid, its flags have
-            TRANSACTIONAL and none of STANDALONE, DDL, PREPARED_XA, COMPLETED_XA.
-        file: the binlog file that it is in, without directory; empty when not told.
-        end_position: where it ends there.
-        acknowledge: the primary waits for an ACK of this position.
-        statement: the group's first statement, BEGIN and the like left out; None when it has only rows.
+        plain: whether the group is transactional, i.e. only a transaction in engines that can roll back. It
+            then ends in Xid, and its flags have TRANSACTIONAL and none of STANDALONE, DDL, PREPARED_XA and
+            COMPLETED_XA.
+        file: the name of the group's binlog file, without its directory; empty if it is unknown.
+        end_position: the offset at which the group ends in that file.
+        acknowledge: whether the primary waits for an ACK of this position.
+        statement: the group's first statement other than BEGIN and the like; None if it has only row events.
     """
 
     plain: bool
@@ -88,14 +89,14 @@ class GroupEnd(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class GroupSlice(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """Some of a group's events, as bytes: the slices of a group, joined, are its events.
+    """A slice holds some bytes of an event group; the slices of a group, joined, are its events.
 
     Attributes:
-        gtid: the group's id.
-        flags2: `GroupFlag` bits of its Gtid event.
-        number: 0 for the first slice of the group, and so on.
-        data: at most the assembler's slice size.
-        end: set in the last slice only.
+        gtid: the group's GTID.
+        flags2: the `GroupFlag` bits of the group's Gtid event.
+        number: the slice's number within the group, from 0.
+        data: the bytes, at most the assembler's slice size.
+        end: the facts about the complete group; set in the last slice only.
     """
 
     gtid: Gtid
@@ -106,7 +107,7 @@ class GroupSlice(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class _Event:
-    """The event being received: what its beginning said and the checksum so far."""
+    """This object tracks a long event that arrives in parts: its header fields and its checksum so far."""
 
     __slots__ = ("checksum", "end_position", "head", "left", "length", "tail", "type")
 
@@ -120,7 +121,7 @@ class _Event:
         self.tail = b""
 
     def add(self, data: bytes) -> None:
-        """Count bytes and run the checksum over all but the last four of the event."""
+        """Count a part's bytes, and add them to the checksum except for the event's last four bytes."""
         self.left -= len(data)
         data = self.tail + data
         cut = max(0, len(data) - CHECKSUM_BYTES)
@@ -129,7 +130,7 @@ class _Event:
 
 
 class _Group:
-    """The group being received."""
+    """This object collects the event group that is being received."""
 
     __slots__ = ("begin", "flags2", "gtid", "number", "parts", "size", "statement")
 
@@ -144,21 +145,21 @@ class _Group:
 
 
 class GroupAssembler:
-    """Turns events into slices of groups.
+    """The assembler turns binlog events into slices of event groups.
 
     Attributes:
-        file: the binlog file that events come from now, named by the last Rotate event.
-        format: of the events that come now; None before the first Format Description event.
-        ends_by_flag: groups that ended where only the primary's flag said so.
+        file: the current binlog file, as named by the last Rotate event.
+        format: the format of the current events; None before the first Format Description event.
+        ends_by_flag: the number of groups whose end only the primary's semi-sync flag indicated.
     """
 
     def __init__(self, *, slice_bytes: int = SLICE_BYTES, file: str = "", checksums: bool = True) -> None:
-        """Begin between two groups.
+        """Create an assembler that starts between two event groups.
 
         Args:
-            slice_bytes: the longest slice; a shorter one comes only at a group's end.
-            file: the binlog file, where events are read from a file.
-            checksums: the events before the first Format Description event have CRC32.
+            slice_bytes: the size of a slice; only the last slice of a group can be shorter.
+            file: the name of the binlog file, if the events are read from a file.
+            checksums: whether the events before the first Format Description event have a CRC32.
         """
         self.file = file
         self.format: BinlogFormat | None = None
@@ -167,37 +168,37 @@ class GroupAssembler:
         self._checksums = checksums
         self._event: _Event | None = None
         self._group: _Group | None = None
-        self._long_file_end = 0  # where the last group ended, once that was beyond 4 GiB
+        self._long_file_end = 0  # the last group's end, once it is beyond 4 GiB
 
     @property
     def open_group(self) -> tuple[Gtid, int] | None:
-        """GTID and flags2 of the group whose end has not come yet."""
+        """Return the GTID and flags2 of the group that has begun but not ended, or None."""
         return (self._group.gtid, self._group.flags2) if self._group is not None else None
 
     @property
     def checksums(self) -> bool:
-        """Whether the events that come now have a CRC32."""
+        """Return whether the current events have a CRC32."""
         return self._checksums
 
     @property
     def awaits_usual_group(self) -> bool:
-        """Whether none is open, and the next has checksums and positions that fit into its headers."""
+        """Return whether no group is open, and the next has checksums and positions that fit into 32 bits."""
         return self._group is None and self._checksums and self.format is not None and not self._long_file_end
 
     def receive(
         self, data: bytes, *, first: bool = True, last: bool = True, acknowledge: bool = False
     ) -> list[GroupSlice]:
-        """Take a whole event, or the next part of one.
+        """Add a whole event or the next part of one, and return the slices that it completes.
 
         Args:
-            data: the bytes; a first part has at least the whole event or 64 bytes.
-            first: the event begins with them.
-            last: the event ends with them.
-            acknowledge: the primary flagged this event.
+            data: the bytes; a first part holds the whole event or at least 64 bytes.
+            first: whether the event begins with these bytes.
+            last: whether the event ends with these bytes.
+            acknowledge: whether the primary flagged this event for a semi-sync ACK.
 
         Raises:
             ChecksumMismatch: the event was damaged.
-            BinlogError: the event makes no sense, or not here.
+            BinlogError: the event is malformed, or is not valid at this point.
         """
         if first and last:
             if len(data) < HEADER_BYTES:
@@ -243,7 +244,7 @@ class GroupAssembler:
         )
 
     def _control(self, event_type: int, event: bytes) -> None:
-        """Take an event that belongs to the file or the stream, not to a group."""
+        """Handle an event that belongs to the file or the stream, not to a group."""
         if event_type == EventType.HEARTBEAT:
             return
         if event_type == EventType.INCIDENT:
@@ -316,9 +317,9 @@ class GroupAssembler:
         return slices
 
     def _whole_position(self, group: _Group, end_position: int) -> int:
-        """Where a group ends in its file; headers have only 32 bits of it.
+        """Return the full offset at which a group ends in its file; event headers hold only 32 bits of it.
 
-        MariaDB begins another file only between groups, so one large transaction makes a file of any length.
+        MariaDB rotates the binlog only between groups, so one large transaction makes a file of any length.
         """
         begin = group.begin
         if self._long_file_end:
@@ -326,27 +327,27 @@ class GroupAssembler:
         end = begin + group.number * self._slice_bytes + group.size
         if end < HEADER_POSITIONS:
             return end_position
-        # The bytes tell how often the 32 bits ran over, the header the rest.
+        # The byte count gives the number of 32-bit overflows, and the header gives the remainder.
         end = end_position + round((end - end_position) / HEADER_POSITIONS) * HEADER_POSITIONS
         self._long_file_end = end
         return end
 
     def _take_query(self, group: _Group, head: bytes, event_type: int, *, whole: bool) -> bool:
-        """Keep a statement's text; whether the group ends with it."""
+        """Keep the group's first statement, and return whether the group ends with this Query event."""
         end = len(head) - CHECKSUM_BYTES if whole and self._checksums else len(head)
         ends = bool(group.flags2 & _STANDALONE)
-        # A compressed statement is never one of these: they are too short to be compressed.
+        # BEGIN, COMMIT and the like are too short to be compressed.
         if event_type == _QUERY and whole:
-            text = query_text(head, end)
-            if text in _FRAME_STATEMENTS:
-                return ends or text in _ENDING_STATEMENTS
-            ends = ends or text.startswith(_ENDING_XA_STATEMENTS)
+            sql = query_text(head, end)
+            if sql in _FRAME_STATEMENTS:
+                return ends or sql in _ENDING_STATEMENTS
+            ends = ends or sql.startswith(_ENDING_XA_STATEMENTS)
         if group.statement is None:
             group.statement = parse_query(head, end=end, compressed=event_type == _QUERY_COMPRESSED)
         return ends
 
     def _full_slices(self, group: _Group) -> list[GroupSlice]:
-        """Cut off full slices; something is always left for the last one."""
+        """Cut the full slices off a group, always leaving some bytes for the last slice."""
         size = self._slice_bytes
         if group.size <= size:
             return []

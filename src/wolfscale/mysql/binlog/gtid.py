@@ -1,4 +1,4 @@
-"""Global transaction ids, `domain-server_id-sequence`, as MariaDB writes them."""
+"""This module parses and formats MariaDB's global transaction ids, `domain-server_id-sequence`."""
 
 import re
 
@@ -12,12 +12,12 @@ _UINT64_MAX = 0xFFFFFFFFFFFFFFFF
 
 
 class Gtid(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """One transaction's id.
+    """A GTID identifies one transaction in the binary log.
 
     Attributes:
-        domain: replication domain, 32 bits.
-        server_id: the server that wrote it first, 32 bits.
-        sequence: its number in the domain, 64 bits.
+        domain: the replication domain, 32 bits.
+        server_id: the id of the server that first wrote the transaction, 32 bits.
+        sequence: the transaction's sequence number in the domain, 64 bits.
     """
 
     domain: int
@@ -29,10 +29,10 @@ class Gtid(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 def parse_gtid(text: str) -> Gtid:
-    """Read one GTID.
+    """Parse one GTID.
 
     Raises:
-        BinlogError: it is none, or a number is too large.
+        BinlogError: the string is not a GTID, or a number is too large.
     """
     match = _GTID.fullmatch(text.strip())
     if match is None:
@@ -44,9 +44,9 @@ def parse_gtid(text: str) -> Gtid:
 
 
 def parse_gtid_position(text: str) -> tuple[Gtid, ...]:
-    """Read a position: GTIDs of different domains joined by commas, or nothing.
+    """Parse a GTID position, which is a comma-separated list of GTIDs of different domains, or is empty.
 
     Raises:
-        BinlogError: a part is no GTID.
+        BinlogError: an item of the list is not a GTID.
     """
     return tuple(parse_gtid(part) for part in text.split(",") if part.strip())

@@ -1,4 +1,4 @@
-"""The 19 bytes in front of every event, the event types, and the CRC32 behind it.
+"""This module handles the 19-byte header of every binlog event, the event types, and the trailing CRC32.
 
 Layout, little-endian: timestamp u32, type u8, server id u32, length u32 (header, body and checksum), end
 position u32, flags u16. Source: MariaDB sql/log_event.h of 10.11.
@@ -12,20 +12,20 @@ from enum import IntEnum, IntFlag
 from wolfscale.mysql.binlog.errors import BinlogError, ChecksumMismatch
 
 TYPE_AND_LENGTH = struct.Struct("<4xB4xI")
-"""All of a header that a walk over events needs."""
+"""Stepping from event to event needs only these two header fields, the type and the length."""
 HEADER_BYTES = 19
 CRC32_RESIDUE = 0x2144DF1C
-"""The CRC32 of whatever ends with its own CRC32, little-endian."""
+"""Any data that ends with its own little-endian CRC32 has this CRC32."""
 CHECKSUM_BYTES = 4
 HEADER_POSITIONS = 1 << 32
-"""A header has a position modulo this."""
+"""An event header stores its file position modulo this number."""
 FLAGS_OFFSET = 17
 HEADER = struct.Struct("<IBIIIH")
 _UINT32 = struct.Struct("<I")
 
 
 class EventType(IntEnum):
-    """The events that have a meaning here; others are carried unseen."""
+    """WolfScale interprets these binlog event types, and passes all others on unread."""
 
     QUERY = 2
     STOP = 3
@@ -49,26 +49,26 @@ class EventType(IntEnum):
 
 
 class EventFlag(IntFlag):
-    """The header's flags."""
+    """An event header can carry these flags."""
 
     BINLOGIN_USE = 0x1
-    """In a Format Description event: the file was not closed (yet)."""
+    """In a Format Description event, this flag says that the binlog file has not been closed."""
     ARTIFICIAL = 0x20
-    """Made for the replica, not in the primary's file."""
+    """The event was generated for the replica, and is not in the primary's binlog file."""
     IGNORABLE = 0x80
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EventHeader:
-    """A parsed header.
+    """This record holds the parsed header of a binlog event.
 
     Attributes:
-        timestamp: seconds since 1970.
+        timestamp: the event's time in seconds since 1970.
         type: an `EventType`, or a number that is not listed there.
-        server_id: the server that wrote the event first.
-        length: bytes of the whole event, header and checksum included.
-        end_position: offset of the event's end in its binlog file, modulo 2**32; 0 for artificial events.
-        flags: `EventFlag` bits and others.
+        server_id: the id of the server that first wrote the event.
+        length: the size of the whole event in bytes, header and checksum included.
+        end_position: the offset of the event's end in its binlog file, modulo 2**32; 0 for artificial events.
+        flags: the header's flags, of which `EventFlag` names some.
     """
 
     timestamp: int
@@ -80,10 +80,10 @@ class EventHeader:
 
 
 def parse_header(data: bytes | bytearray | memoryview, offset: int = 0) -> EventHeader:
-    """Read the header at `offset`.
+    """Parse the event header at `offset`.
 
     Raises:
-        BinlogError: fewer than 19 bytes, or a length shorter than the header.
+        BinlogError: there are fewer than 19 bytes, or the event's length is shorter than a header.
     """
     if len(data) - offset < HEADER_BYTES:
         raise BinlogError(f"an event header needs {HEADER_BYTES} bytes, there are {len(data) - offset}")
@@ -110,7 +110,7 @@ def build_event(
     end_position: int = 0,
     checksum: bool = True,
 ) -> bytes:
-    """An event with header and, unless it is to have none, CRC32."""
+    """Build a binlog event with its header and, if `checksum` is true, its CRC32."""
     length = HEADER_BYTES + len(body) + (CHECKSUM_BYTES if checksum else 0)
     event = HEADER.pack(timestamp, event_type, server_id, length, end_position, flags) + body
     return event + _UINT32.pack(zlib.crc32(event)) if checksum else event
@@ -120,7 +120,7 @@ def check_checksum(event: bytes | bytearray | memoryview) -> None:
     """Compare the last four bytes of a whole event with the CRC32 of the rest.
 
     Raises:
-        ChecksumMismatch: they differ.
+        ChecksumMismatch: the stored and the computed checksum differ.
         BinlogError: the event is too short to have a checksum.
     """
     if zlib.crc32(event) == CRC32_RESIDUE and len(event) >= HEADER_BYTES + CHECKSUM_BYTES:
@@ -129,7 +129,7 @@ def check_checksum(event: bytes | bytearray | memoryview) -> None:
     if end < HEADER_BYTES:
         raise BinlogError(f"an event of {len(event)} bytes has no room for a header and a checksum")
     (expected,) = _UINT32.unpack_from(event, end)
-    # Not `parse_header`: the damage may be in the length.
+    # `parse_header` is not used, because the length field may be the damaged part.
     _, event_type, _, _, end_position, flags = HEADER.unpack_from(event)
     if event_type == EventType.FORMAT_DESCRIPTION and flags & EventFlag.BINLOGIN_USE:
         # The checksum is that of the closed file, whose flag is not set (MariaDB sql/log_event_server.cc).

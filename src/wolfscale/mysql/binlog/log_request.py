@@ -1,25 +1,27 @@
-"""How a proxy asks a node for the committed log, for a replica outside the cluster."""
+"""A proxy sends this request to a node to get the committed log for a replica outside the cluster."""
 
 import msgspec
 
 
 class LogRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """What a replica has said before it asked for the binary log.
+    """A log request holds the settings that an outside replica gave when it asked for the binary log.
 
     Attributes:
-        server_id: its server id.
-        position: its GTID position; "": it has nothing. With `file_position` it is text that is no GTID, so
-            that a node of release 0.1.0, which ignores that field, refuses the request.
-        oldest: it wants the log from where it begins now, whatever it has.
-        heartbeat_seconds: how long it may hear nothing; None: it has not said so.
-        non_blocking: it wants what there is and no more.
-        sequence: the number of the first packet of the answer.
-        tool_file: the binlog file that a tool names, such as mariadb-binlog, which reads events and applies
-            none; None: it is a replica.
-        file_position: the binlog file and the position at which it starts; None: it goes by GTID.
-        leader_position: the leader's GTID position when it asked; "": unknown. The node waits for that much.
-        annotations: it wants Annotate_rows events.
-        gtids: it knows Gtid events.
+        server_id: the replica's server id.
+        position: the replica's GTID position; "" if it has no transactions. With `file_position` it is a
+            string that is not a GTID, so that a node of release 0.1.0, which ignores that field, refuses the
+            request.
+        oldest: whether the replica wants the log from its oldest retained entry, whatever its position.
+        heartbeat_seconds: the replica's heartbeat period; None if it has not set one.
+        non_blocking: whether the dump ends at the end of the log instead of waiting for more.
+        sequence: the sequence number of the first packet of the response.
+        tool_file: the binlog file requested by a tool such as mariadb-binlog, which reads events but applies
+            none; None for a replica.
+        file_position: the binlog file and the offset at which the replica starts; None if it uses GTIDs.
+        leader_position: the leader's GTID position at the time of the request; "" if it is unknown. The node
+            waits until it has reached this position.
+        annotations: whether the replica wants Annotate_rows events.
+        gtids: whether the replica understands Gtid events.
     """
 
     server_id: int

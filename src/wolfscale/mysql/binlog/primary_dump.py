@@ -1,7 +1,7 @@
-"""From the bytes of a semi-synchronous primary's dump to slices of groups, and checkpoints between them.
+"""This module turns a semi-synchronous primary's dump into group slices and binlog checkpoints.
 
-Nearly all groups are small transactions of rows, and a client waits for each: those are read in one walk.
-Whatever is anything else, or damaged, is left from its beginning to `DumpDecoder` and `GroupAssembler`.
+Nearly all groups are small row-based transactions, and a client waits for each, so a fast path reads them in
+one pass. Any other group, or a damaged one, goes to `DumpDecoder` and `GroupAssembler` from its beginning.
 """
 
 import struct
@@ -15,21 +15,21 @@ from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, CRC32_RESIDUE, HEADER_BYTES, EventType
 
 SMALL_BYTES = 1 << 16
-"""Of a transaction's packets. Until its end has come, they are walked again each time."""
+"""The fast path takes transactions up to this size, since it rereads an incomplete one on each feed."""
 
 _PACKET = struct.Struct("<I3s4xB4xI")
-"""A packet's header; the mark and the flag before its event; that one's type and length."""
+"""This layout covers a packet's header, its semi-sync prefix, and its event's type and length."""
 _BEGINNING = struct.Struct("<5xIII2xQIB")
-"""Of a Gtid event: server id, length, end position; sequence, domain, flags."""
+"""This layout covers a Gtid event's server id, length, end position, sequence number, domain and flags."""
 _END_POSITION = struct.Struct("<13xI")
 _UNFLAGGED, _FLAGGED = b"\0\xef\0", b"\0\xef\1"
 _BEFORE_EVENT = 7
 _SHORTEST = HEADER_BYTES + CHECKSUM_BYTES
 _LAST_BEGIN = (1 << 32) - SMALL_BYTES
-"""From here on, positions in a file may not fit into an event's header."""
+"""A group that begins at this offset or later may have positions that overflow an event header's 32 bits."""
 _XID = int(EventType.XID)
 _FIRST = frozenset({int(EventType.GTID)})
-_OF_ROWS = frozenset(
+_ROW_EVENTS = frozenset(
     map(
         int,
         (
@@ -45,14 +45,14 @@ _CHECKPOINT = int(EventType.BINLOG_CHECKPOINT)
 
 
 class Checkpoint(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """The end of a Binlog_checkpoint event; a primary's binlog ends with one of these, or with a group.
+    """A checkpoint marks the end of a Binlog_checkpoint event; a primary's binlog ends with one or a group.
 
-    The events with which a file begins end with one, and another follows when the file before is not needed
-    for a recovery any more.
+    The opening events of a binlog file end with a Binlog_checkpoint event, and another follows when crash
+    recovery no longer needs the previous file.
 
     Attributes:
-        file: the binlog file that it is in.
-        end_position: where it ends there.
+        file: the binlog file that holds the event.
+        end_position: the offset at which the event ends in that file.
     """
 
     file: str
@@ -60,27 +60,27 @@ class Checkpoint(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class PrimaryDump:
-    """Reads one connection's (sans-IO).
+    """This parser reads the binlog dump of one connection to the primary, without doing any I/O.
 
     Attributes:
-        decoder: knows whether the dump has ended.
-        assembler: knows the file and the format of the events.
+        decoder: the packet decoder, which knows whether the dump has ended.
+        assembler: the group assembler, which knows the file and the format of the events.
     """
 
     def __init__(self) -> None:
         self.decoder = DumpDecoder()
         self.assembler = GroupAssembler()
         self._beginning = b""
-        """Of what may become a small transaction."""
+        """These bytes are the beginning of a group that may turn out to be a small transaction."""
         self._is_between = False
-        """Whether the next byte begins a packet between two groups of the usual kind."""
+        """This is true if the next byte begins a packet between two groups, so the fast path can be used."""
 
     def feed(self, data: bytes) -> list[GroupSlice | Checkpoint]:
-        """The slices and checkpoints that these bytes complete.
+        """Add received bytes, and return the slices and checkpoints that they complete.
 
         Raises:
             ServerError: the primary ended the dump with an error.
-            BinlogError: the bytes are no dump, or damaged.
+            BinlogError: the bytes are not a binlog dump, or are damaged.
         """
         slices: list[GroupSlice | Checkpoint] = []
         if self._is_between:
@@ -102,7 +102,7 @@ class PrimaryDump:
         return slices
 
     def _take_small(self, data: bytes, slices: list[GroupSlice | Checkpoint]) -> tuple[int, bool]:
-        """Take those that come first; where they end, and whether the rest may become another."""
+        """Parse the leading small transactions; return their end, and whether the rest may become another."""
         began = at = 0
         events: list[bytes] = []
         expected = _FIRST
@@ -116,13 +116,13 @@ class PrimaryDump:
                 return began, False
             events.append(data[start:at])
             if prefix == _UNFLAGGED and kind in expected:
-                expected = _OF_ROWS
+                expected = _ROW_EVENTS
                 continue
             if kind != _XID or prefix not in (_UNFLAGGED, _FLAGGED) or at - began > SMALL_BYTES:
                 return began, False
             if at > size:
                 return began, True
-            piece = self._slice_of(events, prefix == _FLAGGED) if expected is _OF_ROWS else None
+            piece = self._slice_of(events, prefix == _FLAGGED) if expected is _ROW_EVENTS else None
             if piece is None:
                 return began, False
             slices.append(piece)

@@ -1,7 +1,7 @@
-"""Row events: how many rows of which table a transaction changed, and single values of them.
+"""This module reads row events to count the changed rows of each table, and to extract single values.
 
-Where each column of a row ends follows from its type in the Table_map event. So a type whose length is not
-known for certain ends the reading: a wrong length would give wrong numbers. Source: MariaDB sql/log_event.cc
+The length of each column value follows from its type in the Table_map event. A type whose length is not known
+for certain stops the parsing, since a wrong length would give wrong numbers. Source: MariaDB sql/log_event.cc
 and sql/field.cc of 10.11.
 """
 
@@ -16,10 +16,10 @@ from wolfscale.mysql.errors import RemoteProtocolError
 
 _TABLE_ID_AND_FLAGS = 8
 _FIXED_BYTES = {1: 1, 2: 2, 3: 4, 4: 4, 5: 8, 8: 8, 9: 3, 10: 3, 13: 1, 14: 3}
-"""By type: integers, FLOAT, DOUBLE, DATE, YEAR."""
+"""Integers, FLOAT, DOUBLE, DATE and YEAR have these fixed sizes, keyed by column type."""
 _INTEGERS = frozenset({1, 2, 3, 8, 9})
 _FRACTIONAL_BYTES = {17: 4, 18: 5, 19: 3}
-"""TIMESTAMP, DATETIME and TIME: bytes before those of the fraction."""
+"""TIMESTAMP, DATETIME and TIME values have this many bytes before their fractional seconds."""
 _VARCHAR, _BIT, _DECIMAL, _ENUM, _SET, _STRING = 15, 16, 246, 247, 248, 254
 _COMPRESSED_BLOB, _COMPRESSED_VARCHAR = 140, 141
 _BLOBS = frozenset({_COMPRESSED_BLOB, 249, 250, 251, 252, 255})
@@ -30,16 +30,16 @@ _METADATA_BYTES = {
 _DIGITS_BYTES = (0, 1, 1, 2, 2, 3, 3, 4, 4, 4)
 
 Length = Callable[[PacketBuffer], int]
-"""How long the value at the buffer's position is; reads the length that stands before it, if one does."""
+"""A length function returns the size of the value at the buffer's position, consuming any length prefix."""
 
 
 class WrittenGroup(msgspec.Struct, frozen=True, kw_only=True):
-    """A committed group.
+    """This record holds a committed event group.
 
     Attributes:
-        sequence: of its GTID.
-        plain: it is a plain transaction.
-        events: its events; none where they are too long to be looked at.
+        sequence: the sequence number of the group's GTID.
+        plain: whether the group is transactional.
+        events: the group's events; empty if they are too long to be inspected.
     """
 
     sequence: int
@@ -48,13 +48,13 @@ class WrittenGroup(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Table(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """A table as a Table_map event describes it.
+    """This record describes a table as its Table_map event does.
 
     Attributes:
-        schema: its schema.
-        name: its name.
-        types: a type's number for each column.
-        lengths: for each column.
+        schema: the name of the table's schema.
+        name: the table's name.
+        types: the type number of each column.
+        lengths: the length function of each column.
     """
 
     schema: str
@@ -64,13 +64,13 @@ class Table(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class ChangedRows(msgspec.Struct, frozen=True, kw_only=True):
-    """The rows that one event changes.
+    """This record summarizes the rows that one row event changes.
 
     Attributes:
-        table: whose.
-        type: `WRITE_ROWS`, `UPDATE_ROWS` or `DELETE_ROWS`.
-        count: how many.
-        first: the first row's values; None for NULL and for what was not logged. Of an update, the old ones.
+        table: the table that the rows belong to.
+        type: the event type: `WRITE_ROWS`, `UPDATE_ROWS` or `DELETE_ROWS`.
+        count: the number of rows.
+        first: the first row's values, or its old values in an update; None for NULL and for unlogged columns.
     """
 
     table: Table
@@ -79,7 +79,7 @@ class ChangedRows(msgspec.Struct, frozen=True, kw_only=True):
     first: tuple[bytes | None, ...]
 
     def integer(self, column: int, *, signed: bool = True) -> int | None:
-        """The first row's value in a column, counted from 0; None if it has none, or is no integer."""
+        """Return the first row's integer in a column (from 0), or None if it is missing or not an integer."""
         if column >= len(self.first) or self.table.types[column] not in _INTEGERS:
             return None
         value = self.first[column]
@@ -87,13 +87,13 @@ class ChangedRows(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def changed_rows(events: bytes) -> Iterator[ChangedRows]:
-    """All row events of a group, one after the other.
+    """Yield a summary of each row event in a group, in order.
 
     Args:
         events: the whole group, each event with its checksum.
 
     Raises:
-        BinlogError: they cannot be read for certain.
+        BinlogError: the events cannot be parsed with certainty.
     """
     tables: dict[int, Table] = {}
     start = 0
@@ -114,7 +114,7 @@ def changed_rows(events: bytes) -> Iterator[ChangedRows]:
 
 
 _OTHER_ROWS = frozenset({20, 21, 22, 30, 31, 32, 166, 167, 168, 169, 170, 171, 172})
-"""Of old and of other servers, compressed ones, and parts of one."""
+"""These row event types are not parsed: old formats, other servers' formats, compressed and partial rows."""
 
 
 def _table_id(body: PacketBuffer) -> int:
@@ -135,7 +135,7 @@ def _table(body: PacketBuffer) -> Table:
 
 
 def _length(kind: int, metadata: bytes) -> Length:
-    """How long a column's values are."""
+    """Return the function that gives the length of a column's values."""
     fixed = _FIXED_BYTES.get(kind)
     if kind in _FRACTIONAL_BYTES:
         fixed = _FRACTIONAL_BYTES[kind] + (metadata[0] + 1) // 2
@@ -185,7 +185,7 @@ def _changed(kind: int, table: Table, body: PacketBuffer) -> ChangedRows:
 
 
 def _present(body: PacketBuffer, columns: int) -> Sequence[int]:
-    """The columns that rows have, by a bitmap."""
+    """Read a column bitmap, and return the numbers of the columns that the row images contain."""
     bits = int.from_bytes(body.take((columns + 7) // 8), "little")
     return [column for column in range(columns) if bits >> column & 1]
 

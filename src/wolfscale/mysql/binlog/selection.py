@@ -1,6 +1,6 @@
-"""The events of a group that a reader has asked for. Pure.
+"""These pure functions select the events of a group that a binlog reader has asked for.
 
-A group comes in slices that are cut anywhere, and an event may be too long to hold. Events that are left out
+A group comes in slices that are cut anywhere, and an event may be too long to hold in memory. Omitted events
 leave gaps between the positions, as they do with MariaDB (sql/sql_repl.cc, send_event_to_slave).
 """
 
@@ -12,22 +12,22 @@ from wolfscale.mysql.binlog.events import GroupFlag, parse_gtid_event
 from wolfscale.mysql.binlog.header import HEADER_BYTES, TYPE_AND_LENGTH, EventType, build_event, parse_header
 
 _HEAD_BYTES = 32
-"""A header, and the body of a Gtid event up to its flags."""
+"""This many bytes cover an event header and the body of a Gtid event up to its flags."""
 _GTID, _ANNOTATE_ROWS = int(EventType.GTID), int(EventType.ANNOTATE_ROWS)
 _BEGIN = struct.pack("<IIBHH", 0, 0, 0, 0, 0) + b"\0BEGIN"
-"""The body of a Query event without thread, time, default database, error and status variables."""
+"""This Query event body says BEGIN, without thread, time, default database, error or status variables."""
 _SUPPRESS_USE = 0x8
 
 Slices = Iterable[bytes | memoryview]
 
 
 def split_events(slices: Slices) -> Iterator[list[tuple[bool, bytes]]]:
-    """For each slice, yield the parts of events in it, each with whether an event begins with it.
+    """For each slice, yield its event parts, each paired with whether the part begins an event.
 
-    An event's first part has its first 32 bytes at least, or all of it.
+    An event's first part holds at least its first 32 bytes, or the whole event.
 
     Raises:
-        BinlogError: an event's length is nonsense, or the last one is cut short.
+        BinlogError: an event's length is invalid, or the last event is truncated.
     """
     rest, missing = b"", 0
     for piece in slices:
@@ -52,16 +52,16 @@ def split_events(slices: Slices) -> Iterator[list[tuple[bool, bytes]]]:
 
 
 def select_events(slices: Slices, *, annotations: bool, gtids: bool, skip: int = 0) -> Iterator[bytes]:
-    """For each slice of a group, yield what the reader gets of it, which may be nothing.
+    """For each slice of a group, yield the bytes that the binlog reader should get, which may be none.
 
     Args:
         slices: the group's events.
-        annotations: the reader wants Annotate_rows events.
-        gtids: the reader knows Gtid events; otherwise a transaction begins with a BEGIN statement.
-        skip: the reader has so many events of the group already.
+        annotations: whether the reader wants Annotate_rows events.
+        gtids: whether the reader understands Gtid events; if not, a transaction begins with BEGIN.
+        skip: the number of the group's events that the reader already has.
 
     Raises:
-        BinlogError: the slices are no events.
+        BinlogError: the slices do not hold valid events.
     """
     is_wanted = False
     for parts in split_events(slices):
@@ -80,7 +80,7 @@ def select_events(slices: Slices, *, annotations: bool, gtids: bool, skip: int =
 
 
 def _begin_for(gtid_event: bytes) -> bytes:
-    """Return the event that replaces a Gtid event: BEGIN, or none before a statement that stands alone."""
+    """Return the event that replaces a Gtid event: BEGIN, or nothing before a standalone statement."""
     header = parse_header(gtid_event)
     if parse_gtid_event(gtid_event, header.server_id).flags2 & GroupFlag.STANDALONE:
         return b""
