@@ -1,7 +1,7 @@
-"""A channel: one of the connections that share a link, as a non-blocking socket without a descriptor.
+"""A channel is one of the connections that share a link; it acts as a non-blocking socket with no descriptor.
 
-Each side may have only so many bytes on their way that the other has not taken. So a reader that does not
-read stops its own channel, and the link goes on.
+Each side may have only a limited window of bytes that the other side has not yet read. So a reader that stops
+reading stalls only its own channel, and the link continues.
 """
 
 import errno
@@ -14,37 +14,37 @@ from typing import Protocol
 from wolfscale.changes import Changes
 
 WINDOW_BYTES = 1 << 19
-"""On their way or unread, after which a sender waits; what a channel carries in one round trip at most."""
+"""A sender waits once this many bytes are in flight or unread; a round trip carries no more."""
 PIECE_BYTES = 1 << 15
-"""Sent at a time. A whole one goes while there is any room, so a short message is never cut."""
+"""A channel sends up to this many bytes at once if its window is open, so a short message is never cut."""
 
 Handler = Callable[[], object]
-"""A function that is called when a descriptor or a channel is ready."""
+"""A handler is a function that is called when a descriptor or a channel is ready."""
 
 
 class Carrier(Protocol):
-    """The link, as its channels see it."""
+    """A carrier is the interface that a shared link offers to its channels."""
 
     plain_socket: socket.socket
 
     def put(self, number: int, data: bytes | bytearray | memoryview) -> None:
-        """Send a channel's bytes."""
+        """Send a channel's bytes over the link."""
 
     def grant_window(self, number: int, size: int) -> None:
-        """Say that so many of those that came have been taken."""
+        """Report to the peer that `size` bytes of a channel have been read, which reopens its send window."""
 
     def drop(self, number: int) -> None:
-        """Say that a channel is closed, and forget it."""
+        """Notify the peer that a channel is closed, and forget the channel."""
 
     def call_soon(self, handler: Handler) -> None:
-        """See `EventLoop.call_soon`."""
+        """Schedule one call of a handler; see `EventLoop.call_soon`."""
 
 
 class Channel:
-    """One end of it. An `EventLoop` watches it as it does a descriptor.
+    """This object is one end of a channel on a shared link. An `EventLoop` watches it like a descriptor.
 
     Attributes:
-        carrier: its link.
+        carrier: the link that carries the channel.
     """
 
     __slots__ = (
@@ -58,9 +58,9 @@ class Channel:
         self._pieces: deque[bytes] = deque()
         self._room = WINDOW_BYTES
         self._taken = 0
-        """Bytes that were read, of which the other side has not heard."""
+        """This many bytes have been read but not yet reported to the peer."""
         self._end: int | None = None
-        """Nothing more will come: 0 if the other side has closed it, else the number of an error."""
+        """This is set once no more data will come: to 0 if the peer closed the channel, else to an errno."""
         self._closed = False
         self._handler: Handler | None = None
         self._mask = 0
@@ -68,16 +68,16 @@ class Channel:
 
     @property
     def is_unanswered(self) -> bool:
-        """Whether it is open and nothing has come on it yet."""
+        """Return whether the channel is open and has not received any data yet."""
         return self._end is None and not self._pieces and not self._taken
 
-    # As a socket
+    # The socket interface
 
     def recv(self, size: int) -> bytes:
-        """Some bytes, or none at the end.
+        """Return up to `size` received bytes, or b"" at the end of the stream.
 
         Raises:
-            OSError: as of a non-blocking socket.
+            OSError: no data has arrived (`BlockingIOError`), or the channel is broken or closed.
         """
         if not self._pieces:
             if self._end is None:
@@ -96,10 +96,10 @@ class Channel:
         return data
 
     def send(self, data: bytes | bytearray | memoryview) -> int:
-        """Send some of the bytes; how many.
+        """Send some of the bytes on the channel, and return how many were sent.
 
         Raises:
-            OSError: as of a non-blocking socket.
+            OSError: the send window is full (`BlockingIOError`), or the channel has ended.
         """
         if self._end is not None:
             raise BrokenPipeError(errno.EPIPE, "the connection has ended")
@@ -113,15 +113,15 @@ class Channel:
         return size
 
     def setblocking(self, flag: bool) -> None:
-        """It never blocks."""
+        """Accept only non-blocking mode, since a channel never blocks."""
         assert not flag
 
     def fileno(self) -> int:
-        """The link's descriptor, which is nobody else's to use; -1 once this side has closed the channel."""
+        """Return the link's descriptor, which callers must not use, or -1 after `close`."""
         return -1 if self._closed else max(0, self.carrier.plain_socket.fileno())
 
     def close(self) -> None:
-        """Close; the other side gets what was sent before."""
+        """Close the channel; the peer still receives the bytes that were sent before."""
         if not self._closed:
             self._closed, self._end = True, errno.EBADF
             self._pieces.clear()
@@ -129,20 +129,20 @@ class Channel:
             self._changes.notify()
             self.carrier.drop(self._number)
 
-    # As a descriptor
+    # The descriptor interface
 
     def watch(self, handler: Handler, mask: int) -> None:
-        """Call the handler whenever the channel is ready; in place of the one before."""
+        """Call the handler whenever the channel is ready, replacing the previous handler."""
         self._handler, self._mask = handler, mask
         if self._is_ready(mask):
             self.carrier.call_soon(self._serve)
 
     def forget(self) -> None:
-        """Call it no more."""
+        """Stop calling the channel's handler."""
         self._handler, self._mask = None, 0
 
     async def wait(self, mask: int) -> None:
-        """Wait until it is ready; a checkpoint if it is not."""
+        """Wait until the channel is ready. The call is a trio checkpoint only if it has to wait."""
         while not self._is_ready(mask):
             await self._changes.wait()
 
@@ -158,10 +158,10 @@ class Channel:
             if self._handler is not None and self._is_ready(self._mask):
                 self.carrier.call_soon(self._serve)
 
-    # What the link brings
+    # Callbacks from the link
 
     def on_data(self, data: bytes) -> None:
-        """The other side has sent these."""
+        """Handle bytes that the peer has sent on the channel."""
         self._pieces.append(data)
         handler = self._handler
         if handler is None or self._mask != EPOLLIN:
@@ -172,12 +172,12 @@ class Channel:
             self.carrier.call_soon(self._serve)
 
     def on_room(self, size: int) -> None:
-        """It has taken so many."""
+        """Handle the peer's report that it has read `size` bytes, which widens the send window."""
         self._room += size
         self._serve()
 
     def on_end(self, error: int = 0) -> None:
-        """It has closed the channel; or the link is lost, with the number of an error."""
+        """Handle the end of the channel: the peer closed it, or the link was lost with errno `error`."""
         if self._end is None:
             self._end = error
             self._serve()

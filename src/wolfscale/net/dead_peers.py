@@ -1,8 +1,8 @@
-"""Ends connections to a machine that fell silent while something was on its way to it.
+"""This module ends connections to a machine that fell silent while data was in flight to it.
 
-TCP's keepalive notices an idle connection's lost machine within seconds, but Linux sends none while sent
-bytes are unacknowledged. Then TCP gives up after a quarter of an hour only. TCP_USER_TIMEOUT would be sooner,
-and would also end a connection whose reader lets it wait.
+TCP keepalive detects the dead peer of an idle connection within seconds, but Linux sends no keepalive probes
+while sent bytes are unacknowledged. TCP then gives up only after a quarter of an hour. TCP_USER_TIMEOUT would
+act sooner, but would also end a connection whose reader is merely slow.
 """
 
 import contextlib
@@ -14,49 +14,52 @@ import trio
 from wolfscale.net.streams import NonblockingStream
 
 POLL_SECONDS = 2.0
-"""Between two looks at a connection."""
+"""A connection is checked for a dead peer this often."""
 SILENT_MS = 10_000
-"""Without any acknowledgement, after which the machine counts as lost."""
+"""A peer's machine counts as dead after this long without any TCP acknowledgement."""
 STALLED_MS = 1000
-"""Without any acknowledgement, after which nothing new is begun on a connection. TCP retransmits less and
-less often, so after a partition a new connection works seconds sooner."""
+"""Nothing new is started on a connection that has gone this long without any TCP acknowledgement.
+
+TCP retransmits less and less often, so after a partition a new connection works seconds sooner.
+"""
 
 _TCP_INFO = struct.Struct("=8B13I")
-"""The beginning of `struct tcp_info` (linux/tcp.h)."""
+"""This layout covers the beginning of `struct tcp_info` (linux/tcp.h)."""
 _RETRANSMITS, _PROBES, _UNACKED, _LAST_DATA_RECEIVED, _LAST_ACK_RECEIVED = 2, 3, 12, 19, 20
 
 
 def end_if_silent(stream: NonblockingStream, silent_ms: int | None = None) -> None:
-    """Shut a connection down, which whoever uses it notices at once, if its other machine is lost.
+    """Shut a connection down if the peer's machine is dead; the connection's user notices at once.
 
     Args:
         stream: the connection.
-        silent_ms: in place of `SILENT_MS`.
+        silent_ms: the timeout, if it is not `SILENT_MS`.
     """
     if is_silent(stream.plain_socket, SILENT_MS if silent_ms is None else silent_ms):
-        # Or Linux would go on sending after the close: a statement could arrive after its client gave up.
+        # Without a reset Linux keeps sending after the close: a statement could arrive after its client gave
+        # up.
         stream.reset_on_close()
         with contextlib.suppress(OSError):
             stream.plain_socket.shutdown(socket.SHUT_RDWR)
 
 
 def is_silent(sock: socket.socket | trio.socket.SocketType, silent_ms: int) -> bool:
-    """Whether the other machine owes an acknowledgement, and has sent none for so long.
+    """Return whether the peer's machine owes a TCP acknowledgement, and has sent none for `silent_ms`.
 
-    Its kernel acknowledges, so a process that is busy or stopped is not silent.
+    The peer's kernel sends the acknowledgements, so a process that is busy or stopped is not silent.
     """
     try:
         info = _tcp_info(sock)
-    except OSError:  # closed already, or no TCP
+    except OSError:  # already closed, or not TCP
         return False
-    # A reader that lets this side wait has acknowledged all that it was sent, and answers when Linux asks
-    # whether it has room again. A local firewall that drops what is sent has Linux ask, too.
-    unanswered = (info[_UNACKED] and info[_RETRANSMITS]) or info[_PROBES] > 1
-    return bool(unanswered) and info[_LAST_ACK_RECEIVED] >= silent_ms
+    # A slow reader has acknowledged all that it was sent, and responds to Linux's zero-window probes. Linux
+    # also sends probes if a local firewall drops the outgoing packets.
+    unacknowledged = (info[_UNACKED] and info[_RETRANSMITS]) or info[_PROBES] > 1
+    return bool(unacknowledged) and info[_LAST_ACK_RECEIVED] >= silent_ms
 
 
 def is_idle(sock: socket.socket, idle_ms: int) -> bool:
-    """Whether nothing is unacknowledged on a connection, and nothing has arrived for so long."""
+    """Return whether a connection has no unacknowledged data, and has received nothing for `idle_ms`."""
     try:
         info = _tcp_info(sock)
     except OSError:
@@ -65,9 +68,9 @@ def is_idle(sock: socket.socket, idle_ms: int) -> bool:
 
 
 def unheard_ms(sock: socket.socket) -> int:
-    """For how long nothing has arrived on a connection, which may be broken; 0 if it is closed.
+    """Return the milliseconds since a possibly broken connection last received anything; 0 if it is closed.
 
-    TLS does not tell a connection that was given up for that reason from one that the other side ended.
+    TLS does not distinguish a connection that timed out from one that the peer ended.
     """
     try:
         info = _tcp_info(sock)

@@ -1,7 +1,7 @@
-"""Length-prefixed frames: how messages are told apart on every stream between nodes.
+"""Length-prefixed frames delimit the messages on every stream between nodes.
 
-A frame is a 4-byte big-endian length and that many bytes. Lengths are bounded before anything is
-stored, so a peer cannot make this node hold more than it agreed to.
+A frame is a 4-byte big-endian length and that many bytes. The length is checked against a limit before
+anything is stored, so a peer cannot make this node hold more than it agreed to.
 """
 
 import struct
@@ -16,16 +16,16 @@ MAX_HELLO_BYTES = 64 * 1024
 
 
 class FrameError(WolfScaleError):
-    """A peer sent bytes that are no valid frame or message, so its stream is closed."""
+    """A peer sent bytes that are not a valid frame or message, so its stream is closed."""
 
 
 def build_frame(payload: bytes) -> bytes:
-    """A frame's bytes on the wire."""
+    """Build a frame by prefixing a payload with its length."""
     return HEADER.pack(len(payload)) + payload
 
 
 class FrameBuffer:
-    """Cuts a byte stream into frames (sans-IO).
+    """A frame buffer cuts a byte stream into frames, without doing any I/O.
 
     Args:
         max_bytes: the longest payload that is accepted.
@@ -38,13 +38,13 @@ class FrameBuffer:
         self._max_bytes = max_bytes
 
     def feed(self, data: bytes | bytearray) -> Iterable[bytes]:
-        """The payloads that are complete with these bytes.
+        """Add received bytes, and return the payloads of the frames that they complete.
 
-        They must be read to their end before the next call.
+        The caller must exhaust the returned iterable before the next call.
 
         Raises:
-            FrameError: a length above the bound, perhaps only while they are read; the stream cannot be read
-                any further.
+            FrameError: a frame is longer than the limit, which may be raised only during the iteration. The
+                stream cannot be read any further.
         """
         if not self._data and HEADER.size <= len(data) <= self._max_bytes:
             (length,) = HEADER.unpack_from(data)
@@ -70,14 +70,14 @@ class FrameBuffer:
 
     @property
     def buffered_bytes(self) -> int:
-        """Bytes of a frame that is not complete yet."""
+        """Return the number of buffered bytes of an incomplete frame."""
         return len(self._data)
 
 
 async def read_frame(stream: trio.abc.ReceiveStream, max_bytes: int = MAX_HELLO_BYTES) -> bytes:
     """Read exactly one frame, and no byte of what follows it.
 
-    A checkpoint; a cancelled read leaves the stream useless.
+    The call is a trio checkpoint. A cancelled read leaves the stream unusable.
 
     Raises:
         FrameError: the stream ended inside the frame, or the frame is too long.

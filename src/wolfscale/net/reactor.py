@@ -1,11 +1,11 @@
-"""The reactor calls handlers of descriptors where trio would go to sleep, without a task.
+"""The reactor calls the handlers of ready descriptors, without a task, whenever trio would go to sleep.
 
-For a task that waits for a socket, trio registers it with its epoll, finds the task, schedules it and runs
-it: half of what a small message costs. So the busy descriptors (peers, the log's writer, clients' sessions)
-are polled here, together with trio's own epoll, and trio continues when it has work itself. One epoll serves
-all `EventLoop`s of a process.
+For a task that waits for a socket, trio registers the socket with its epoll, finds the task, schedules it and
+runs it, which is half the cost of a small message. So the busy descriptors (peers, the log's writer, clients'
+sessions) are polled here, together with trio's own epoll, and trio continues when it has work itself. One
+epoll serves all `EventLoop`s of a process.
 
-A handler reads what is there, calls what it concerns directly and sends at once. It must never block.
+A handler reads the available data, calls its consumer directly and sends at once. It must never block.
 """
 
 import os
@@ -24,22 +24,25 @@ from wolfscale.net.channels import Channel, Handler
 log = logs.logger("wolfscale.net.reactor")
 
 EVENTS = 64
-"""Descriptors served in one turn."""
+"""The reactor serves at most this many ready descriptors in one batch."""
 SLICE_SECONDS = 0.01
-"""After so long trio's tasks get their turn, if descriptors keep being ready. A TLS handshake takes some ten
-such turns: under load none would end if they came a few times a second."""
+"""If descriptors stay ready, the reactor lets trio's tasks run after this long.
+
+A TLS handshake needs about ten such runs. Under load none would finish if tasks ran only a few times a
+second.
+"""
 
 Descriptor = int | Channel
-"""A channel is served by the loop of its link."""
+"""A descriptor is a file descriptor or a channel; a channel is served by the event loop of its link."""
 
 
 class EventLoop:
-    """Descriptors that are served while `run` lasts. They may be watched and forgotten before, and after.
+    """An event loop serves descriptors while `run` lasts; they may be watched and forgotten at any time.
 
     Attributes:
-        after: called when all that was ready together has been served; to be set before `run`.
+        after: a function that is called after each batch of ready descriptors; it must be set before `run`.
         serving: whether handlers are being called and `after` is still to come.
-        due_at: from then on `after` is called although nothing is ready; by `time.monotonic`.
+        due_at: the time (`time.monotonic`) from which `after` is called even if no descriptor is ready.
     """
 
     def __init__(self) -> None:
@@ -52,7 +55,7 @@ class EventLoop:
         self._failure: BaseException | None = None
 
     def watch(self, descriptor: Descriptor, handler: Handler, mask: int = EPOLLIN) -> None:
-        """Call the handler whenever the descriptor is ready; in place of what was watched there before."""
+        """Call the handler whenever the descriptor is ready, replacing the descriptor's previous handler."""
         if isinstance(descriptor, Channel):
             descriptor.watch(handler, mask)
             return
@@ -66,16 +69,16 @@ class EventLoop:
         self._watched[descriptor] = handler, mask
 
     def is_crowded(self) -> bool:
-        """Whether other handlers are called in the same turn, with which something could be done together."""
+        """Return whether the current batch has other handlers, whose work the caller could join."""
         return self._poller is not None and self._poller.crowded
 
     def call_soon(self, handler: Handler) -> None:
-        """Call it once, when all that is ready now has been served; not at all unless `run` lasts."""
+        """Call a handler once after the current batch of descriptors; do nothing unless `run` is active."""
         if self._poller is not None:
             self._poller.soon[handler] = self
 
     def forget(self, descriptor: Descriptor) -> None:
-        """Watch it no more; to be called before it is closed."""
+        """Stop watching a descriptor, which must be done before the descriptor is closed."""
         poller = self._poller
         if isinstance(descriptor, Channel):
             descriptor.forget()
@@ -84,7 +87,7 @@ class EventLoop:
             poller.epoll.unregister(descriptor)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Serve until cancelled or stopped. What a handler raises is raised here."""
+        """Serve the descriptors until cancelled or stopped, and re-raise any exception of a handler."""
         poller = self._poller = poller_of_this_run()
         poller.add(self)
         try:
@@ -100,26 +103,26 @@ class EventLoop:
             raise self._failure
 
     def stop(self) -> None:
-        """Serve nothing more, not even in this turn."""
+        """Stop serving descriptors at once, even those in the current batch."""
         poller, self._poller, self.after, self.due_at = self._poller, None, None, inf
         self._ended.set()
         if poller is None:
             return
         for descriptor in [each for each, (_, owner) in poller.handlers.items() if owner is self]:
             del poller.handlers[descriptor]
-            with suppress(OSError):  # who was cancelled with this loop may have closed it
+            with suppress(OSError):  # a task cancelled with this loop may have closed it
                 poller.epoll.unregister(descriptor)
 
     def fail(self, error: BaseException) -> None:
-        """Stop, and have `run` raise the error."""
+        """Stop the event loop, and make `run` raise the error."""
         self._failure = self._failure or error
         self.stop()
 
 
 async def serve(descriptor: Descriptor, handler: Callable[[], bool | None]) -> None:
-    """Call the handler whenever a descriptor is readable, until it returns true or this is cancelled.
+    """Call the handler whenever a descriptor is readable, until it returns true or the task is cancelled.
 
-    It runs outside of any task and must not block. What it raises is raised here.
+    The handler runs outside of any task and must not block. Its exceptions are re-raised here.
     """
     loop = EventLoop()
 
@@ -132,13 +135,13 @@ async def serve(descriptor: Descriptor, handler: Callable[[], bool | None]) -> N
 
 
 class Poller(trio.abc.Instrument):
-    """Waits for one `trio.run`, as long as there is a loop.
+    """The poller waits for I/O on behalf of one `trio.run`, as long as that has an event loop.
 
     Attributes:
-        epoll: has the loops' descriptors.
-        handlers: what is called for each of them, and whose it is.
-        crowded: whether several descriptors were ready together in the newest turn.
-        soon: what is called once before the next wait, and whose it is.
+        epoll: the epoll object with the descriptors of all event loops.
+        handlers: the handler of each descriptor, and the event loop that owns it.
+        crowded: whether the latest batch had several ready descriptors.
+        soon: the handlers to call once before the next wait, each with the event loop that owns it.
     """
 
     def __init__(self) -> None:
@@ -149,10 +152,10 @@ class Poller(trio.abc.Instrument):
         self._loops: list[EventLoop] = []
         self._passing: tuple[EventLoop, ...] = ()
         self._has_tasks = False
-        self._trio_descriptor = self._bell = -1
+        self._trio_descriptor = self._wakeup = -1
         self._by_task = trio.CancelScope()
         try:
-            of_trio = trio_run.GLOBAL_RUN_CONTEXT.runner.io_manager._epoll
+            trio_epoll = trio_run.GLOBAL_RUN_CONTEXT.runner.io_manager._epoll
         except AttributeError:
             log.warning(
                 "this trio hides its epoll, so every message costs more: install a version that WolfScale "
@@ -161,37 +164,40 @@ class Poller(trio.abc.Instrument):
             )
             trio.lowlevel.spawn_system_task(self._serve_by_task)
             return
-        self._trio_descriptor = of_trio.fileno()
+        self._trio_descriptor = trio_epoll.fileno()
         self.epoll.register(self._trio_descriptor, EPOLLIN)
-        self._bell = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
-        # No task waits for it: each time it is written to, trio's wait ends once, and that is all.
-        of_trio.register(self._bell, EPOLLIN | EPOLLET)
+        self._wakeup = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
+        # No task waits for this eventfd: each write to it merely ends trio's wait once.
+        trio_epoll.register(self._wakeup, EPOLLIN | EPOLLET)
         trio.lowlevel.add_instrument(self)
 
     def add(self, loop: EventLoop) -> None:
-        """Serve one more."""
+        """Add an event loop to the poller."""
         self._loops.append(loop)
         if loop.after is not None:
             self._passing += (loop,)
 
     def remove(self, loop: EventLoop) -> None:
-        """Close with the last one; never from within a handler, after which the bell may ring."""
+        """Remove an event loop, and close the poller with the last one.
+
+        A handler must never call this, because the poller may write to its eventfd after the handler.
+        """
         self._loops.remove(loop)
         self._passing = tuple(other for other in self._passing if other is not loop)
         if self._loops:
             return
         self._by_task.cancel()
         self.epoll.close()
-        if self._bell >= 0:
+        if self._wakeup >= 0:
             trio.lowlevel.remove_instrument(self)
-            os.close(self._bell)
+            os.close(self._wakeup)
 
     def task_scheduled(self, task: trio.lowlevel.Task) -> None:
-        """A handler has woken a task."""
+        """Note that a handler has woken a trio task."""
         self._has_tasks = True
 
     def before_io_wait(self, timeout: float) -> None:
-        """Trio has nothing to do for so many seconds, unless something comes."""
+        """Serve descriptors while trio is idle, which lasts `timeout` seconds unless an event arrives."""
         self._has_tasks = trio_is_ready = False
         poll, handlers, passing = self.epoll.poll, self.handlers, self._passing
         now = monotonic()
@@ -207,7 +213,7 @@ class Poller(trio.abc.Instrument):
             events = poll(wake_at - now if wake_at > now else 0, EVENTS)
             served, self.crowded = 0, len(events) > 1
             for descriptor, _mask in events:
-                # One that was served before in this turn may have taken this one out.
+                # An earlier handler in this batch may have removed this descriptor.
                 if descriptor in handlers:
                     handler, owner = handlers[descriptor]
                     served += 1
@@ -224,15 +230,15 @@ class Poller(trio.abc.Instrument):
             now = monotonic()
             if trio_is_ready or self._has_tasks or now >= until:
                 until, slice_ends = now, min(slice_ends, now + SLICE_SECONDS)
-                # After a single one there is mostly nothing more.
+                # After a batch of one descriptor there is usually nothing more to serve.
                 if served <= 1 or now >= slice_ends:
                     break
         if timeout > 0 and (self._has_tasks or not trio_is_ready):
-            # Trio would wait now for as long as it has said; a handler may have closed what was ready.
-            os.eventfd_write(self._bell, 1)
+            # Trio would now wait for its full timeout; a handler may have closed the ready descriptor.
+            os.eventfd_write(self._wakeup, 1)
 
     def _call_soon(self) -> None:
-        """What these ask for themselves comes after the descriptors' next turn."""
+        """Call the deferred handlers; any that they defer in turn run after the next batch of descriptors."""
         soon, self.soon = self.soon, {}
         for handler, owner in soon.items():
             try:
@@ -244,7 +250,7 @@ class Poller(trio.abc.Instrument):
         with self._by_task:
             while not self.epoll.closed:
                 due_at = min((loop.due_at for loop in self._passing), default=inf)
-                # A task may bring a loop's moment forward meanwhile.
+                # A task may move a loop's `due_at` earlier meanwhile.
                 with trio.move_on_after(max(0, min(due_at - monotonic(), SLICE_SECONDS))):
                     await trio.lowlevel.wait_readable(self.epoll.fileno())
                 if not self.epoll.closed:
@@ -265,7 +271,7 @@ _poller = trio.lowlevel.RunVar[Poller | None]("poller")
 
 
 def poller_of_this_run() -> Poller:
-    """The one of this `trio.run`; it is made when there is none."""
+    """Return the poller of the current `trio.run`, creating it if there is none."""
     poller = _poller.get(None)
     if poller is None or poller.epoll.closed:
         poller = Poller()

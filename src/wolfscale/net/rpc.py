@@ -22,14 +22,14 @@ _ResponseT = TypeVar("_ResponseT")
 
 
 class CallStream(Generic[_MessageT]):
-    """One task receives messages, and any number of tasks send them while `run` lasts.
+    """A call stream lets one task receive messages, and any number of tasks send them while `run` lasts.
 
-    A `send_all` that is cancelled may leave half a frame on the wire, which would end the stream for all who
-    share it. So one task does the sending, and each message is sent whole or not at all.
+    A `send_all` that is cancelled may leave half a frame on the wire, which would end the stream for all
+    tasks that share it. So one task does the sending, and each message is sent whole or not at all.
 
     Args:
         stream: the connection.
-        decoder: decodes the messages that are received.
+        decoder: the decoder for received messages.
         max_bytes: the longest message that is accepted.
     """
 
@@ -49,7 +49,7 @@ class CallStream(Generic[_MessageT]):
                 await self.stream.send_all(frame)
 
     async def send(self, message: msgspec.Struct) -> None:
-        """Wait until it is this message's turn. If that is cancelled, nothing of the message is sent.
+        """Wait until the sending task takes a message. If the wait is cancelled, none of the message is sent.
 
         Raises:
             trio.BrokenResourceError: `run` has ended, and nothing of the message is sent.
@@ -60,7 +60,7 @@ class CallStream(Generic[_MessageT]):
         """Return the next message, or None when the stream has ended or is broken.
 
         Raises:
-            FrameError: the peer sent something that is no message.
+            FrameError: the peer sent bytes that are not a valid message.
         """
         while not self._received:
             try:
@@ -77,12 +77,12 @@ class CallStream(Generic[_MessageT]):
 
 
 class PendingCall(Generic[_ResponseT]):
-    """A call waits here for its response.
+    """A pending call is an RPC that waits for its response.
 
     Attributes:
-        number: names the call in the request and in the response.
-        ended: set when the response has come, or when none will.
-        response: None until it has come.
+        number: the number that identifies the call in the request and in the response.
+        ended: an event that is set when the response has come, or when none will.
+        response: the response; None until it has come.
     """
 
     def __init__(self, number: int) -> None:
@@ -101,7 +101,7 @@ class PendingCalls(Generic[_ResponseT]):
 
     @contextlib.contextmanager
     def open(self) -> Iterator[PendingCall[_ResponseT]]:
-        """Number a new call. A response that comes after the block is dropped."""
+        """Register a new call under a new number. A response that comes after the `with` block is dropped."""
         call: PendingCall[_ResponseT] = PendingCall(next(self._numbers))
         self._calls[call.number] = call
         if self._closed:
@@ -112,13 +112,13 @@ class PendingCalls(Generic[_ResponseT]):
             del self._calls[call.number]
 
     def resolve(self, number: int, response: _ResponseT) -> None:
-        """Give a response to its call, if that still waits."""
+        """Deliver a response to its call, if the call is still waiting."""
         if (call := self._calls.get(number)) is not None:
             call.response = response
             call.ended.set()
 
     def close(self) -> None:
-        """End all calls, now and later, without a response."""
+        """End all current and future calls without a response."""
         self._closed = True
         for call in self._calls.values():
             call.ended.set()

@@ -1,20 +1,22 @@
-"""One stream between two processes that carries many connections, its channels (`wolfscale.net.channels`).
+"""A shared link is one stream between two processes that multiplexes channels (`wolfscale.net.channels`).
 
-A stream of its own costs a connection milliseconds of computing at both ends, and after a change of leader
-all sessions want one at once. Here it costs a frame, and what is sent in one turn of the loop goes together.
+A stream of its own costs a connection milliseconds of CPU time at both ends, and after a change of leader all
+sessions need one at once. On a shared link a connection costs one frame, and the frames of one batch of the
+event loop are sent together.
 
-A frame is, big-endian: its kind (u8), the channel's number (u64), the length of the rest (u16), the rest.
-Only the side that has dialled opens channels; it gives no number twice, so frames for one that is closed are
-dropped.
+A frame consists of its kind (u8), the channel's number (u64) and the body's length (u16), all big-endian, and
+the body. Only the side that has dialled opens channels. It never reuses a number, so frames for a closed
+channel are dropped.
 
-| kind | the rest |
+| kind | body |
 |---|---|
-| 0, open | a header for whoever serves the channel |
-| 1, data | its bytes |
-| 2, room | how many bytes were taken (u32) |
+| 0, open | a header for the code that serves the channel |
+| 1, data | the channel's bytes |
+| 2, window | the number of bytes that the receiver has read (u32) |
 | 3, close | nothing |
 
-No channel has the number 0. Room for it is sent on an idle link, for the other machine to acknowledge.
+No channel has the number 0. An idle link sends a window frame for it, so that the peer's machine has
+something to acknowledge.
 """
 
 import contextlib
@@ -36,33 +38,33 @@ from wolfscale.net.timers import sleep_aligned
 log = logs.logger("wolfscale.node.shared_link")
 
 POLL_SECONDS = 0.25
-"""Between two looks whether the other machine is silent."""
+"""A link checks this often whether the peer's machine is silent."""
 IDLE_MS = 400
-"""After so long without a packet the other machine is sent something to acknowledge."""
+"""After this long without a packet, a link sends the peer's machine something to acknowledge."""
 MIN_SILENT_SECONDS = 2.0
-"""However short the election timeout is, TCP has so long to repair a loss: a link carries transactions."""
+"""TCP gets this long to repair a loss, however short the election timeout is: a link carries transactions."""
 MARGIN_SECONDS = 1.0
-"""The side that was dialled waits so much longer than the other."""
+"""The side that accepted a link waits this much longer for a silent peer than the side that dialled."""
 
 _THIN_LINEAR_TIMEOUTS = 16
-"""TCP_THIN_LINEAR_TIMEOUTS (linux/tcp.h): the first retransmissions of a few packets do not back off."""
-_OPEN, _DATA, _ROOM, _CLOSE = range(4)
+"""With this socket option (linux/tcp.h) the first retransmissions of a few packets do not back off."""
+_OPEN, _DATA, _WINDOW, _CLOSE = range(4)
 _HEAD = struct.Struct(">BQH")
 _HEAD_BYTES = _HEAD.size
 
 
 class SharedLink:
-    """One end of it; it serves from when it is made until it is closed.
+    """This object is one end of a shared link; it serves its channels from its creation until it is closed.
 
     Args:
-        loop: runs.
-        stream: open; the link's from now on.
-        on_open: gets header and stream of each channel that the other side opens, and must not block; None:
-            this side opens them.
+        loop: a running event loop.
+        stream: an open stream, which the link owns from now on.
+        on_open: a function that gets the header and the stream of each channel that the peer opens, and must
+            not block; None if this side opens the channels.
 
     Attributes:
-        channels: those that this side has not closed, by their numbers.
-        ended: set when it is closed.
+        channels: the channels that this side has not closed, by number.
+        ended: an event that is set when the link is closed.
     """
 
     def __init__(
@@ -82,21 +84,21 @@ class SharedLink:
         self._on_open = on_open
         self._newest = 0
         self._beginning = b""
-        """Of a frame that has not come whole."""
+        """These bytes are the beginning of an incomplete frame."""
         self._queued: list[bytes] = []
         self._unsent: memoryview | bytes = b""
-        """What the socket had no room for; TLS wants the same bytes again."""
+        """These bytes did not fit into the socket's buffer; TLS requires a retry with the same bytes."""
         self._crowded = self._retired = False
         stream.on_closing = self._on_closing
         loop.watch(self._descriptor, self._receive)
 
     @property
     def takes_channels(self) -> bool:
-        """Whether it is neither closed nor about to be."""
+        """Return whether the link can open new channels, because it is neither closed nor retired."""
         return not (self._retired or self.ended.is_set())
 
     def open(self, header: bytes, channel_class: type[Channel] = Channel) -> NonblockingStream:
-        """Open a channel; nothing is waited for. The other side closes one that it does not take."""
+        """Open a channel without waiting for the peer, which closes the channel if it does not accept it."""
         assert self.takes_channels
         number = self._newest = self._newest + 1
         channel = self.channels[number] = channel_class(self, number)
@@ -104,20 +106,20 @@ class SharedLink:
         return NonblockingStream(channel)
 
     def retire(self) -> None:
-        """Close when the last channel has been closed."""
+        """Close the link once its last channel has been closed."""
         self._retired = True
         self.call_soon(self._send)
 
     def close(self) -> None:
-        """Close at once: all channels are broken."""
+        """Close the link at once, which breaks all its channels."""
         self._stream.close(farewell=False)
 
     async def close_when_silent(self, election_seconds: float) -> None:
-        """Return when the link has ended, and end it if the other machine falls silent.
+        """Wait until the link has ended, and end it if the peer's machine falls silent.
 
-        The leader's end does so to release locks. The proxy's end does so first, after an election timeout:
-        when a partition heals, no statement is to be sent on a link that the leader has given up, or will
-        give up before TCP's next retransmission. Its outcome would be unknown.
+        The leader ends a silent link to release locks. The proxy ends it first, after an election timeout:
+        when a partition heals, no statement may be sent on a link that the leader has given up, or will give
+        up before TCP's next retransmission. The outcome of such a statement would be unknown.
 
         Args:
             election_seconds: the cluster's election timeout.
@@ -127,7 +129,7 @@ class SharedLink:
         with contextlib.suppress(OSError):  # closed already
             self.plain_socket.setsockopt(socket.IPPROTO_TCP, _THIN_LINEAR_TIMEOUTS, 1)
 
-        async def look() -> None:
+        async def poll() -> None:
             while True:
                 await sleep_aligned(POLL_SECONDS)
                 end_if_silent(self._stream, silent_ms)
@@ -135,7 +137,7 @@ class SharedLink:
                     self.grant_window(0, 0)
 
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(look)
+            nursery.start_soon(poll)
             await self.ended.wait()
             nursery.cancel_scope.cancel()
 
@@ -149,10 +151,10 @@ class SharedLink:
     # Sending
 
     def put(self, number: int, data: bytes | bytearray | memoryview, kind: int = _DATA) -> None:
-        """Send a channel's bytes: at once, unless there may be others' to go with them."""
+        """Send a channel's bytes at once, unless other channels' frames may be sent together with them."""
         frame = _HEAD.pack(kind, number, len(data)) + data
         if self._queued:
-            self._queued.append(frame)  # whoever has queued the first has seen to their sending
+            self._queued.append(frame)  # the call that queued the first frame has scheduled `_send`
             return
         if self._unsent or self._loop.is_crowded():
             self._queued.append(frame)
@@ -160,18 +162,18 @@ class SharedLink:
             try:
                 sent = self._socket.send(frame)
             except OSError:
-                sent = 0  # `_send` meets it again, where the other channels may be told
+                sent = 0  # `_send` meets the error again, where it can notify the other channels
             if sent == len(frame):
                 return
             self._unsent = memoryview(frame)[sent:]
         self.call_soon(self._send)
 
     def grant_window(self, number: int, size: int) -> None:
-        """Say that so many of those that came have been taken."""
-        self.put(number, size.to_bytes(4), _ROOM)
+        """Report to the peer that `size` bytes of a channel have been read, which reopens its send window."""
+        self.put(number, size.to_bytes(4), _WINDOW)
 
     def drop(self, number: int) -> None:
-        """Say that a channel is closed, and forget it."""
+        """Notify the peer that a channel is closed, and forget the channel."""
         del self.channels[number]
         self.put(number, b"", _CLOSE)
         if self._retired:
@@ -218,7 +220,7 @@ class SharedLink:
                 return
 
     def _take(self, data: bytes) -> bool:
-        """Give the channels their frames; false: one makes no sense."""
+        """Dispatch received frames to their channels, and return False if a frame is invalid."""
         at, size = 0, len(data)
         while (start := at + _HEAD_BYTES) <= size:
             kind, number, length = _HEAD.unpack_from(data, at)
@@ -240,9 +242,9 @@ class SharedLink:
             self._newest = number
             channel = self.channels[number] = Channel(self, number)
             self._on_open(rest, NonblockingStream(channel))
-        elif kind not in (_ROOM, _CLOSE):
+        elif kind not in (_WINDOW, _CLOSE):
             return False
-        elif channel is not None and kind == _ROOM:
+        elif channel is not None and kind == _WINDOW:
             channel.on_room(int.from_bytes(rest))
         elif channel is not None:
             channel.on_end()

@@ -1,8 +1,8 @@
-"""A trio stream over a non-blocking socket that others than trio may read and write as well.
+"""This module provides a trio stream over a non-blocking socket that code outside trio may also use.
 
-The proxy's relay engine works on the socket itself, between two turns of the task that owns the stream;
-trio's own streams do not give their socket away. The socket may be a plain one, a `Channel`, an
-`ssl.SSLSocket`, or a `TlsSocket`; the last two tell "not now" by exceptions of their own.
+The proxy's relay works on the socket itself while the task that owns the stream is suspended, and trio's own
+streams do not expose their socket. The socket may be an ordinary socket, a `Channel`, an `ssl.SSLSocket` or a
+`TlsSocket`; the last two report that they would block with exceptions of their own.
 """
 
 import contextlib
@@ -21,32 +21,33 @@ from wolfscale.net.reactor import Descriptor, serve
 from wolfscale.net.tls import RECEIVE_BYTES, TlsSocket
 
 NOT_NOW = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
-"""What `recv` and `send` raise when they would have to wait."""
+"""A socket's `recv` and `send` raise these exceptions when they would block."""
 
 QUEUE_RETRY_SECONDS = 0.002
-"""Between two attempts to connect to a unix socket whose queue is full."""
+"""A connection attempt to a unix socket whose backlog is full is retried after this long."""
 
 _RESET = struct.pack("ii", 1, 0)
-"""SO_LINGER: on, for no second."""
+"""This SO_LINGER value (on, zero seconds) makes a close reset the connection."""
 _TURNS = 16
-"""Operations that need not wait before the other tasks get their turn."""
+"""A stream yields to other tasks after this many operations that did not have to wait."""
 RECORD_BYTES = 16 * 1024
-"""The longest TLS record: more is never received at once."""
+"""A TLS record holds at most this many bytes, so one read never returns more."""
 RECORDS = 16
-"""How many are read in a row from a peer that has much to say."""
+"""At most this many TLS records are read in a row from a busy peer."""
 
 
 class NonblockingStream(trio.abc.Stream):
-    """A byte stream; one task may read while another writes.
+    """This byte stream wraps a non-blocking socket; one task may read while another writes.
 
-    An operation that can be executed at once is no checkpoint, but for every sixteenth: a peer that is
-    always ready does not keep the other tasks waiting, and most exchanges cost no turn of trio's loop.
+    An operation that completes at once is not a trio checkpoint, except for every sixteenth. So a peer that
+    is always ready does not starve other tasks, and most exchanges cost no iteration of trio's loop.
 
     Attributes:
-        socket: non-blocking and connected.
-        on_closing: called just before the socket is closed, for whoever else waits for it.
-        torn_if_cancelled: a peer under TLS shall take the connection for lost when `aclose` is cancelled, not
-            for ended on purpose.
+        socket: the connected, non-blocking socket.
+        on_closing: a function that is called just before the socket is closed, for other code that watches
+            the socket.
+        torn_if_cancelled: whether a cancelled `aclose` omits the TLS close_notify, so that the peer sees a
+            lost connection rather than a deliberate close.
     """
 
     __slots__ = ("_first", "_turns", "on_closing", "socket", "torn_if_cancelled")
@@ -62,13 +63,13 @@ class NonblockingStream(trio.abc.Stream):
 
     @property
     def plain_socket(self) -> socket.socket:
-        """The socket that has addresses and options, whatever runs over it."""
+        """Return the operating system's socket beneath any TLS or channel, for its addresses and options."""
         inner = self._inner
         return inner.carrier.plain_socket if isinstance(inner, Channel) else inner
 
     @property
     def descriptor(self) -> Descriptor:
-        """What an `EventLoop` watches."""
+        """Return the file descriptor or the channel that an `EventLoop` watches for this stream."""
         inner = self._inner
         return inner if isinstance(inner, Channel) else inner.fileno()
 
@@ -77,11 +78,11 @@ class NonblockingStream(trio.abc.Stream):
         return self.socket.plain if isinstance(self.socket, TlsSocket) else self.socket
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
-        """Some bytes, or none at the end.
+        """Receive some bytes, or b"" at the end of the stream.
 
         Raises:
             trio.BrokenResourceError: the connection broke.
-            trio.ClosedResourceError: it was closed by this side.
+            trio.ClosedResourceError: this side has closed the stream.
         """
         sock = self.socket
         size = max_bytes or RECEIVE_BYTES
@@ -97,11 +98,11 @@ class NonblockingStream(trio.abc.Stream):
                 raise self._broken(error) from error
 
     async def receive_each(self, take: Callable[[bytes], None], *, until: Callable[[], bool]) -> None:
-        """Have bytes taken as they come, by no task; the stream must not be closed meanwhile.
+        """Pass bytes to a callback as they arrive, outside any task; the stream must stay open meanwhile.
 
         Args:
-            take: gets them; what it raises is raised here.
-            until: asked after each time whether to return.
+            take: the callback that gets the bytes; its exceptions are re-raised here.
+            until: a function that is called after each callback, and returns true to stop receiving.
 
         Raises:
             trio.BrokenResourceError: the connection broke, or has ended.
@@ -123,15 +124,15 @@ class NonblockingStream(trio.abc.Stream):
         await serve(self.descriptor, take_some)
 
     def send_first(self, data: bytes) -> None:
-        """Have this sent together with what is sent first, where the other side needs it no sooner."""
+        """Prepend bytes to the next `send_all`, if the peer does not need them any sooner."""
         self._first = data
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
-        """Send everything.
+        """Send all of the bytes, waiting for buffer space as needed.
 
         Raises:
             trio.BrokenResourceError: the connection broke.
-            trio.ClosedResourceError: it was closed by this side.
+            trio.ClosedResourceError: this side has closed the stream.
         """
         sock = self.socket
         if self._first:
@@ -150,10 +151,10 @@ class NonblockingStream(trio.abc.Stream):
                     raise self._broken(error) from error
 
     async def do_handshake(self) -> None:
-        """Shake hands, if this is TLS and it has not been done.
+        """Complete the TLS handshake, if the stream uses TLS and the handshake has not been done.
 
         Raises:
-            trio.BrokenResourceError: it failed; the cause says why.
+            trio.BrokenResourceError: the handshake failed; the exception's cause says why.
         """
         sock = self.socket
         if not isinstance(sock, ssl.SSLSocket | TlsSocket):
@@ -170,21 +171,21 @@ class NonblockingStream(trio.abc.Stream):
                 raise self._broken(error) from error
 
     async def wait_send_all_might_not_block(self) -> None:
-        """Wait until there is room to send."""
+        """Wait until the socket has buffer space for sending."""
         await self._begin()
         await self._wait(EPOLLOUT)
 
     async def send_eof(self) -> None:
-        """Say that nothing follows; of no effect under TLS."""
+        """Shut down the sending side of the socket; do nothing under TLS."""
         await trio.lowlevel.checkpoint()
         if isinstance(self.socket, socket.socket) and not isinstance(self.socket, ssl.SSLSocket):
             with contextlib.suppress(OSError):
                 self.socket.shutdown(socket.SHUT_WR)
 
     async def aclose(self) -> None:
-        """Close; tasks that wait for the socket get `trio.ClosedResourceError`.
+        """Close the stream; tasks that wait for the socket get `trio.ClosedResourceError`.
 
-        No checkpoint if it was closed before: trio's listeners close every stream once more.
+        Closing a closed stream is not a trio checkpoint, since trio's listeners close every stream again.
         """
         if self.socket.fileno() == -1:
             return
@@ -193,15 +194,15 @@ class NonblockingStream(trio.abc.Stream):
         await trio.lowlevel.checkpoint()
 
     def reset_on_close(self) -> None:
-        """Have the peer told by a reset when this is closed: what it sends afterwards fails at once."""
+        """Make the close reset the connection, so that anything the peer sends afterwards fails at once."""
         with contextlib.suppress(OSError):
             self.plain_socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
 
     def close(self, *, farewell: bool = True) -> None:
-        """Close at once.
+        """Close the stream at once.
 
         Args:
-            farewell: tell a peer under TLS that this is on purpose; else it takes the connection for lost.
+            farewell: whether to send a TLS close_notify, without which the peer sees a lost connection.
         """
         if self.socket.fileno() == -1:
             return
@@ -210,7 +211,7 @@ class NonblockingStream(trio.abc.Stream):
         if isinstance(descriptor := self.descriptor, int):
             trio.lowlevel.notify_closing(descriptor)
         if farewell and isinstance(self.socket, ssl.SSLSocket | TlsSocket):
-            # Sends the farewell, and then wants to hear the peer's, which nobody waits for.
+            # `unwrap` sends close_notify and then expects the peer's, which we do not wait for.
             with contextlib.suppress(OSError, ValueError):
                 self.socket.unwrap()
         self.socket.close()
@@ -242,19 +243,19 @@ class NonblockingStream(trio.abc.Stream):
 
 
 class SslSocket(ssl.SSLSocket):
-    """Keeps the errors of a broken connection to itself.
+    """This TLS socket keeps the errors of a broken connection from affecting other connections.
 
-    OpenSSL queues errors by thread. Python 3.13 leaves one of the operating system in the queue, and the next
+    OpenSSL queues errors per thread. Python 3.13 leaves an operating system error in the queue, and the next
     operations on *other* connections, which would only have to wait, then fail with it.
 
-    Bytes go to OpenSSL directly: `ssl.SSLSocket` takes several calls more for each small message.
-    An end without a farewell is always an error.
+    Bytes go to OpenSSL directly, because `ssl.SSLSocket` makes several more calls for each small message.
+    A connection that ends without close_notify always raises an error.
     """
 
     _sslobj: "ssl.SSLObject | None"
 
     def recv(self, buflen: int = 1024, flags: int = 0) -> bytes:
-        """As `ssl.SSLSocket`."""
+        """Receive bytes as `ssl.SSLSocket` does, and clear OpenSSL's error queue after a system error."""
         try:
             tls = self._sslobj
             return tls.read(buflen) if tls is not None else super().recv(buflen, flags)
@@ -263,7 +264,7 @@ class SslSocket(ssl.SSLSocket):
             raise
 
     def send(self, data: Any, flags: int = 0) -> int:
-        """As `ssl.SSLSocket`."""
+        """Send bytes as `ssl.SSLSocket` does, and clear OpenSSL's error queue after a system error."""
         try:
             tls = self._sslobj
             return tls.write(data) if tls is not None else super().send(data, flags)
@@ -272,7 +273,7 @@ class SslSocket(ssl.SSLSocket):
             raise
 
     def do_handshake(self, block: bool = False) -> None:
-        """As `ssl.SSLSocket`."""
+        """Run the handshake as `ssl.SSLSocket` does, and clear OpenSSL's error queue after a system error."""
         try:
             super().do_handshake(block)
         except OSError as error:
@@ -280,7 +281,7 @@ class SslSocket(ssl.SSLSocket):
             raise
 
     def unwrap(self) -> socket.socket:
-        """As `ssl.SSLSocket`."""
+        """Shut TLS down as `ssl.SSLSocket` does, and clear OpenSSL's error queue after a system error."""
         try:
             return super().unwrap()
         except OSError as error:
@@ -293,7 +294,7 @@ _ANY_CONTEXT = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
 
 def _clear_queue(error: OSError) -> None:
     if not isinstance(error, ssl.SSLError):
-        # Whatever begins under TLS begins with an empty queue.
+        # Creating any TLS object clears the error queue.
         _ANY_CONTEXT.wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), server_side=True)
 
 
@@ -303,18 +304,18 @@ def over_tls(
     *,
     server_hostname: str | None = None,
 ) -> NonblockingStream:
-    """A stream over a connection that has just been made, before its TLS handshake.
+    """Wrap a new connection in a TLS stream, without starting the handshake.
 
     Args:
         sock: the connection; it belongs to the stream from now on.
-        context: the certificate, and what is asked of the other side.
-        server_hostname: whom a client wants to reach; None for a server.
+        context: the TLS context, with the certificate and the requirements on the peer.
+        server_hostname: the name of the server that a client wants to reach; None on the server's side.
 
     Raises:
-        trio.BrokenResourceError: the other side has reset the connection already.
+        trio.BrokenResourceError: the peer has already reset the connection.
     """
     try:
-        # Asked here first, since `wrap_socket` asks the same and forgets to close its socket when it fails.
+        # `wrap_socket` makes the same call, but leaks its socket when the call fails.
         sock.getpeername()
         context.sslsocket_class = SslSocket
         secured = context.wrap_socket(
@@ -338,14 +339,14 @@ async def start_tls(
     server_hostname: str | None = None,
     first: bytes = b"",
 ) -> NonblockingStream:
-    """Continue a stream under TLS; the plain one is of no use any more.
+    """Upgrade a stream to TLS and return the new stream; the old one must no longer be used.
 
     Args:
-        stream: not under a `TlsSocket` yet.
-        context: the certificate, and what is asked of the other side.
-        server_side: which side this is.
-        server_hostname: whom a client wants to reach.
-        first: what was read from the stream and belongs to TLS.
+        stream: a stream that does not use a `TlsSocket` yet.
+        context: the TLS context, with the certificate and the requirements on the peer.
+        server_side: whether this side is the TLS server.
+        server_hostname: the name of the server that a client wants to reach.
+        first: the TLS bytes that have already been read from the stream.
 
     Raises:
         trio.BrokenResourceError: the handshake failed; the stream is closed.
@@ -365,10 +366,10 @@ async def start_tls(
 
 
 async def open_unix_stream(path: str) -> NonblockingStream:
-    """Connect to a unix socket, waiting while its queue of connections to be accepted is full.
+    """Connect to a unix socket, waiting while its backlog is full.
 
     Raises:
-        OSError: nobody listens there.
+        OSError: no process listens on the socket.
     """
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
@@ -378,8 +379,8 @@ async def open_unix_stream(path: str) -> NonblockingStream:
                 sock.connect(path)
                 break
             except BlockingIOError:
-                # Not "in progress", as it would be for TCP: connect(2) has done nothing, and no event tells
-                # when there is room. (trio's own connect takes it for progress.)
+                # Unlike with TCP, this does not mean "in progress": connect(2) has done nothing, and no event
+                # reports when the backlog has space. (trio's own connect mistakes it for progress.)
                 await trio.sleep(QUEUE_RETRY_SECONDS)
         await trio.lowlevel.checkpoint_if_cancelled()
     except BaseException:

@@ -1,6 +1,6 @@
-"""Pauses between looks that are repeated for ever: those of one process end together.
+"""These functions align the periodic timers of a process, so that an idle process wakes once for all.
 
-Waking a process costs more than most looks do, since its caches are cold by then.
+Waking a process costs more than most polls do, since its caches are cold by then.
 """
 
 import math
@@ -9,13 +9,13 @@ import trio
 
 
 def next_aligned(seconds: float) -> float:
-    """The multiple of so many seconds on trio's clock that is between half and one and a half of them away.
+    """Return the multiple of `seconds` on trio's clock that lies between 0.5 and 1.5 periods from now.
 
-    Who asks again after a short look gets one that is just so many seconds later.
+    A caller that asks again after a short poll gets a deadline exactly one period later.
     """
     return math.ceil(trio.current_time() / seconds + 0.5) * seconds
 
 
 async def sleep_aligned(seconds: float) -> None:
-    """Sleep until the `next_aligned`."""
+    """Sleep for about `seconds`, until the aligned deadline that `next_aligned` returns."""
     await trio.sleep_until(next_aligned(seconds))

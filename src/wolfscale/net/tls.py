@@ -1,4 +1,4 @@
-"""TLS over a non-blocking socket, where what `ssl` has for it does not do."""
+"""This module runs TLS over a non-blocking socket in cases that `ssl.SSLSocket` cannot handle."""
 
 import contextlib
 import socket
@@ -10,11 +10,11 @@ RECEIVE_BYTES = 1 << 16
 
 
 class TlsSocket:
-    """TLS over a non-blocking socket from which some bytes of it may have been read already.
+    """This class runs TLS over a non-blocking socket from which some TLS bytes may already have been read.
 
-    That is what `ssl.SSLSocket` cannot take up: a MySQL client sends its first TLS record right behind its
-    request for TLS. Otherwise it behaves like one, and `recv` gives everything that can be decrypted, so that
-    nothing is left behind where epoll does not see it.
+    `ssl.SSLSocket` cannot take over such bytes, and a MySQL client sends its first TLS record right after its
+    request for TLS. Otherwise this class behaves like `ssl.SSLSocket`. Its `recv` returns everything that can
+    be decrypted, so that no data is left where epoll does not see it.
     """
 
     __slots__ = ("_encrypted", "_incoming", "_object", "_outgoing", "_owed", "_socket")
@@ -31,11 +31,11 @@ class TlsSocket:
         """Take over a connected socket.
 
         Args:
-            sock: nobody else uses it from now on.
-            context: the certificate, and what is asked of the other side.
-            server_side: which side this is.
-            server_hostname: whom a client wants to reach.
-            first: what was read from the socket already.
+            sock: the socket, which no other code may use from now on.
+            context: the TLS context, with the certificate and the requirements on the peer.
+            server_side: whether this side is the TLS server.
+            server_hostname: the name of the server that a client wants to reach.
+            first: the bytes that have already been read from the socket.
         """
         self._socket = sock
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
@@ -44,39 +44,39 @@ class TlsSocket:
         )
         self._incoming.write(first)
         self._encrypted = b""
-        """What the socket had no room for."""
+        """These encrypted bytes did not fit into the socket's buffer."""
         self._owed = 0
-        """So many bytes of the caller's are in it: `send` has not said yet that they are sent."""
+        """This many of the caller's bytes are encrypted, but `send` has not yet reported them as sent."""
 
     def setblocking(self, flag: bool) -> None:
-        """As of the socket underneath, which must not block."""
+        """Set the blocking mode of the underlying socket, which must be non-blocking."""
         self._socket.setblocking(flag)
 
     def fileno(self) -> int:
-        """As of the socket underneath."""
+        """Return the file descriptor of the underlying socket."""
         return self._socket.fileno()
 
     @property
     def plain(self) -> socket.socket | Channel:
-        """The socket underneath, for its addresses and options."""
+        """Return the underlying socket, for its addresses and options."""
         return self._socket
 
     def version(self) -> str | None:
-        """The TLS version agreed on."""
+        """Return the negotiated TLS version."""
         return self._object.version()
 
     def cipher(self) -> str:
-        """The name of the cipher agreed on; empty before the handshake has ended."""
+        """Return the name of the negotiated cipher, or "" before the handshake has ended."""
         agreed = self._object.cipher()
         return "" if agreed is None else agreed[0]
 
     def do_handshake(self) -> None:
-        """Go on with the handshake.
+        """Continue the TLS handshake.
 
         Raises:
             ssl.SSLWantReadError: wait until the socket is readable, and call again.
-            ssl.SSLWantWriteError: likewise, writable.
-            OSError: it failed.
+            ssl.SSLWantWriteError: wait until the socket is writable, and call again.
+            OSError: the handshake failed.
         """
         while True:
             try:
@@ -87,16 +87,16 @@ class TlsSocket:
                 self._flush()
                 self._fill(RECEIVE_BYTES)
             except ssl.SSLError:
-                # The other side is to hear why.
+                # Send the TLS alert, so that the peer learns the reason.
                 with contextlib.suppress(OSError):
                     self._flush()
                 raise
 
     def recv(self, size: int) -> bytes:
-        """Everything that can be read now, decrypted; about `size` bytes at most; none at the end.
+        """Decrypt and return all available bytes, up to about `size`, or b"" at the end of the stream.
 
         Raises:
-            OSError: as of a non-blocking socket; `ssl.SSLWantReadError` when nothing is there yet.
+            OSError: the connection broke, or no data has arrived yet (`ssl.SSLWantReadError`).
         """
         parts: list[bytes] = []
         while True:
@@ -113,10 +113,10 @@ class TlsSocket:
         return parts[0] if len(parts) == 1 else b"".join(parts)
 
     def send(self, data: bytes | bytearray | memoryview) -> int:
-        """Encrypt and send some of the bytes; how many.
+        """Encrypt and send some of the bytes, and return how many were sent.
 
         Raises:
-            ssl.SSLWantWriteError: no room: call again with the same bytes when the socket is writable.
+            ssl.SSLWantWriteError: the buffer is full; call again with the same bytes when it is writable.
             OSError: the connection broke.
         """
         if not self._owed:
@@ -127,13 +127,13 @@ class TlsSocket:
         return sent
 
     def unwrap(self) -> None:
-        """Say that nothing follows, if there is room for it; do not wait for the other side's word."""
+        """Send the TLS close_notify if there is buffer space, without waiting for the peer's close_notify."""
         with contextlib.suppress(ssl.SSLWantReadError):
             self._object.unwrap()
         self._flush()
 
     def close(self) -> None:
-        """Close the socket underneath."""
+        """Close the underlying socket."""
         self._socket.close()
 
     def _fill(self, size: int) -> None:
@@ -147,10 +147,10 @@ class TlsSocket:
             self._incoming.write_eof()
 
     def _flush(self) -> None:
-        """Send what is encrypted.
+        """Send the pending encrypted bytes.
 
         Raises:
-            ssl.SSLWantWriteError: there is no room for all of it.
+            ssl.SSLWantWriteError: the socket's buffer cannot take all of them.
         """
         if self._outgoing.pending:
             self._encrypted += self._outgoing.read()
