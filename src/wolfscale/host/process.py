@@ -1,13 +1,14 @@
-"""How many files a process and its children may have open: each connection is one."""
+"""These functions raise the limit on open files, and compare two processes' views of the file system."""
 
 import os
 import resource
 
 
 def allow_open_files(wanted: int) -> int:
-    """Raise the limit of this process as far as the system allows without asking; returns what it is then.
+    """Raise the soft limit on open files towards `wanted`, within the hard limit, and return the new limit.
 
-    A shell or a container starts programs with 1024, and lets them have more themselves.
+    Each connection needs a descriptor. A shell or a container starts programs with a limit of 1024, and lets
+    them raise it themselves. Child processes inherit the limit.
     """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft != resource.RLIM_INFINITY and soft < wanted:
@@ -17,7 +18,7 @@ def allow_open_files(wanted: int) -> int:
 
 
 def sees_same_paths(pid: int) -> bool:
-    """Whether a process has this one's mounts and root directory; False where that cannot be told."""
+    """Return whether a process has this process's mounts and root directory; False if that is unknown."""
     try:
         return all(
             os.path.samestat(os.stat(f"/proc/{pid}/{what}"), os.stat(f"/proc/self/{what}"))

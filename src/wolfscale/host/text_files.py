@@ -1,4 +1,4 @@
-"""Text files that people write, as editors save them: with a byte-order mark, with Windows' line ends."""
+"""This module reads text files as editors save them, even with a byte-order mark or Windows line endings."""
 
 import codecs
 import re
@@ -11,11 +11,11 @@ _SAVE = "save the file as UTF-8"
 
 
 class OtherEncoding(WolfScaleError):
-    """A text is in another encoding than UTF-8, the only one that no two programs read differently.
+    """A text file is not in UTF-8, the only encoding that all programs read alike.
 
     Attributes:
-        line: where that shows, from 1.
-        reason: what it is and what to do, to follow the name of the file.
+        line: the number of the line where the other encoding shows, from 1.
+        reason: the problem and its remedy, worded to follow the name of the file.
     """
 
     def __init__(self, line: int, reason: str) -> None:
@@ -25,22 +25,22 @@ class OtherEncoding(WolfScaleError):
 
 
 def read_typed(path: Path) -> str:
-    """The text of a file, its lines ended by a line feed.
+    """Read a UTF-8 file that a person has edited, and convert its line endings to line feeds.
 
     Raises:
-        OSError: it cannot be read.
-        OtherEncoding: it is not UTF-8.
+        OSError: the file cannot be read.
+        OtherEncoding: the file is not UTF-8.
     """
     return decode_typed(path.read_bytes())
 
 
 def decode_typed(data: bytes) -> str:
-    """The same for what has been read already.
+    """Decode the bytes of a UTF-8 file that a person has edited, and convert its line endings to line feeds.
 
     Raises:
-        OtherEncoding: it is not UTF-8.
+        OtherEncoding: the bytes are not UTF-8.
     """
-    # Without a mark, every other byte of a text in Latin letters is zero.
+    # UTF-16 without a byte-order mark shows in Latin letters, where every other byte is zero.
     if data.startswith(_UTF16_MARKS) or data[:2].count(0) == 1:
         raise OtherEncoding(1, f'is not UTF-8 text but UTF-16, which editors also call "Unicode": {_SAVE}')
     try:
