@@ -1,13 +1,14 @@
-"""Certificates for clients: an authority that the cluster's secret determines, and one for each node.
+"""This module makes the certificates that clients see: a CA from the cluster's secret, and one per node.
 
-An operator has certificates of the company's own, or none. For the latter, every node makes itself one under
-an authority that all nodes have in common: a client that trusts it once (one file, copied once) knows each
-node, by each of its names, a node that is added later too. Nothing expires, and as everything in them is
-derived, a node has the very same certificate after a restart, a lost disk or a clone; no private key stands
-on a disk. Clients are browsers, drivers and tools of any age, hence P-256, which all of them know.
+An operator either has the company's own certificates or has none. In the latter case every node issues itself
+a certificate under a CA that all nodes share. A client that trusts this CA (one file, copied once) can verify
+each node by each of its names, including nodes that are added later. Nothing expires. Everything in the
+certificates is derived, so a node has the very same certificate after a restart, a lost disk or a clone, and
+no private key is stored on disk. Clients are browsers, drivers and tools of any age, so the keys use P-256,
+which all of them support.
 
-The authority for the links between nodes (`wolfscale.node.peers.tls`) is another one: a client that trusts
-this one is no member of the cluster.
+The links between nodes use a different CA (`wolfscale.node.peers.tls`), so trusting this CA does not make a
+client a member of the cluster.
 """
 
 import contextlib
@@ -30,7 +31,7 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.security.keys import derived_key
 
 AUTHORITY_FILE = "tls-authority.pem"
-"""In a node's data directory: what a client must trust, the same on every node."""
+"""This file in a node's data directory holds the CA that clients must trust; it is the same on every node."""
 
 # As in `wolfscale.node.peers.tls`: a wrong clock must lock nobody out. Some systems refuse certificates that
 # are valid for long only when they begin after 2019.
@@ -60,13 +61,13 @@ class CertificateUnusable(WolfScaleError):
 
 @dataclass(frozen=True, slots=True)
 class ServerCertificate:
-    """A node's certificate under the cluster's authority, and its key.
+    """This record holds a node's certificate, issued by the cluster's CA, and its private key.
 
     Attributes:
         chain_pem: the certificate and its private key, to be kept in memory.
-        authority_pem: what clients must trust.
-        names: the names and addresses that it is for.
-        fingerprint: SHA-256 of the certificate.
+        authority_pem: the CA certificate that clients must trust.
+        names: the host names and addresses that the certificate is valid for.
+        fingerprint: the SHA-256 of the certificate.
     """
 
     chain_pem: bytes
@@ -76,21 +77,21 @@ class ServerCertificate:
 
     @classmethod
     def from_secret(cls, secret: bytes, node: str, names: Iterable[str]) -> "ServerCertificate":
-        """Make a node's certificate; the same arguments make the same one.
+        """Derive a node's certificate from the cluster's secret; equal arguments give the same certificate.
 
         Args:
             secret: the cluster's secret.
             node: the node's name.
-            names: under which clients reach it: names and addresses. What can stand in no certificate is
-                left out.
+            names: the host names and addresses by which clients reach the node. Names that a certificate
+                cannot hold are left out.
         """
-        authority_key = _key(derived_key(secret, "wolfscale client authority"))
-        authority = _authority(authority_key)
+        ca_key = _key(derived_key(secret, "wolfscale client authority"))
+        authority = _ca_certificate(ca_key)
         wanted = tuple(dict.fromkeys(name.lower().rstrip(".") for name in names))
         described = [(name, general) for name in wanted if (general := _general_name(name)) is not None]
         purpose = "\0".join(("wolfscale node certificate", node))
         key = _key(derived_key(secret, purpose))
-        certificate = _leaf(key, authority_key, authority, node, [general for _, general in described])
+        certificate = _leaf(key, ca_key, authority, node, [general for _, general in described])
         private = key.private_bytes(
             serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
         )
@@ -102,12 +103,12 @@ class ServerCertificate:
         )
 
     def context(self) -> ssl.SSLContext:
-        """A server's TLS context with this certificate."""
-        # ssl loads a key from a file name only; this file is memory and never has a name on a disk.
+        """Create a TLS server context with this certificate."""
+        # ssl loads a key only from a file name; this file is in memory and never has a name on a disk.
         descriptor = os.memfd_create("wolfscale-client-key")
         try:
-            # With the authority a client can tell a certificate that nobody vouches for, which it takes of a
-            # server that proves itself by the password, from one whose chain is incomplete.
+            # The CA is sent too, so that a client can distinguish an untrusted certificate from an incomplete
+            # chain. It accepts the former from a server that authenticates itself by the password.
             os.write(descriptor, self.chain_pem + self.authority_pem)
             context = _server_context()
             context.load_cert_chain(f"/proc/self/fd/{descriptor}")
@@ -116,10 +117,10 @@ class ServerCertificate:
         return context
 
     def write_authority(self, data_dir: Path) -> Path:
-        """Have the authority stand in the data directory for people to copy; returns the file.
+        """Write the CA certificate into the data directory for people to copy, and return its path.
 
         Raises:
-            OSError: it cannot be written.
+            OSError: the file cannot be written.
         """
         path = data_dir / AUTHORITY_FILE
         with contextlib.suppress(FileNotFoundError):
@@ -133,18 +134,18 @@ class ServerCertificate:
 
 
 class GivenCertificate:
-    """A certificate of the operator's, served as the files have it: it is renewed without a restart.
+    """This class serves an operator's certificate from its files, so it can be renewed without a restart.
 
     Attributes:
-        context: a server's TLS context; always the same one, whose certificate changes.
-        fingerprint: SHA-256 of the certificate that it has now; empty where that cannot be told.
+        context: the TLS server context; the object stays the same when its certificate changes.
+        fingerprint: the SHA-256 of the current certificate; empty if it cannot be determined.
     """
 
     def __init__(self, certificate: Path, key: Path) -> None:
-        """Read the files.
+        """Load the certificate and its key from their files.
 
         Raises:
-            CertificateUnusable: they cannot be used.
+            CertificateUnusable: the files cannot be used.
         """
         self._certificate = certificate
         self._key = key
@@ -153,28 +154,28 @@ class GivenCertificate:
         self.fingerprint = _fingerprint(certificate)
 
     def refresh(self) -> bool:
-        """Read the files again if they have changed; returns whether they had.
+        """Reload the certificate and its key if their files have changed, and return whether they had.
 
         Raises:
-            CertificateUnusable: they cannot be used; the one before stays in force.
+            CertificateUnusable: the files cannot be used; the previous certificate stays in force.
         """
         identity = self._identity()
         if identity == self._seen:
             return False
         self._seen = identity
-        # Tried apart first: a certificate with another one's key would leave the context with neither.
+        # Try a separate context first: a certificate with the wrong key would leave this one with neither.
         context_from_files(self._certificate, self._key)
         self.context.load_cert_chain(self._certificate, self._key)
         self.fingerprint = _fingerprint(self._certificate)
         return True
 
     def _identity(self) -> tuple[tuple[int, int, int] | None, ...]:
-        """What changes when a file is written or replaced."""
+        """Return values that change when the certificate file or the key file is written or replaced."""
         return tuple(map(file_identity, (self._certificate, self._key)))
 
 
 def _fingerprint(certificate: Path) -> bytes:
-    """That of the first certificate in a file, which is the one that a server shows for itself."""
+    """Return the SHA-256 of the first certificate in a file, which is the server's own certificate."""
     try:
         return x509.load_pem_x509_certificates(certificate.read_bytes())[0].fingerprint(hashes.SHA256())
     except (OSError, ValueError):
@@ -182,7 +183,7 @@ def _fingerprint(certificate: Path) -> bytes:
 
 
 def file_identity(path: Path) -> tuple[int, int, int] | None:
-    """What changes when a file is written or replaced; None when there is none."""
+    """Return a file's inode, mtime and size, to detect a write or a replacement; None if it is missing."""
     try:
         found = path.stat()
     except OSError:
@@ -191,10 +192,10 @@ def file_identity(path: Path) -> tuple[int, int, int] | None:
 
 
 def context_from_files(certificate: Path, key: Path) -> ssl.SSLContext:
-    """A server's TLS context with a certificate of the operator's.
+    """Create a TLS server context from an operator's certificate and key files.
 
     Raises:
-        CertificateUnusable: a file cannot be read, or they do not belong together.
+        CertificateUnusable: a file cannot be read, or the key does not match the certificate.
     """
     context = _server_context()
     try:
@@ -205,12 +206,12 @@ def context_from_files(certificate: Path, key: Path) -> ssl.SSLContext:
 
 
 def no_password() -> str:
-    """For `load_cert_chain`, which would have OpenSSL ask on the terminal."""
+    """Refuse an encrypted key in `load_cert_chain`, where OpenSSL would otherwise prompt on the terminal."""
     raise ValueError("the key is encrypted")
 
 
 def why_unusable(error: OSError | ValueError) -> str:
-    """What is wrong with files that `ssl` refuses."""
+    """Explain why `ssl` refused a certificate file or a key file."""
     if isinstance(error, ssl.SSLError):
         if error.reason == "KEY_VALUES_MISMATCH":
             return "the key is another certificate's"
@@ -227,7 +228,7 @@ def _server_context() -> ssl.SSLContext:
 
 
 def _key(seed: bytes) -> ec.EllipticCurvePrivateKey:
-    # 256 bits onto 1..order-1; what is skewed by it is smaller than 2**-32 and of no use to anybody.
+    # This maps 256 bits onto 1..order-1; the modulo bias is below 2**-32 and cannot be exploited.
     return ec.derive_private_key(int.from_bytes(seed) % (_P256_ORDER - 1) + 1, ec.SECP256R1())
 
 
@@ -235,7 +236,7 @@ def _common_name(text: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text[:64])])
 
 
-def _authority(key: ec.EllipticCurvePrivateKey) -> x509.Certificate:
+def _ca_certificate(key: ec.EllipticCurvePrivateKey) -> x509.Certificate:
     name = _common_name("WolfScale cluster, for clients")
     return (
         x509.CertificateBuilder()
@@ -254,14 +255,14 @@ def _authority(key: ec.EllipticCurvePrivateKey) -> x509.Certificate:
 
 def _leaf(
     key: ec.EllipticCurvePrivateKey,
-    authority_key: ec.EllipticCurvePrivateKey,
+    ca_key: ec.EllipticCurvePrivateKey,
     authority: x509.Certificate,
     node: str,
     names: list[x509.GeneralName],
 ) -> x509.Certificate:
-    issuer = authority_key.public_key()
+    issuer = ca_key.public_key()
     alternative = x509.SubjectAlternativeName(names)
-    # Two certificates of one issuer never share a serial number, and these change with their names.
+    # Two certificates of one issuer must not share a serial number, and a certificate changes with its names.
     serial = _serial(key, alternative.public_bytes())
     return (
         x509.CertificateBuilder()
@@ -277,7 +278,7 @@ def _leaf(
         .add_extension(alternative, critical=False)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer), critical=False)
-        .sign(authority_key, hashes.SHA256(), ecdsa_deterministic=True)
+        .sign(ca_key, hashes.SHA256(), ecdsa_deterministic=True)
     )
 
 

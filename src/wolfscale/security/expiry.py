@@ -1,6 +1,6 @@
-"""When certificates that an operator gave expire, and a word about it in the log in time.
+"""This module finds out when an operator's certificates expire, and logs a warning in good time.
 
-The cluster's own certificates never do.
+The cluster's own certificates never expire.
 """
 
 import datetime
@@ -19,18 +19,18 @@ log = logs.logger("wolfscale.certificate_expiry")
 _DAY = 86400.0
 _WARN_SECONDS = 30 * _DAY
 _WARN_SHARE = 0.25
-"""Programs that renew by themselves do it when a third of a certificate's time is left: no word before."""
+"""Warnings start with at most this share of the lifetime left, since automatic renewal happens at a third."""
 _POLL_SECONDS = 3600.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Expiry:
-    """The end of a certificate's validity.
+    """An expiry says when a certificate's validity ends.
 
     Attributes:
-        ends: in seconds since 1970.
-        due: from when on it should have been replaced; likewise.
-        path: its file.
+        ends: the time at which the certificate expires, in seconds since 1970.
+        due: the time by which the certificate should have been replaced, in seconds since 1970.
+        path: the certificate's file.
     """
 
     ends: float
@@ -39,7 +39,7 @@ class Expiry:
 
 
 def expiries(files: Iterable[Path]) -> list[Expiry]:
-    """Of each file that of its first certificate to expire, the first of all in front."""
+    """Return the earliest expiry of each certificate file, soonest first."""
     found = []
     for path in files:
         try:
@@ -56,7 +56,7 @@ def _ends(expiry: Expiry) -> float:
 
 
 def _expiry(certificate: x509.Certificate, path: Path) -> Expiry:
-    # The attributes with a time zone are there since cryptography 42.
+    # The attributes with a time zone exist since cryptography 42.
     begins: datetime.datetime = certificate.not_valid_before_utc
     ends: datetime.datetime = certificate.not_valid_after_utc
     warned = min(_WARN_SECONDS, _WARN_SHARE * (ends - begins).total_seconds())
@@ -64,16 +64,16 @@ def _expiry(certificate: x509.Certificate, path: Path) -> Expiry:
 
 
 def shown_time(seconds: float) -> str:
-    """A moment as people read it, the same on every machine."""
+    """Format a Unix time for people to read, in UTC so that it is the same on every machine."""
     return f"{datetime.datetime.fromtimestamp(seconds, datetime.UTC):%Y-%m-%d %H:%M} UTC"
 
 
 class ExpiryWatch:
-    """Looks at certificates, and warns in the log: at once and daily of one that is due or has expired.
+    """The watch logs a warning, at once and then daily, for a certificate that expires soon or has expired.
 
     Args:
-        files: certificates.
-        clock: seconds since 1970.
+        files: the certificate files.
+        clock: a function that returns the seconds since 1970.
     """
 
     def __init__(self, files: Iterable[Path], clock: Callable[[], float] = time.time) -> None:
@@ -81,7 +81,7 @@ class ExpiryWatch:
         self._clock = clock
 
     def look(self) -> Expiry | None:
-        """The first to expire, as the files are now; None when there is none."""
+        """Check the certificate files, log any due warnings, and return the soonest expiry or None."""
         found = expiries(self._repetitions)
         now = self._clock()
         for expiry in found:
@@ -91,7 +91,7 @@ class ExpiryWatch:
         return found[0] if found else None
 
     async def run(self) -> None:
-        """Look now and then until cancelled."""
+        """Check the certificate files every hour, until cancelled."""
         while True:
             self.look()
             await trio.sleep(_POLL_SECONDS)

@@ -1,7 +1,7 @@
-"""Keys for single purposes, from the cluster's secret: the same on every node, and none tells another one.
+"""Each purpose gets its own key from the cluster's secret; all nodes agree on it, and it reveals no other.
 
-The secret is stretched with scrypt (RFC 7914) first: what is made from these keys reaches people who are
-not told the secret (a token, a certificate), and must not let them guess a weak one at leisure.
+The secret is first stretched with scrypt (RFC 7914). Tokens and certificates made from these keys reach
+people who do not know the secret, and must not let them guess a weak secret offline.
 """
 
 import functools
@@ -12,13 +12,13 @@ _SALT = b"wolfscale keys 1"
 
 
 def derived_key(secret: bytes, purpose: str) -> bytes:
-    """32 bytes that only the secret's holders can make.
+    """Derive a 32-byte key for one purpose, which only holders of the cluster's secret can compute.
 
-    Takes some 50 ms and 16 MiB for the first purpose of a secret in a process.
+    The first call with a secret in a process takes about 50 ms and 16 MiB.
 
     Args:
         secret: the cluster's secret.
-        purpose: what the key is for; another purpose gives an unrelated key.
+        purpose: the name of the key's purpose; another purpose gives an unrelated key.
     """
     return hmac.new(_stretched(secret), purpose.encode(), hashlib.sha256).digest()
 
