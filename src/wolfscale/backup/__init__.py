@@ -1,1 +1,1 @@
-"""Backups of a cluster's data, in a file of their own format, and new clusters made from them."""
+"""This package backs a cluster's data up into a file of its own format, and restores new clusters from it."""

@@ -1,7 +1,8 @@
-"""An archive: the committed log in files of MariaDB's binary log, each of which can be read by itself.
+"""A binlog archive stores the committed log in MariaDB binlog files, each of which can be read by itself.
 
-A file begins with the format of its events and the GTID position before them. Whole groups follow. What a
-writer left half written at the end is cut off by the next one, which goes on from there. Blocks.
+A file begins with the format of its events and the GTID position before them. Whole groups follow. If a
+writer leaves a group half written, the next writer truncates it and continues from there. The functions of
+this module block.
 """
 
 import fcntl
@@ -25,23 +26,23 @@ from wolfscale.mysql.binlog.header import HEADER_BYTES, EventType, parse_header
 PREFIX: Final = "archive"
 FILE_BYTES: Final = 256 << 20
 _OTHER_FILES: Final = 256
-"""What else the process may have open."""
+"""The process may have this many files open besides those of the archive."""
 _SERVER_ID: Final = 1
-"""Of the two events that a file begins with; nobody reads it."""
+"""The two events that begin an archive file carry this server id, which nothing reads."""
 
 
 def archive_files(directory: Path) -> list[Path]:
-    """The files of an archive, in order."""
+    """Return the paths of a binlog archive's files, in order."""
     return sorted(directory.glob(f"{PREFIX}.{'[0-9]' * 6}"))
 
 
 @contextmanager
 def open_archive(directory: Path) -> Iterator[list[BinaryIO]]:
-    """The same, open.
+    """Open all files of a binlog archive, in order.
 
     Raises:
-        ArchiveUnusable: there are none.
-        OSError: they cannot be read.
+        ArchiveUnusable: the directory holds no archive files.
+        OSError: the files cannot be read.
     """
     paths = archive_files(directory)
     if not paths:
@@ -52,10 +53,10 @@ def open_archive(directory: Path) -> Iterator[list[BinaryIO]]:
 
 
 def position_before(file: BinaryIO) -> Gtid | None:
-    """The last transaction before a file; None: it begins with the first of all.
+    """Return the GTID of the last transaction before an archive file, or None if no transaction precedes it.
 
     Raises:
-        ArchiveUnusable: it is no file of an archive.
+        ArchiveUnusable: the file does not belong to an archive.
     """
     for event in events_of(file):
         if parse_header(event).type == EventType.GTID_LIST:
@@ -64,14 +65,14 @@ def position_before(file: BinaryIO) -> Gtid | None:
 
 
 def events_of(file: BinaryIO, start: int | None = None) -> Iterator[bytes]:
-    """The events of a file, to the last whole one.
+    """Yield the events of a binlog file, up to the last complete event.
 
     Args:
-        file: the file.
-        start: where the first of them is; None: at the beginning.
+        file: the binlog file.
+        start: the offset of the first event to yield; None for the beginning of the file.
 
     Raises:
-        ArchiveUnusable: it is no binary log.
+        ArchiveUnusable: the file is not a binary log.
     """
     file.seek(0)
     if file.read(len(MAGIC)) != MAGIC:
@@ -87,26 +88,28 @@ def events_of(file: BinaryIO, start: int | None = None) -> Iterator[bytes]:
 
 
 class ArchiveWriter:
-    """Goes on with an archive. One process at a time does.
+    """An archive writer appends event groups to a binlog archive; only one process may do so at a time.
 
     Attributes:
-        position: the last transaction that is in it, or before it if it is empty; None: none is known.
-        resume: where a dump is to begin, so that it sends the last transaction again: another cluster may
-            have another one of the same GTID, as after a restore. None: it is not known.
+        position: the GTID of the archive's last transaction or, if the archive is empty, of the last one
+            before it; None if none is known.
+        resume: the GTID position from which a dump sends the last transaction again, or None if it is
+            unknown. The writer compares that transaction, because another cluster may have a different one
+            with the same GTID, as after a restore.
     """
 
     def __init__(self, directory: Path) -> None:
-        """Open an archive, or make a new one.
+        """Open a binlog archive for writing, or create a new one.
 
         Args:
-            directory: made if it is not there.
+            directory: the archive's directory, which is created if it is missing.
 
         Raises:
-            ArchiveUnusable: another process writes to it, or it is damaged.
-            OSError: it cannot be written.
+            ArchiveUnusable: another process is writing to the archive, or the archive is damaged.
+            OSError: the archive cannot be written.
         """
         self._directory = directory
-        # All data is in it.
+        # The archive holds all of the cluster's data.
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._lock = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
@@ -118,7 +121,7 @@ class ArchiveWriter:
         self._format: BinlogFormat | None = None
         self._file: BinaryIO | None = None
         self._next_begin = b""
-        self._whole_bytes = 0  # of the file: what follows belongs to a group whose end has not come
+        self._whole_bytes = 0  # the file's bytes after this offset belong to an incomplete group
         files = archive_files(directory)
         self._number = int(files[-1].suffix[1:]) if files else 0
         self.position: Gtid | None = None
@@ -127,7 +130,7 @@ class ArchiveWriter:
         self._find_end(files)
 
     def begin_dump(self) -> None:
-        """Another dump begins: it sends again what the last one has left half sent.
+        """Prepare for a new dump by truncating any incomplete group, which the new dump sends again.
 
         Raises:
             OSError: the disk fails.
@@ -138,12 +141,12 @@ class ArchiveWriter:
             self._file.truncate()
 
     def receive(self, part: EventPart) -> None:
-        """Add what a node sends.
+        """Append an event, or a part of one, from a node's dump to the archive.
 
         Raises:
-            ArchiveUnusable: the log is another one than that of the archive.
-            BinlogError: it is damaged.
-            OSError: the disk takes nothing more.
+            ArchiveUnusable: the node's log is not the log that the archive holds.
+            BinlogError: the event is damaged.
+            OSError: the write failed, e.g. because the disk is full.
         """
         if self.position is None and part.first and parse_header(part.data).type == EventType.GTID_LIST:
             # A new archive begins where the node's log does.
@@ -167,20 +170,20 @@ class ArchiveWriter:
                 self._whole_bytes = self._file.tell()
 
     def sync(self) -> None:
-        """Have everything so far on the disk."""
+        """Flush and sync the archive's current file to disk."""
         if self._file is not None:
             self._file.flush()
             os.fdatasync(self._file.fileno())
 
     def close(self) -> None:
-        """End; the next writer goes on."""
+        """Sync and close the archive, and release its lock for the next writer."""
         self.sync()
         if self._file is not None:
             self._file.close()
         os.close(self._lock)
 
     def _begin_group(self) -> None:
-        """Begin another file where this one is long enough, or another server's format."""
+        """Start a new archive file if the current one is full, or if the binlog format has changed."""
         binlog_format = self._assembler.format
         assert binlog_format is not None
         if self._file is not None and self._format == binlog_format and self._file.tell() < FILE_BYTES:
@@ -203,12 +206,12 @@ class ArchiveWriter:
         sync_directory(self._directory)
 
     def _find_end(self, files: list[Path]) -> None:
-        """Find the last transaction of the files; what is no whole group behind it is taken off."""
+        """Find the archive's last complete transaction, and truncate any incomplete group after it."""
         while files:
             path = files.pop()
             groups = scan_file(path).groups
             if not groups:
-                # Not even its beginning may be whole.
+                # Even the opening events of such a file may be incomplete.
                 path.unlink()
                 continue
             os.truncate(path, groups[-1].end_position)

@@ -1,25 +1,25 @@
-"""What can go wrong with a backup."""
+"""These exceptions report failures of backups, binlog archives and restores."""
 
 from wolfscale.errors import WolfScaleError
 
 
 class BackupError(WolfScaleError):
-    """The root of the errors of backups."""
+    """All errors of backups and restores derive from this class."""
 
 
 class BackupUnreadable(BackupError):
-    """What was given is no backup, or no whole one."""
+    """The given file is not a backup, or is incomplete or damaged."""
 
     def __init__(self, name: str, why: str) -> None:
         super().__init__(f"{name} {why}")
 
 
 class BackupNotWritten(BackupError):
-    """A backup did not come about; what there is of it is of no use."""
+    """A backup failed, and any part of it that was written is useless."""
 
 
 class ArchiveUnusable(BackupError):
-    """What was given is no archive of the log, or not one that fits."""
+    """The directory is not a binlog archive, or the archive does not match the backup or the cluster."""
 
 
 class RestoreRefused(BackupError):

@@ -1,4 +1,4 @@
-"""The parts of a backup's file; see DESIGN.md. Pure."""
+"""This module defines the parts of a backup file, and does no I/O; see DESIGN.md."""
 
 import struct
 from enum import IntEnum
@@ -7,21 +7,21 @@ from typing import Final
 import msgspec
 
 VERSION: Final = 1
-"""Raised when an older WolfScale could not read the file any more; new fields alone need no other one."""
+"""The format version rises when an older WolfScale could not read the file, but not for new fields."""
 FIRST_WORD: Final = b"wolfscale-backup "
-"""Begins the first line, which ends with the version: anybody can see what the file is."""
+"""A backup's first line is this word and the format version, so that anybody can see what the file is."""
 MAX_FIRST_LINE: Final = 32
 
 PART: Final = struct.Struct(">BII")
-"""Before each part: its kind, its length, its CRC-32."""
+"""Each part of a backup file begins with its kind, its length and its CRC-32."""
 PIECE_BYTES: Final = 1 << 20
-"""How much of the archive is compressed at once."""
+"""The xbstream data is compressed in pieces of this size."""
 MAX_PART: Final = 2 * PIECE_BYTES
 DIGEST_BYTES: Final = 32
 
 
 class Kind(IntEnum):
-    """What a part holds (a number because it stands in the file)."""
+    """The kind says what a part of a backup file holds; it is a number because it is stored in the file."""
 
     HEADER = 1
     DATA = 2
@@ -29,14 +29,14 @@ class Kind(IntEnum):
 
 
 class Header(msgspec.Struct, frozen=True, kw_only=True):
-    """What is known when a backup begins.
+    """The header of a backup file holds the facts that are known when the backup begins.
 
     Attributes:
-        node: the member that it was taken from.
-        server_version: its MariaDB's.
-        wolfscale_version: what wrote the file.
+        node: the member that the backup was taken from.
+        server_version: the version of that member's MariaDB.
+        wolfscale_version: the version of WolfScale that wrote the file.
         node_account: the name of the nodes' own account at localhost, which a new cluster has no use for.
-        began_at: seconds since 1970.
+        began_at: the time at which the backup began, in seconds since 1970.
     """
 
     node: str
@@ -47,12 +47,13 @@ class Header(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class End(msgspec.Struct, frozen=True, kw_only=True):
-    """What is known when it is whole.
+    """The end part of a backup file holds the facts that are known when the backup is complete.
 
     Attributes:
-        gtid: the last transaction that is in it; empty: unknown, and no archive can be added.
-        data_bytes: the size of the archive.
-        ended_at: seconds since 1970; the data is of a moment shortly before.
+        gtid: the GTID of the backup's last transaction; empty if it is unknown, in which case no binlog
+            archive can be applied.
+        data_bytes: the uncompressed size of the xbstream data.
+        ended_at: the time at which the backup ended, in seconds since 1970; the data is from shortly before.
     """
 
     gtid: str
@@ -61,5 +62,5 @@ class End(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def first_line() -> bytes:
-    """The file's first line."""
+    """Return the first line of a backup file, which names the format and its version."""
     return FIRST_WORD + b"%d\n" % VERSION

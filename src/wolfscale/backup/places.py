@@ -1,4 +1,4 @@
-"""Where a backup goes and where it comes from: a directory, a file, or this process's own streams. Blocks."""
+"""These blocking functions open a backup's location: a directory, a file, or standard input or output."""
 
 import os
 import sys
@@ -11,29 +11,29 @@ from wolfscale.backup.errors import BackupNotWritten, BackupUnreadable
 from wolfscale.host.durability import sync_directory, sync_file
 
 STREAM: Final = "-"
-"""What stands for standard output or input."""
+"""This name stands for standard output or standard input in place of a path."""
 FILE_NAME: Final = "data.wolfscale-backup"
-"""The file in a backup's directory. There may be others beside it one day."""
+"""A backup's directory holds the backup under this name, and may hold other files one day."""
 _UNFINISHED: Final = f"{FILE_NAME}.unfinished"
 
 
 def new(name: str) -> AbstractContextManager[BinaryIO]:
-    """Give the file of a new backup: in a new directory, or standard output.
+    """Open the file for a new backup, in a new directory or on standard output.
 
     Raises:
-        BackupNotWritten: the directory is not empty, or what reads standard output ended too early.
-        OSError: it cannot be written.
+        BackupNotWritten: the directory is not empty, or the reader of standard output ended too early.
+        OSError: the file cannot be written.
     """
     return _standard_output() if name == STREAM else _new_directory(Path(name))
 
 
 @contextmanager
 def _new_directory(directory: Path) -> Iterator[BinaryIO]:
-    """The file is on the disk when the block has ended; after an error nothing is."""
+    """Open a backup file in a new directory; sync it after the `with` block, or remove it after an error."""
     existed = directory.exists()
     if existed and any(directory.iterdir()):
         raise BackupNotWritten(f"{directory} is not empty: each backup needs a new directory")
-    # All accounts and all data are in it.
+    # The backup holds all accounts and all data.
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     draft = directory / _UNFINISHED
     try:
@@ -51,7 +51,7 @@ def _new_directory(directory: Path) -> Iterator[BinaryIO]:
             with suppress(OSError):
                 directory.rmdir()
         if isinstance(error, OSError) and error.filename is None:
-            # A full disk does not say which one it is.
+            # The error for a full disk names no path.
             raise OSError(error.errno, error.strerror, str(directory)) from error
         raise
 
@@ -69,11 +69,11 @@ def _standard_output() -> Iterator[BinaryIO]:
 
 @contextmanager
 def existing(name: str) -> Iterator[BinaryIO]:
-    """Open a backup: its directory, its file, or standard input.
+    """Open an existing backup from its directory, its file, or standard input.
 
     Raises:
-        BackupUnreadable: the directory holds none.
-        OSError: it cannot be read.
+        BackupUnreadable: the directory holds no complete backup.
+        OSError: the backup cannot be read.
     """
     if name == STREAM:
         yield sys.stdin.buffer
@@ -90,5 +90,5 @@ def existing(name: str) -> Iterator[BinaryIO]:
 
 
 def shown(name: str) -> str:
-    """What a backup is called in messages."""
+    """Return the name by which messages refer to a backup's location."""
     return "standard input" if name == STREAM else name

@@ -1,4 +1,4 @@
-"""Reads a backup's file from its first byte to its last, and says what is wrong with it. Blocks."""
+"""This module reads a backup file sequentially, with blocking calls, and reports any damage in it."""
 
 import hashlib
 import zlib
@@ -24,26 +24,26 @@ from wolfscale.backup.format import (
 
 _Struct = TypeVar("_Struct", bound=msgspec.Struct)
 _SIZE_BYTES = 4
-"""A compressed piece begins with its size, little-endian."""
+"""A compressed piece begins with its uncompressed size, a little-endian integer of this many bytes."""
 
 
 class BackupReader:
-    """One backup on its way in.
+    """A backup reader reads and verifies one backup file.
 
     Args:
-        file: the backup.
-        name: what it is called in messages.
+        file: the backup file.
+        name: the backup's name in messages.
 
     Attributes:
-        version: the version of its format.
-        header: what it begins with.
-        end: what it ends with; None until `pieces` has come to its end.
-        checksum: the SHA-256 of the whole file; empty until then.
-        stored_bytes: how much was read.
+        version: the version of the file's format.
+        header: the file's header.
+        end: the file's end part; None until `pieces` is exhausted.
+        checksum: the SHA-256 of the whole file; empty until `pieces` is exhausted.
+        stored_bytes: the number of bytes read from the file.
 
     Raises:
-        BackupUnreadable: it does not begin as a backup that this WolfScale can read.
-        OSError: it cannot be read.
+        BackupUnreadable: the file does not begin like a backup that this WolfScale can read.
+        OSError: the file cannot be read.
     """
 
     def __init__(self, file: BinaryIO, name: str) -> None:
@@ -60,11 +60,11 @@ class BackupReader:
         self.header = self._decode(body, Header)
 
     def pieces(self) -> Iterator[bytes]:
-        """Give the archive piece by piece. It can only be trusted when the last one has come.
+        """Yield the backup's xbstream data piece by piece; it is verified only after the last piece.
 
         Raises:
-            BackupUnreadable: it is damaged or cut.
-            OSError: it cannot be read.
+            BackupUnreadable: the file is damaged or truncated.
+            OSError: the file cannot be read.
         """
         size = 0
         while True:

@@ -1,8 +1,9 @@
-"""Brings restored data up to a moment: carries out what an archive has since the backup, until then.
+"""Point-in-time recovery applies a binlog archive's transactions to restored data, up to a chosen point.
 
-A server without a network does it as a follower does, with its replica threads. The statements that
-mariadb-binlog makes of the same events lack whose they were: what an account is given or made the owner of
-by being the one who asks (`ALTER EVENT`, `CREATE ROLE`, `CURRENT_USER`) would be the restore's own account's.
+A server without networking applies them with its replica threads, as a follower does. The statements that
+mariadb-binlog makes from the same events do not say which account ran them. So the restore's own account
+would get every privilege and ownership that goes to the invoker (`ALTER EVENT`, `CREATE ROLE`,
+`CURRENT_USER`).
 """
 
 import os
@@ -49,41 +50,42 @@ HOST = "127.0.0.1"
 POLL_SECONDS = 0.05
 READ_BYTES = 1 << 20
 _RELAY_LOGS = ("--max-relay-log-size=128M", "--relay-log-space-limit=1G")
-"""The server receives faster than it applies: all of the archive would be on the disk a second time."""
-_MARKER_NAMES = b"".join(bytes((len(name),)) + name.encode() + b"\0" for name in (SCHEMA, MARKER_TABLE))
-"""As a Table_map event has them."""
-_MARKER_TIME = 3
-"""The column."""
+"""Relay logs are limited, or the whole archive would be on disk twice: receiving is faster than applying."""
+_HEARTBEAT_NAMES = b"".join(bytes((len(name),)) + name.encode() + b"\0" for name in (SCHEMA, MARKER_TABLE))
+"""A Table_map event names the heartbeat row's schema and table with these bytes."""
+_HEARTBEAT_TIME_COLUMN = 3
+"""The heartbeat row holds its timestamp in the column with this index."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Until:
-    """Where to stop: before the first transaction that began at a moment or later, or before a given one.
+    """A replay stops before the first transaction that began at or after a given time, or before a GTID.
 
     Attributes:
-        moment: the moment; None: any.
-        gtid: the transaction; None: none.
+        moment: the time at which to stop; None for no time limit.
+        gtid: the GTID of the first unwanted transaction; None for no such limit.
     """
 
     moment: datetime | None = None
     gtid: Gtid | None = None
 
     def is_reached(self, gtid: Gtid, timestamp: int) -> bool:
-        """Whether a transaction is not wanted any more, nor what follows."""
+        """Return whether the replay must stop before a transaction."""
         return (self.gtid is not None and gtid.sequence >= self.gtid.sequence) or (
             self.moment is not None and timestamp >= self.moment.timestamp()
         )
 
 
 class Replay:
-    """What an archive adds to a backup, as a dump reads it: whole transactions, in order. Blocks.
+    """A replay reads a binlog archive's transactions after a backup, in order, for a dump. Its calls block.
 
     Attributes:
-        first: the backup's last transaction.
-        last: the last transaction that was read; at first the backup's.
-        stopped: whether the transaction before which to stop was met.
-        marker_time: of the marker row in the backup's data, as a row event has it. The archive's next marker
-            names the row that it replaced: in another cluster's that is another one.
+        first: the GTID of the backup's last transaction.
+        last: the GTID of the last transaction that was read; initially equal to `first`.
+        stopped: whether the replay has reached the transaction before which it must stop.
+        marker_time: the timestamp of the heartbeat row in the backup's data, encoded as in a row event. The
+            archive's next update of that row logs the old timestamp, which differs if the archive is another
+            cluster's.
     """
 
     def __init__(
@@ -94,16 +96,16 @@ class Replay:
         *,
         on_read: Callable[[int], None] = lambda _bytes: None,
     ) -> None:
-        """Find the place.
+        """Find the archive file in which the transactions after the backup begin.
 
         Args:
-            files: the archive's.
-            after: the last transaction of the backup.
-            until: where to stop.
-            on_read: told how many bytes have been read.
+            files: the archive's files.
+            after: the GTID of the backup's last transaction.
+            until: the point at which to stop.
+            on_read: a function that is called with the number of bytes read so far.
 
         Raises:
-            ArchiveUnusable: it begins after the backup, or the backup has already what is not wanted.
+            ArchiveUnusable: the archive begins after the backup, or the backup is past the stopping point.
         """
         if until.gtid is not None and until.gtid.sequence <= after.sequence:
             raise ArchiveUnusable(f"the backup ends with {after}, so it has {until.gtid}: use an earlier one")
@@ -126,16 +128,16 @@ class Replay:
 
     @property
     def has_more(self) -> bool:
-        """Whether its end was not met yet."""
+        """Return whether the replay has not yet reached its end."""
         return self._has_more
 
     def read(self) -> list[LoggedGroup]:
-        """The next transactions, or none.
+        """Read the next batch of transactions from the archive, which may be empty.
 
         Raises:
-            ArchiveUnusable: it is another cluster's.
-            BinlogError: it is damaged.
-            OSError: it cannot be read.
+            ArchiveUnusable: the archive belongs to another cluster.
+            BinlogError: the archive is damaged.
+            OSError: the archive cannot be read.
         """
         groups = next(self._batches, None)
         if groups is None:
@@ -148,14 +150,14 @@ class Replay:
         return groups
 
     def bodies(self, group: LoggedGroup) -> Iterator[bytes]:
-        """The events of one of the transactions that were read last, in pieces."""
+        """Yield, in pieces, the events of a transaction from the batch that was read last."""
         for start in range(group.first_index, group.index, READ_BYTES):
             yield os.pread(self._file.fileno(), min(READ_BYTES, group.index - start), start)
 
     def _find(self, files: Sequence[BinaryIO]) -> Iterator[list[LoggedGroup]]:
-        """The wanted transactions, each with its place in its file: never of two files together.
+        """Yield batches of the wanted transactions with their file offsets; a batch never spans two files.
 
-        One whose end is missing is no transaction (yet).
+        A transaction whose end is missing is left out, since it is not (yet) complete.
         """
         for self._file in files:
             assembler = GroupAssembler()
@@ -171,8 +173,8 @@ class Replay:
                         raise self._other_cluster()
                 elif header.type == EventType.TABLE_MAP:
                     table_map = event
-                elif header.type == EventType.UPDATE_ROWS and _MARKER_NAMES in table_map:
-                    self._compare_marker(gtid, table_map + event)
+                elif header.type == EventType.UPDATE_ROWS and _HEARTBEAT_NAMES in table_map:
+                    self._compare_heartbeat(gtid, table_map + event)
                 for piece in assembler.receive(event):
                     if piece.end is None or piece.gtid.sequence <= self.first.sequence:
                         continue
@@ -196,13 +198,13 @@ class Replay:
                     groups = []
             yield groups
 
-    def _compare_marker(self, gtid: Gtid, update: bytes) -> None:
+    def _compare_heartbeat(self, gtid: Gtid, update: bytes) -> None:
         if self.marker_time is None or gtid.sequence <= self.first.sequence:
             return
-        replaced = next(changed_rows(update)).first[_MARKER_TIME]
+        replaced = next(changed_rows(update)).first[_HEARTBEAT_TIME_COLUMN]
         if replaced != self.marker_time:
             raise self._other_cluster()
-        self.marker_time = None  # the one in the data is not the newest any more
+        self.marker_time = None  # the row in the backup is no longer the latest
 
     def _other_cluster(self) -> ArchiveUnusable:
         return ArchiveUnusable(
@@ -216,12 +218,12 @@ def _sequence(gtid: Gtid | None) -> int:
 
 
 async def replay(found: Replay, server: ManagedServer, data: Path) -> None:
-    """Carry it out on data that no server runs on, by one that only this process reaches.
+    """Apply an archive to an unused data directory, on a temporary server that only this process reaches.
 
     Args:
-        found: what is wanted.
-        server: the node's, whose program and options are used.
-        data: the data.
+        found: the transactions to apply.
+        server: the node's server, whose program and options are used.
+        data: the restored data directory.
 
     Raises:
         ArchiveUnusable: the server does not start, or a transaction could not be executed.
@@ -232,14 +234,14 @@ async def replay(found: Replay, server: ManagedServer, data: Path) -> None:
     account = Account(user=ACCOUNT, password=secrets.token_urlsafe())
     await server.edit_data(data, own_account_statements(account.user, password_hash(account)))
     async with _running(server, data, account) as connection:
-        found.marker_time = await _marker_time(connection)
+        found.marker_time = await _heartbeat_time(connection)
         await _carry_out(found, connection, account)
     await server.edit_data(data, ["FLUSH PRIVILEGES;", f"DROP USER {identifier(ACCOUNT)}@localhost;"])
 
 
 @asynccontextmanager
 async def _running(server: ManagedServer, data: Path, account: Account) -> AsyncIterator[Connection]:
-    """A server on the data that only this account reaches, with what a follower's has."""
+    """Run a server with a follower's options on the restored data, and yield the account's connection."""
     log = server.run_directory / "replay.err"
     arguments = [
         *(str(server.program), "--no-defaults", f"--datadir={data}", f"--socket={server.socket_path}"),
@@ -275,17 +277,17 @@ async def _connect(socket_path: str, account: Account) -> Connection | None:
         return None
 
 
-async def _marker_time(connection: Connection) -> bytes | None:
-    """When the data's marker row was written, as a row event has it: seconds, and the fraction after them."""
-    answer = await connection.query(f"SELECT UNIX_TIMESTAMP(at) FROM {SCHEMA}.{MARKER_TABLE}")
-    if answer.value is None:
+async def _heartbeat_time(connection: Connection) -> bytes | None:
+    """Return the heartbeat row's timestamp as a row event encodes it: the seconds, then their fraction."""
+    result = await connection.query(f"SELECT UNIX_TIMESTAMP(at) FROM {SCHEMA}.{MARKER_TABLE}")
+    if result.value is None:
         return None
-    seconds, _, fraction = answer.value.partition(".")
+    seconds, _, fraction = result.value.partition(".")
     return int(seconds).to_bytes(4, "big") + int(fraction).to_bytes(3, "big")
 
 
 async def _carry_out(found: Replay, connection: Connection, account: Account) -> None:
-    """Be the server's primary until it has applied everything."""
+    """Act as the temporary server's primary until it has applied all wanted transactions."""
     threads = ReplicaThreads(connection.query)
     await connection.query(f"SET GLOBAL gtid_slave_pos = {literal(str(found.first))}")
     errors: list[WolfScaleError | OSError] = []
@@ -317,7 +319,7 @@ async def _serve(found: Replay, listener: trio.SocketListener, account: Account)
             user=account.user,
             double_hash=double_sha1(sha1_of_password(account.password)),
         )
-        # Why the server has left, it says itself.
+        # If the replica disconnects, its own status reports the reason.
         with suppress(ReplicaGone):
             await session.wait_dump()
             await FeedDump(

@@ -1,4 +1,4 @@
-"""Makes a backup the data with which a new cluster's first node begins."""
+"""This module restores a backup as the data with which the first node of a new cluster starts."""
 
 from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime
@@ -25,7 +25,7 @@ from wolfscale.replication.recovery.clone_files import CLONE_DIRECTORY, begin, d
 from wolfscale.replication.recovery.system_tables import mark_tables
 
 UNFINISHED = "mysql.new"
-"""Where the data is until it is whole, beside its place; whatever is there is replaced."""
+"""A restore builds the data in this directory, next to the data directory, replacing whatever is there."""
 
 _TO_THE_END = Until()
 
@@ -34,17 +34,17 @@ _FORGET_POSITIONS = (
     "WHERE table_schema = 'mysql' AND table_name LIKE 'gtid\\_slave\\_pos%') "
     "DO EXECUTE IMMEDIATE CONCAT('DELETE FROM mysql.`', t.name, '`'); END FOR; END;"
 )
-"""A server keeps its position in one table, or in one for each engine."""
+"""This statement clears the replication position, which a server keeps in one table or in one per engine."""
 
 
 def forget_statements(node_account: str) -> list[str]:
-    """The statements that take out of the data what was the old cluster's and not its clients'.
+    """Return the statements that remove the old cluster's own state from restored data.
 
-    The new cluster's log begins at its beginning. A position of the old one's would not be found there, and
-    the old term in the marker row would be taken for one of its own.
+    The new cluster's log starts from the beginning. The old cluster's position would not be found in it, and
+    the old term in the heartbeat row would be mistaken for a term of the new cluster.
 
     Args:
-        node_account: the old nodes' account. Whoever has the old cluster's secret knows its password.
+        node_account: the old nodes' account. Anybody with the old cluster's secret knows its password.
     """
     return [
         "FLUSH PRIVILEGES;",
@@ -64,24 +64,26 @@ async def restore(
     on_progress: Callable[[int], None],
     on_step: Callable[[str], None],
 ) -> str:
-    """Put a backup's data where a new cluster's founder will find it, once the node's record says so.
+    """Restore a backup's data for the node that bootstraps a new cluster; the caller updates the node record.
 
     Args:
         reader: the backup.
-        server: its program and options are used on the data; it has none of its own, and does not run.
-        into: the empty data directory of another server, which gets the first one's account; None: the data
-            is for the first one.
-        archive: files with what was committed after the backup; none: it is all.
-        until: where to stop in that.
-        on_progress: told how many bytes of either have been read, perhaps from another thread.
-        on_step: told in words what is done next.
+        server: the server whose program and options are used on the data; it has no data and is not running.
+        into: the empty data directory of another server, whose data also gets the account of `server`; None
+            to restore the data for `server` itself.
+        archive: the binlog archive's files with the transactions after the backup; empty for the backup
+            alone.
+        until: the point in the archive at which to stop.
+        on_progress: a function that is called with the bytes read from the backup or the archive, perhaps
+            from another thread.
+        on_step: a function that is called with a description of each step before it begins.
 
     Returns:
-        The last transaction in the data; empty: unknown.
+        The GTID of the last transaction in the data; empty if it is unknown.
 
     Raises:
-        RestoreRefused: the MariaDB here is older than the backup's, or the backup has what is not wanted.
-        BackupUnreadable: the backup is damaged or cut.
+        RestoreRefused: the local MariaDB is older than the backup's, or the backup is later than `until`.
+        BackupUnreadable: the backup is damaged or truncated.
         ArchiveUnusable, BinlogError: the archive does not fit, is damaged, or could not be executed.
         CloneFailed, ServerUnsupported, DataDirectoryUnusable: a program of MariaDB failed, or is missing.
         OSError: the disk failed.
@@ -98,7 +100,7 @@ async def restore(
         )
     mbstream = find_program("mbstream", server.program)
     backup = find_program("mariadb-backup", server.program)
-    # Another server's may be a mount point, which nothing can be renamed to.
+    # Another server's data directory may be a mount point, which cannot be the target of a rename.
     target = into / CLONE_DIRECTORY if into is not None else server.data_directory.with_name(UNFINISHED)
     try:
         await trio.to_thread.run_sync(begin, target)

@@ -1,4 +1,4 @@
-"""Restores a backup into the MariaDB that has a service of its own, or leaves that as it was."""
+"""This module restores a backup into a MariaDB that runs as its own service, and undoes a failed restore."""
 
 import os
 import shlex
@@ -27,7 +27,7 @@ from wolfscale.replication.recovery.node_record import DataState, RecordStore
 from wolfscale.replication.server_errors import AccountRefused
 
 _NO_DATA = frozenset({"lost+found", CLONE_DIRECTORY})
-"""What may be in a directory without any data: a mount point's own, and what an attempt leaves behind."""
+"""A directory with only these entries (lost+found, and the leftovers of a restore) holds no data."""
 _FILES_OF_DATA = ("innodb_page_size", "innodb_data_file_path", "innodb_undo_tablespaces")
 _PLACES_OF_DATA = ("innodb_data_home_dir", "innodb_log_group_home_dir", "innodb_undo_directory")
 
@@ -44,26 +44,28 @@ async def restore_into_service(
 ) -> tuple[str, Path | None]:
     """Put a backup's data into a server's data directory; afterwards the server runs if it ran before.
 
-    Whatever fails, the server has its old data again, and runs if it ran.
+    If anything fails, the server gets its old data back, and is restarted if it was running.
 
     Args:
         reader: the backup.
-        server: it may hold what a new server does, but no databases.
-        records: the node's record.
-        archive: as for `restore`, like the others.
-        until: likewise.
-        on_progress: likewise.
-        on_step: likewise.
+        server: the server, which may hold the system tables of a new installation, but no databases.
+        records: the store of the node's record.
+        archive: the binlog archive's files with the transactions after the backup; empty for the backup
+            alone.
+        until: the point in the archive at which to stop.
+        on_progress: a function that is called with the bytes read, as in `restore`.
+        on_step: a function that is called with a description of each step before it begins.
 
     Returns:
-        The last transaction in the data, empty when unknown, and where the old data is; None: there was none.
+        The GTID of the last transaction in the data (empty if it is unknown), and the directory that holds
+        the old data (None if there was none).
 
     Raises:
-        RestoreRefused: the server has databases, or files where no backup is restored to.
-        ServerCommandFailed, ServerStartFailed: its service does not do as it is told.
-        ServerFilesRefused: its option files cannot be used.
+        RestoreRefused: the server has databases, or keeps data files outside its data directory.
+        ServerCommandFailed, ServerStartFailed: the service fails to stop or to start.
+        ServerFilesRefused: the server's option files cannot be used.
         OSError: the disk failed.
-        WolfScaleError: whatever `restore` raises.
+        WolfScaleError: `restore` failed.
     """
     directory = server.data_directory
     files = await trio.to_thread.run_sync(partial(read_server_files, server.program, server.options))
@@ -75,7 +77,7 @@ async def restore_into_service(
         await _stop(server)
     aside: Path | None = None
     try:
-        aside = await trio.to_thread.run_sync(_make_room, directory)
+        aside = await trio.to_thread.run_sync(_clear_data_directory, directory)
         with tempfile.TemporaryDirectory(prefix="wolfscale-restore-") as scratch:
             last = await restore(
                 reader,
@@ -102,7 +104,7 @@ async def restore_into_service(
 
 
 def _check_places(directory: Path, values: Mapping[str, str]) -> None:
-    """Make sure that all of the server's data is in its data directory, where a backup's is put."""
+    """Check that the server keeps all its data in its data directory, where a backup is restored."""
     elsewhere = [
         f"{name} = {values[name]}"
         for name in _PLACES_OF_DATA
@@ -136,8 +138,8 @@ async def _stop(server: ExternalServer) -> None:
         )
 
 
-def _make_room(directory: Path) -> Path | None:
-    """Leave an empty data directory, and return where the data is that was in it. Blocks."""
+def _clear_data_directory(directory: Path) -> Path | None:
+    """Leave an empty data directory, and return the path to which any old data was moved. The call blocks."""
     if not directory.exists():
         directory.mkdir()
         directory.chmod(0o755)
@@ -156,8 +158,8 @@ def _make_room(directory: Path) -> Path | None:
 
 
 def offline_server(server: ExternalServer, scratch: Path, values: Mapping[str, str]) -> ManagedServer:
-    """A server without a network that opens the data as the real one does."""
-    # What belongs to a plugin with keys is named like that, and there only where the plugin is loaded.
+    """Return a server without networking that opens the data as the service's own server does."""
+    # The variables of key management plugins have such names, and exist only if the plugin is loaded.
     keys = [name for name in values if "key_management" in name]
     plugins = [f"--plugin-load-add={name}" for name in keys if name.endswith("key_management")]
     names = (*_FILES_OF_DATA, "lower_case_table_names", "plugin_dir", *keys)
@@ -179,12 +181,12 @@ async def _put_back(server: ExternalServer, aside: Path | None) -> None:
 
 
 async def _start_as_it_was(server: ExternalServer, on_step: Callable[[str], None]) -> None:
-    """Start it and wait until it answers; what keeps it from that must not hide why the restore failed."""
+    """Start the server on its old data and wait for it, without hiding why the restore failed."""
     try:
         async with await server.start_service():
             pass
     except AccountRefused:
-        return  # it never had the node's account
+        return  # the old data never had the node's account
     except ReplicationError as error:
         on_step(f"it does not start: {error}")
 

@@ -1,4 +1,4 @@
-"""Takes a backup from a running server: `mariadb-backup` into a file, with the position and the check sum."""
+"""This module streams `mariadb-backup` of a running server into a file, with its GTID and a checksum."""
 
 import contextlib
 import time
@@ -20,17 +20,17 @@ from wolfscale.replication.recovery.backup_programs import RunningServer, send_f
 from wolfscale.replication.server_errors import CloneFailed
 
 ROLE_SECONDS = 5.0
-"""The server is asked this often for its role, so that a backup of hours does not fail only at its end."""
+"""A backup polls the server's role this often, so that a backup of hours does not fail only at its end."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServerResponse:
-    """What a node's server says of itself.
+    """This record holds the facts that a node's MariaDB server reports about itself.
 
     Attributes:
-        version: its version.
-        data_directory: where its files are.
-        server_id: the term that it is the primary of, or one that is reserved for replicas.
+        version: the server's version.
+        data_directory: the server's data directory.
+        server_id: the server id, which is the Raft term on a primary, and a reserved id on a replica.
     """
 
     version: str
@@ -39,17 +39,17 @@ class ServerResponse:
 
     @property
     def leads(self) -> bool:
-        """Whether it is the leader's."""
+        """Return whether the server is the primary, which runs on the leader."""
         return self.server_id < RESERVED_SERVER_ID
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Taken:
-    """A whole backup.
+    """This record describes a completed backup.
 
     Attributes:
-        gtid: the last transaction that is in it; empty: unknown.
-        data_bytes: the size of the files in it.
+        gtid: the GTID of the backup's last transaction; empty if it is unknown.
+        data_bytes: the uncompressed size of the data in the backup.
         stored_bytes: the size of the backup.
         checksum: the SHA-256 of the backup.
     """
@@ -61,10 +61,10 @@ class Taken:
 
 
 async def ask(socket_path: str, account: Account) -> ServerResponse:
-    """Ask a node's server what it is.
+    """Query a node's server for its version, data directory and server id.
 
     Raises:
-        ConnectionLost, ServerError: it is not there, or lets nobody in.
+        ConnectionLost, ServerError: the server cannot be reached, or refuses the login.
     """
     async with await open_connection(socket_path, account) as connection:
         [row] = (await connection.query("SELECT VERSION(), @@datadir, @@server_id")).rows
@@ -84,20 +84,20 @@ async def take(
     knows_position: bool = True,
     on_progress: Callable[[BackupWriter], None],
 ) -> Taken:
-    """Write a backup of a running server into a file. The server goes on working.
+    """Write a backup of a running server into a file, while the server keeps working.
 
     Args:
-        server: the server.
-        file: takes the backup; may be a pipe.
+        server: the server to back up.
+        file: the file that receives the backup; it may be a pipe.
         node: the member's name.
-        knows_position: whether what the server says of its last transaction is right.
-        on_progress: called whenever something was written, from another thread.
+        knows_position: whether the GTID position that the server reports can be trusted.
+        on_progress: a function that is called after each write, from another thread.
 
     Raises:
-        BackupNotWritten: the server's role changed meanwhile, so that nobody knows where the copy stands.
+        BackupNotWritten: the server's role changed meanwhile, so the backup's GTID position is unknown.
         CloneFailed, ServerUnsupported: mariadb-backup failed, or is not installed.
-        ConnectionLost, ServerError: the server is not there, or lets nobody in.
-        OSError: the file takes nothing more.
+        ConnectionLost, ServerError: the server cannot be reached, or refuses the login.
+        OSError: the file cannot be written.
     """
     before = await ask(server.socket_path, server.account)
     header = Header(
@@ -118,7 +118,7 @@ async def take(
     async def send(piece: bytes) -> None:
         nonlocal next_look
         if trio.current_time() > next_look:
-            # A server that has no room for another connection at this moment may well have kept its role.
+            # A server that is at its connection limit right now may well have kept its role.
             with contextlib.suppress(ConnectionLost, ServerError):
                 if (await ask(server.socket_path, server.account)).server_id != before.server_id:
                     raise _role_changed(node)
@@ -128,7 +128,7 @@ async def take(
     try:
         gtid = await send_files(server, send)
     except CloneFailed as error:
-        # A server that becomes the primary ends the program's session.
+        # A server that becomes the primary ends mariadb-backup's session.
         if await _has_changed(server, before):
             raise _role_changed(node) from error
         raise

@@ -1,4 +1,4 @@
-"""Writes a backup's file from its first byte to its last, so that it can go into a pipe. Blocks."""
+"""This module writes a backup file sequentially, with blocking calls, so that the file can be a pipe."""
 
 import hashlib
 import zlib
@@ -11,15 +11,15 @@ from wolfscale.backup.format import PART, PIECE_BYTES, End, Header, Kind, first_
 
 
 class BackupWriter:
-    """One backup on its way out.
+    """A backup writer compresses xbstream data into one backup file, and adds the checksums.
 
     Args:
-        file: takes all that it is given.
-        header: what the file begins with.
+        file: the output file, which must accept each write in full.
+        header: the header with which the file begins.
 
     Attributes:
-        data_bytes: how much of the archive was taken.
-        stored_bytes: how much was written.
+        data_bytes: the number of xbstream bytes received so far.
+        stored_bytes: the number of bytes written to the file.
     """
 
     def __init__(self, file: BinaryIO, header: Header) -> None:
@@ -32,10 +32,10 @@ class BackupWriter:
         self._write_part(Kind.HEADER, msgspec.json.encode(header))
 
     def write(self, data: bytes) -> None:
-        """Take more of the archive.
+        """Append xbstream data to the backup.
 
         Raises:
-            OSError: the file takes nothing more.
+            OSError: the file cannot be written.
         """
         self.data_bytes += len(data)
         self._piece += data
@@ -44,13 +44,13 @@ class BackupWriter:
             del self._piece[:PIECE_BYTES]
 
     def finish(self, end: End) -> str:
-        """Write the end, without which the file is no backup.
+        """Write the end part and the SHA-256, without which the file is not a valid backup.
 
         Returns:
             The SHA-256 of the whole file, as `sha256sum` prints it.
 
         Raises:
-            OSError: the file takes nothing more.
+            OSError: the file cannot be written.
         """
         if self._piece:
             self._write_part(Kind.DATA, lz4.block.compress(bytes(self._piece)))
