@@ -1,5 +1,6 @@
-"""A node in a container: its configuration from variables, and what several nodes share.
+"""This package starts a node in a container, with a configuration from environment variables.
 
-The package knows the image's layout (docker/Dockerfile), and ends by becoming `wolfscale start`: nothing of
-it runs beside the node but the health check. It knows nothing of how a node works.
+It also manages the directory that several nodes share. The package knows the image's layout
+(docker/Dockerfile), and ends by replacing its process with `wolfscale start`, so only the health check runs
+beside the node. It knows nothing of how a node works.
 """

@@ -1,4 +1,4 @@
-"""`python -m wolfscale.container`: the image's entry point."""
+"""The image's entry point runs this module, as `python -m wolfscale.container`."""
 
 from wolfscale.container.entrypoint import main
 

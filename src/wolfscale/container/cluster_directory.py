@@ -1,7 +1,7 @@
-"""A directory that the nodes on one machine share: how they come by one secret, and remember the founding.
+"""The nodes on one machine share a directory, to agree on one secret and to record the cluster's bootstrap.
 
-It is there for convenience. Each node keeps a copy of the secret in its own data directory, so that a lost
-directory is filled again by whichever node starts next, and is not needed by nodes that have been members.
+The directory is only a convenience. Each node keeps a copy of the secret in its own data directory, so the
+next node to start refills a lost directory, and nodes that have been members do not need it.
 """
 
 import contextlib
@@ -22,25 +22,25 @@ _POLL_SECONDS = 0.2
 
 
 class ClusterDirectory:
-    """The shared directory, seen from one node.
+    """This class gives one node access to the directory that the containers of a cluster share.
 
     Args:
-        path: where it is mounted.
+        path: the directory's mount point.
     """
 
     def __init__(self, path: Path) -> None:
         self._path = path
 
     def configuration_path(self, node: str) -> Path:
-        """Where this node's configuration goes: what `wolfscale start` notes beside it outlives its data."""
+        """Return a node's configuration path, where the bootstrap note beside it outlives the node's data."""
         return self._path / f"{node}.toml"
 
     def bring_secret(self, config: Config, *, founds: bool) -> None:
-        """Put the cluster's secret into the node's data directory; waits for it where another node makes it.
+        """Put the cluster's secret into the node's data directory, waiting for it if another node creates it.
 
         Args:
-            config: the node's; one that has a secret keeps it.
-            founds: whether this node may make the secret.
+            config: the node's configuration; a secret that it contains is kept.
+            founds: whether this node bootstraps the cluster, and so may create the secret.
 
         Raises:
             ContainerError: a directory cannot be used.
@@ -61,7 +61,7 @@ class ClusterDirectory:
             raise unusable(Path(error.filename or self._path), error) from error
 
     def _offer(self, secret: bytes) -> None:
-        """Make the secret this one unless there is one already; the first of several wins."""
+        """Store a secret in the shared directory unless it has one; if several nodes try, the first wins."""
         shared = self._path / SECRET_FILE
         if not shared.exists():
             with contextlib.suppress(FileExistsError):
@@ -79,21 +79,21 @@ class ClusterDirectory:
 
 
 def has_state(config: Config) -> bool:
-    """Whether the node's data directory is that of a node that has been started before."""
+    """Return whether the node's data directory shows that the node has been started before."""
     return (config.data_dir / IDENTITY_FILE).exists()
 
 
 def may_found(config: Config, configuration: Path) -> bool:
-    """Whether `--bootstrap` is right for a node that is meant to be the first.
+    """Return whether `--bootstrap` still applies to the node that is configured to start the cluster.
 
-    It is no longer when its cluster is known to have lived: then a node without data comes back as a new
-    member, as every other one would.
+    It no longer applies once the cluster is known to have existed. A node without data then comes back as a
+    new member, as any other node would.
     """
     return not begins_empty(config.data_dir) or not note_path(configuration).exists()
 
 
 def unusable(path: Path, error: OSError) -> ContainerError:
-    """An error about a directory, with what to do about its owner."""
+    """Build the error for an unusable directory, with advice on correcting its owner."""
     return ContainerError(
         f"{path} cannot be used: {error.strerror}. The container runs as uid {os.geteuid()}: what is mounted "
         f"there must be that user's (`chown -R {os.geteuid()}:{os.getegid()}`), and not read-only"

@@ -1,8 +1,9 @@
-"""What the image runs: prepares a node's configuration, then becomes the command.
+"""The image's entry point prepares a node's configuration, and then replaces itself with the command.
 
-* `start` (also with options only, or with nothing): a mounted configuration is used as it is, else one is
-  made from the variables; with a shared directory the secret is found or made; then `wolfscale start`.
-* another command of `wolfscale`, or a program of the image: that, with the configuration at hand.
+* For `start` (also with options only, or with no arguments), a mounted configuration is used unchanged, or
+  else one is generated from the variables. With a shared directory, the secret is found or created. Then
+  `wolfscale start` runs.
+* Any other `wolfscale` command, or a program of the image, runs with the configuration at hand.
 """
 
 import json
@@ -40,13 +41,12 @@ _ABOUT_THE_PROGRAM: Final = frozenset({"--help", "-h", "--version"})
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Layout:
-    """Where things are in the image.
+    """The layout holds the paths that the container image uses.
 
     Attributes:
-        mounted: a configuration that somebody may have mounted.
-        home: a volume, so that it can be written whatever else cannot; the working directory, so that every
-            command finds the configuration that is made here; and the node's data directory unless something
-            else is configured.
+        mounted: the path at which an operator may mount a configuration.
+        home: the node's default data directory. It is a volume, so it is writable even if nothing else is. It
+            is also the working directory, so every command finds the generated configuration.
     """
 
     mounted: Path = Path("/etc/wolfscale/wolfscale.toml")
@@ -54,7 +54,7 @@ class Layout:
 
 
 def main() -> None:
-    """Prepare and become the command; what is wrong is said in a line, with exit code 2."""
+    """Prepare the container and exec the command; on an error, print it and exit with code 2."""
     try:
         command = prepare(sys.argv[1:], os.environ)
     except WolfScaleError as error:
@@ -67,7 +67,7 @@ def main() -> None:
 def prepare(
     arguments: Sequence[str], environment: Mapping[str, str], layout: Layout | None = None
 ) -> list[str]:
-    """Make ready what the command needs; returns it with the path of its program.
+    """Prepare the files that a command needs, and return its arguments, starting with its program's path.
 
     Raises:
         WolfScaleError: the variables, the configuration or a directory cannot be used.
@@ -97,7 +97,7 @@ def _prepare_start(given: list[str], environment: Mapping[str, str], layout: Lay
         may_make_secret = founds and not note_path(path).exists()
         ClusterDirectory(Path(directory)).bring_secret(config, founds=may_make_secret)
     _check_writable(config.data_dir)
-    _tell_health_check(config, layout)
+    _write_health_address(config, layout)
     if founds and _BOOTSTRAP_OPTION not in given:
         if may_found(config, path):
             given.append(_BOOTSTRAP_OPTION)
@@ -113,7 +113,7 @@ def _prepare_start(given: list[str], environment: Mapping[str, str], layout: Lay
 
 
 def _mounted(environment: Mapping[str, str], layout: Layout) -> Path | None:
-    """The configuration that is somebody's own; None where one is to be made."""
+    """Return the path of the operator's own configuration, or None if one must be generated."""
     named = environment.get("WOLFSCALE_CONFIG")
     if named:
         return Path(named)
@@ -131,7 +131,7 @@ def _is_made_here(path: Path) -> bool:
 def _beside_shared_notes(
     mounted: Path, environment: Mapping[str, str], layout: Layout
 ) -> tuple[Path, Config]:
-    """A mounted configuration, by a name where a note beside it can be written and lasts."""
+    """Load a mounted configuration, and return a path to it beside which the bootstrap note can persist."""
     config = load(mounted, environment)
     if directory := environment.get(CLUSTER_DIRECTORY):
         path = ClusterDirectory(Path(directory)).configuration_path(config.node.id)
@@ -139,7 +139,7 @@ def _beside_shared_notes(
     else:
         path = mounted
     if mounted != layout.home / CONFIGURATION:
-        # An older one, made before this one was mounted, must not stand in its way.
+        # A configuration that was generated before this one was mounted must not hide it.
         _link(layout.home / CONFIGURATION, path)
     return path, config
 
@@ -174,7 +174,7 @@ def _link(path: Path, target: Path) -> None:
 
 
 def _check_writable(data: Path) -> None:
-    """Say now, in the words of a container, what would fail later in the words of a node."""
+    """Check that the data directory is writable now, while the error can still give advice for containers."""
     try:
         data.mkdir(mode=0o700, parents=True, exist_ok=True)
         probe = data / ".writable"
@@ -184,8 +184,8 @@ def _check_writable(data: Path) -> None:
         raise unusable(data, error) from error
 
 
-def _tell_health_check(config: Config, layout: Layout) -> None:
-    """Leave the address for the health check, which runs too often to read a configuration."""
+def _write_health_address(config: Config, layout: Layout) -> None:
+    """Write the API's address for the health check, which runs too often to read the configuration."""
     address = parse_address(config.api.bind_address)
     host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(address.host, address.host)
     known = {"enabled": config.api.enabled, "host": host, "port": address.port, "tls": config.api.tls}

@@ -1,8 +1,8 @@
-"""The image's health check: asks the node beside it `GET /health`; a program of its own.
+"""The image's health check is a separate program that sends `GET /health` to the local node.
 
-It imports the standard library only: it starts every few seconds, and a whole `wolfscale status` would cost
-more than an idle node. It leaves lag out of account: some orchestrators kill what is unhealthy, and a replica
-that is killed in a long ALTER TABLE needs a clone.
+It imports only the standard library, because it starts every few seconds, and a whole `wolfscale status`
+would cost more than an idle node. It ignores replication lag: some orchestrators kill unhealthy containers,
+and a replica that is killed in a long ALTER TABLE needs a clone.
 """
 
 import http.client
@@ -16,7 +16,7 @@ TIMEOUT_SECONDS = 5.0
 
 
 def check(address_file: Path = ADDRESS_FILE) -> tuple[bool, str]:
-    """Whether the node can serve, and the reason when it cannot."""
+    """Return whether the node is healthy, and a message that gives the reason."""
     try:
         known = json.loads(address_file.read_text())
     except (OSError, ValueError) as error:
@@ -24,18 +24,18 @@ def check(address_file: Path = ADDRESS_FILE) -> tuple[bool, str]:
     if not known["enabled"]:
         return False, "[api] is not enabled, so there is nothing to ask: switch this health check off as well"
     try:
-        status, answer = _ask(known)
+        status, body = _request_health(known)
     except (OSError, http.client.HTTPException, ValueError) as error:
         return False, f"no answer from {known['host']}:{known['port']}: {error!r}"
     if status == http.client.OK:
         return True, "can serve clients"
-    # It votes and keeps the log, and never serves clients: that it answers is all there is to ask.
-    if answer.get("role") == "witness" or answer.get("reason") == "this node is a witness":
+    # A witness votes and keeps the log but never serves clients, so it is healthy if it responds.
+    if body.get("role") == "witness" or body.get("reason") == "this node is a witness":
         return True, "a witness"
-    return False, str(answer.get("reason") or f"HTTP status {status}")
+    return False, str(body.get("reason") or f"HTTP status {status}")
 
 
-def _ask(known: dict[str, object]) -> tuple[int, dict[str, object]]:
+def _request_health(known: dict[str, object]) -> tuple[int, dict[str, object]]:
     host, port = str(known["host"]), int(str(known["port"]))
     if known.get("tls"):
         # The certificate is for the name that others use; this connection does not leave the machine.
@@ -50,14 +50,14 @@ def _ask(known: dict[str, object]) -> tuple[int, dict[str, object]]:
     try:
         connection.request("GET", "/health?role=member")
         response = connection.getresponse()
-        answer = json.loads(response.read())
-        return response.status, answer if isinstance(answer, dict) else {}
+        body = json.loads(response.read())
+        return response.status, body if isinstance(body, dict) else {}
     finally:
         connection.close()
 
 
 def main() -> None:
-    """Exit with 0 when the node can serve, else with 1; the reason is printed."""
+    """Print the node's health, and exit with 0 if the node is healthy, else with 1."""
     healthy, reason = check()
     print(reason)
     sys.exit(0 if healthy else 1)

@@ -1,7 +1,7 @@
-"""From `WOLFSCALE_*` variables to a wolfscale.toml. Pure.
+"""These pure functions generate a wolfscale.toml from the `WOLFSCALE_*` environment variables.
 
-Every key of the configuration has its variable, `WOLFSCALE_<SECTION>_<KEY>`, and the usual ones a short name.
-A secret's value is not written out: the document refers to the variable.
+Every configuration key has a variable, `WOLFSCALE_<SECTION>_<KEY>`, and the common keys also have a short
+name. A secret's value is not written to the file, which refers to the variable instead.
 """
 
 import difflib
@@ -37,17 +37,17 @@ SHORT_NAMES: Final[Mapping[str, Key]] = {
 OTHERS: Final = frozenset(
     {BOOTSTRAP, CLUSTER_DIRECTORY, "WOLFSCALE_CONFIG", "WOLFSCALE_LOG_FORMAT", "WOLFSCALE_LOG_LEVEL"}
 )
-"""Variables of the container and of the command line, which are no keys."""
+"""These variables control the container or the command line, and are not configuration keys."""
 
 _PEERS: Final = ("cluster", "peers")
 _OPTIONS: Final = ("database", "options")
 _ADVERTISED: Final = ("node", "advertise_address")
-# What Kubernetes sets in every container of a namespace that has a service named wolfscale-something.
-_OF_A_SERVICE = re.compile(r"_SERVICE_HOST|_SERVICE_PORT(_\w+)?|_PORT(_\d+_(TCP|UDP)(_\w+)?)?")
+# Kubernetes sets such variables in every container of a namespace with a service named wolfscale-something.
+_SERVICE_VARIABLE = re.compile(r"_SERVICE_HOST|_SERVICE_PORT(_\w+)?|_PORT(_\d+_(TCP|UDP)(_\w+)?)?")
 
 
 def variable_names() -> dict[str, Key]:
-    """Every variable that stands for a key, with its key."""
+    """Return the configuration key that each environment variable stands for."""
     names = {
         f"{PREFIX}{section}_{key}".upper(): (section, key)
         for section, model in SECTIONS.items()
@@ -57,16 +57,16 @@ def variable_names() -> dict[str, Key]:
 
 
 def has_settings(environment: Mapping[str, str]) -> bool:
-    """Whether any variable stands for a key of the configuration."""
+    """Return whether any environment variable sets a configuration key."""
     return not variable_names().keys().isdisjoint(environment)
 
 
 def document(environment: Mapping[str, str], defaults: Mapping[Key, object]) -> str:
-    """Return the configuration that the variables say, as TOML.
+    """Return the configuration that the environment variables describe, as TOML.
 
     Args:
-        environment: the variables; others than `WOLFSCALE_*` do not matter.
-        defaults: keys that the image sets unless a variable does.
+        environment: the environment variables, of which only `WOLFSCALE_*` matter.
+        defaults: the values that the image sets unless a variable overrides them.
 
     Raises:
         ContainerError: a variable is unknown or given twice, or the node has no name.
@@ -77,7 +77,7 @@ def document(environment: Mapping[str, str], defaults: Mapping[Key, object]) -> 
         if not name.startswith(PREFIX) or name in OTHERS:
             continue
         if name not in names:
-            if _is_of_a_service(name):
+            if _is_service_variable(name):
                 continue
             raise ContainerError(f"unknown variable {name}{_suggestion(name)}")
         key = names[name]
@@ -98,7 +98,7 @@ def document(environment: Mapping[str, str], defaults: Mapping[Key, object]) -> 
 
 
 def in_words_of_variables(problem: ConfigError, environment: Mapping[str, str]) -> str:
-    """A problem of the generated configuration, named by the variable to change."""
+    """Describe a problem in the generated configuration in terms of the variable that must be changed."""
     names = variable_names()
     candidates = [name for name, key in names.items() if ".".join(key) == problem.key]
     given = [name for name in candidates if name in environment]
@@ -107,10 +107,10 @@ def in_words_of_variables(problem: ConfigError, environment: Mapping[str, str]) 
 
 
 def truth(environment: Mapping[str, str], name: str) -> bool:
-    """A variable that says yes or no; absent or empty is no.
+    """Parse a boolean environment variable, which is false if it is absent or empty.
 
     Raises:
-        ContainerError: it says something else.
+        ContainerError: the value is not a boolean.
     """
     text = environment.get(name, "").strip().lower()
     if text in {"", "0", "false", "no", "off"}:
@@ -120,13 +120,13 @@ def truth(environment: Mapping[str, str], name: str) -> bool:
     raise ContainerError(f"{name} must be true or false, not {environment[name]!r}")
 
 
-def _is_of_a_service(name: str) -> bool:
-    return any(match.end() == len(name) for match in _OF_A_SERVICE.finditer(name))
+def _is_service_variable(name: str) -> bool:
+    return any(match.end() == len(name) for match in _SERVICE_VARIABLE.finditer(name))
 
 
 def _suggestion(name: str) -> str:
     known = [*variable_names(), *OTHERS]
-    # The beginning is common to all and would make anything look alike.
+    # All names share the prefix, which would make any two of them look alike.
     close = difflib.get_close_matches(
         name.removeprefix(PREFIX), [other.removeprefix(PREFIX) for other in known], n=1, cutoff=0.7
     )
@@ -138,10 +138,10 @@ def _value(key: Key, name: str, text: str) -> object:
     if _mentions(annotation, SecretStr):
         return _Reference(name)
     if _mentions(annotation, tuple):
-        return [_Plain(item) for item in _items(key, name, text)]
+        return [_Literal(item) for item in _items(key, name, text)]
     if _mentions(annotation, int) or _mentions(annotation, bool):
         return as_scalar(text.strip())
-    return _Plain(text)
+    return _Literal(text)
 
 
 def _mentions(annotation: Any, wanted: type) -> bool:
@@ -151,9 +151,9 @@ def _mentions(annotation: Any, wanted: type) -> bool:
 
 
 def _items(key: Key, name: str, text: str) -> list[str]:
-    """A list as people write it in a variable: separated by blanks or commas; or as JSON.
+    """Parse a variable's value as a list, which is separated by blanks or commas, or is written as JSON.
 
-    The server's options are taken apart as a shell does it: a comma may stand in one.
+    The server's options are split as a shell would split them, since an option may contain a comma.
     """
     if text.lstrip().startswith("["):
         try:
@@ -171,16 +171,16 @@ def _items(key: Key, name: str, text: str) -> list[str]:
         raise ContainerError(f"{name} cannot be taken apart: {error}") from error
 
 
-class _Plain(str):
-    """A variable's own words: a "${" in them stands for nothing else."""
+class _Literal(str):
+    """This string is a variable's literal value, in which "${" must not be expanded."""
 
 
 class _Reference(str):
-    """The name of a variable that holds a secret."""
+    """This string names an environment variable that holds a secret."""
 
 
 def _take_own_address_out(values: dict[Key, object]) -> None:
-    """Let all nodes have the same list of peers: the address whose host is the node's name is its own."""
+    """Remove the peer whose host is this node's name, so that all nodes can be given the same peer list."""
     peers = values.get(_PEERS)
     if not isinstance(peers, list):
         return
@@ -204,6 +204,6 @@ def _toml(value: object) -> str:
         return "[" + ", ".join(_toml(item) for item in value) + "]"
     if isinstance(value, _Reference):
         return toml_value(f"${{{value}}}")
-    if isinstance(value, _Plain):
+    if isinstance(value, _Literal):
         return toml_value(value.replace("${", "$${"))
     return toml_value(value)
