@@ -1,4 +1,4 @@
-"""The composition root: builds a node's or a proxy's parts, opens the one nursery, owns start and stop.
+"""The composition root builds a node's or a proxy's parts, opens the one nursery, and starts and stops them.
 
-It imports everything and decides nothing: what happens when is in the packages that it connects.
+This package imports everything and decides nothing: the logic is in the packages that it connects.
 """

@@ -1,4 +1,4 @@
-"""What a node has for its MariaDB: the server, what feeds it, and the task that owns it."""
+"""A node's database parts are the MariaDB server, its feed (binlog server) and the task that manages both."""
 
 import math
 import secrets
@@ -26,7 +26,7 @@ FEED_USER = "wolfscale_feed"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DatabaseParts:
-    """What a node with a MariaDB has and a witness has not."""
+    """A node with a MariaDB server has these parts; a witness has none of them."""
 
     database: Database
     feed: Feed
@@ -36,18 +36,18 @@ class DatabaseParts:
 def build_database_parts(
     config: Config, node: Node, account: Account, announcement: Announcement, secret: bytes
 ) -> DatabaseParts | None:
-    """Build them, None for a witness; nothing runs yet.
+    """Build a node's database parts without starting them; return None for a witness.
 
     Args:
         config: the node's configuration.
-        node: has the log, and the peers.
-        account: what the node logs in to its MariaDB with.
-        announcement: completes what the node tells of its database.
-        secret: the cluster's.
+        node: the Raft node, which has the log and the peers.
+        account: the account with which the node logs in to its MariaDB.
+        announcement: the object that adds the node's own status to the database's notice.
+        secret: the cluster secret.
 
     Raises:
-        ServerUnsupported: MariaDB is not installed, or cannot be run as it must.
-        RecordDamaged, OSError: what the node knows of its database cannot be read.
+        ServerUnsupported: MariaDB is not installed, or cannot be run as required.
+        RecordDamaged, OSError: the node's record of its database cannot be read.
     """
     server = build_server(config, account, secret)
     if server is None:
@@ -62,7 +62,7 @@ def build_database_parts(
 
     async def after_not_plain(gtid: Gtid, index: int) -> None:
         await lifecycle.feed_barriers.after_not_plain(gtid, index)
-        lifecycle.notify_peers()  # the leader goes by it, see `DdlThrottle`
+        lifecycle.notify_peers()  # the leader throttles DDL by this notice, see `DdlThrottle`
 
     feed = Feed(
         node.log,

@@ -1,4 +1,4 @@
-"""One node, from its configuration to its end: the parts, the order of their start, and of their stop."""
+"""This module builds a node's parts from its configuration, and starts and stops them in the right order."""
 
 import functools
 import signal
@@ -71,15 +71,15 @@ RETRY_SECONDS = 1.0
 
 
 def run(config: Config, *, bootstrap: bool, note: Path) -> int:
-    """Run a node until SIGTERM or SIGINT; returns the process's exit code.
+    """Run a node until SIGTERM or SIGINT, and return the exit code of the process.
 
     Args:
         config: the node's configuration.
-        bootstrap: whether it may found a cluster.
-        note: see `wolfscale.app.node.bootstrap`.
+        bootstrap: whether the node may bootstrap a new cluster.
+        note: the file that guards against a second bootstrap; see `wolfscale.app.node.bootstrap`.
 
     Raises:
-        WolfScaleError: what kept it from running, or made it stop.
+        WolfScaleError: the node could not start, or had to stop.
         OSError: a directory or an address cannot be used.
     """
     return trio.run(_run, config, bootstrap, note)
@@ -133,7 +133,7 @@ async def _run(config: Config, bootstrap: bool, note: Path) -> int:
 
 
 class _Member:
-    """A node's running parts; lives inside one call of `run`."""
+    """A member owns the running parts of a node for the duration of one call of `run`."""
 
     def __init__(
         self,
@@ -216,10 +216,10 @@ class _Member:
             PeerSessions(node.loop, publisher.views).register(node.handle_stream)
 
     async def run(self) -> int:
-        """Run everything until a signal, a failure or this node's removal, then stop it in order.
+        """Run the node until a signal, a failure or its removal from the cluster, then shut it down in order.
 
         Raises:
-            RemovedFromCluster: the cluster has no member of this identity any more.
+            RemovedFromCluster: the cluster no longer has a member with this node's identity.
         """
         http = bind_http(self._config.api.bind_address) if self._config.api.enabled else None
         async with trio.open_nursery() as nursery:
@@ -227,24 +227,24 @@ class _Member:
             nursery.start_soon(self._stop_when_removed)
             async with self._services(nursery, http):
                 await self._stopping.wait()
-                told = trio.current_time()
-            # Whoever asked for this node's removal, or for anything else, gets the answer.
+                stop_began = trio.current_time()
+            # Let pending HTTP requests, such as the one for this node's removal, get their responses.
             self._http_stopping.set()
             await self._http_ended.wait()
             nursery.cancel_scope.cancel()
-        log.info("stopped", node=self._node.id, seconds=round(trio.current_time() - told, 3))
+        log.info("stopped", node=self._node.id, seconds=round(trio.current_time() - stop_began, 3))
         if self._node.removed:
             raise RemovedFromCluster(f"{self._node.name} was removed from the cluster, or replaced")
         return 0
 
     async def _stop_when_removed(self) -> None:
-        """What it still reads would grow older and older."""
+        """Stop the node once it is removed from the cluster, because its reads would grow ever more stale."""
         await self._node.role_changes.wait_until(lambda: self._node.removed)
         self._stopping.set()
 
     @asynccontextmanager
     async def _services(self, nursery: trio.Nursery, http: sockets.socket | None) -> AsyncIterator[None]:
-        """Start in the order in which the parts need each other, stop in the reverse one."""
+        """Start the node's services in dependency order, and stop them in reverse order."""
         await nursery.start(self._recorder.run)
         if http is not None:
             requests = RequestCounts()
@@ -330,7 +330,7 @@ class _Member:
             self._http_ended.set()
 
     async def _be_witness(self) -> None:
-        """A witness has no data to wait for: it says so, and asks for its vote."""
+        """Ask the leader for a vote until this witness gets one; a witness has no data to catch up on."""
         cluster, refusals = NodeCluster(self._node), logs.Repetition()
         with self._waits.on() as wait:
             while not cluster.is_voter:
@@ -373,7 +373,7 @@ class _Member:
         lifecycle_ended: trio.Event,
         workers_scope: trio.CancelScope,
     ) -> None:
-        """End the sessions, give leadership away, stop MariaDB in good order; the node itself goes last."""
+        """Drain the sessions, transfer leadership and shut MariaDB down cleanly; the Raft node stops last."""
         parts = self._parts
         log.info("stopping", node=self._node.id)
         if parts is None:
@@ -383,7 +383,7 @@ class _Member:
         if self._workers is not None:
             await self._workers.drain()
         if lifecycle.state is DatabaseState.PRIMARY:
-            # With nobody to lead after it, too: killed, the last member's MariaDB would have to be recovered.
+            # Step down even without a successor: a kill would force the last member's MariaDB to recover.
             has_heirs = NodeCluster(self._node).votes_elsewhere > 0
             lifecycle.step_down()
             with trio.move_on_after(STEP_DOWN_SECONDS):

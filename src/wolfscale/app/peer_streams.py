@@ -1,4 +1,4 @@
-"""What other nodes open streams to this one for: copies of its data, and its log."""
+"""A node serves clones of its data and its committed log over streams that other nodes open."""
 
 import msgspec
 import trio
@@ -16,12 +16,12 @@ log = logs.logger("wolfscale.app.member")
 
 
 class PeerStreams:
-    """Serves each stream to its end.
+    """These handlers serve the clone and binlog streams that peers open, each until the stream ends.
 
     Args:
-        node: whose peers open them.
-        database: the server beside it.
-        lifecycle: the server's.
+        node: the Raft node whose peers open the streams.
+        database: the node's MariaDB.
+        lifecycle: the lifecycle of that server.
     """
 
     def __init__(self, node: Node, database: Database, lifecycle: Lifecycle) -> None:
@@ -31,7 +31,7 @@ class PeerStreams:
         self._outside_replicas = OutsideReplicas(node.log)
 
     async def serve_clone(self, _kind: str, header: bytes, stream: trio.abc.Stream) -> None:
-        """A copy of this node's data."""
+        """Send a clone of this node's data to a peer."""
         try:
             started = trio.current_time()
             size = await serve_clone(
@@ -47,6 +47,6 @@ class PeerStreams:
             log.warning("a clone for a peer failed", reason=str(error))
 
     async def serve_binlog(self, _kind: str, header: bytes, stream: trio.abc.Stream) -> None:
-        """The committed log, for a replica outside the cluster that has come to one of the proxies."""
+        """Stream the committed log to a replica outside the cluster that has connected to a proxy."""
         request = msgspec.msgpack.decode(header, type=LogRequest)
         await self._outside_replicas.serve(stream, request, term=self._node.term)

@@ -1,4 +1,4 @@
-"""This module is the public name of `run_proxy`, which runs a proxy without a node."""
+"""This module exports `run_proxy`, which runs a proxy without a node."""
 
 from wolfscale.app.standalone_proxy.run import run_proxy
 

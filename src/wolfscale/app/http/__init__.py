@@ -1,1 +1,1 @@
-"""What the HTTP API needs of a node."""
+"""This package connects the HTTP API to the parts of a node."""

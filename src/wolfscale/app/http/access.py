@@ -1,4 +1,4 @@
-"""How a node serves HTTP, from its configuration and the cluster's secret: tokens, names, TLS, bounds."""
+"""A node derives its HTTP tokens, host names, TLS and limits from the configuration and cluster secret."""
 
 import socket
 import ssl
@@ -18,12 +18,12 @@ _HOSTS_FILE = Path("/etc/hosts")
 
 
 def http_options(config: Config, secret: bytes) -> ServerOptions:
-    """Everything about HTTP that the operator decides, ready to serve with.
+    """Build the HTTP server's options from the configuration and the cluster secret.
 
-    Writes the tokens and the authority into the data directory where they are the cluster's own.
+    Tokens and a CA certificate that the cluster generates itself are written to the data directory.
 
     Raises:
-        WolfScaleError: a file of the operator's cannot be used.
+        WolfScaleError: a file that the operator provided cannot be used.
         OSError: the data directory cannot be written.
     """
     api = config.api
@@ -45,7 +45,7 @@ def http_options(config: Config, secret: bytes) -> ServerOptions:
 
 
 def own_names(config: Config, hosts_file: Path = _HOSTS_FILE) -> tuple[str, ...]:
-    """The names and addresses by which this node may be called, as far as it knows them without asking."""
+    """Return the host names and addresses that clients may use for this node, without a DNS lookup."""
     host = socket.gethostname()
     names = [
         config.node.id,
@@ -59,9 +59,10 @@ def own_names(config: Config, hosts_file: Path = _HOSTS_FILE) -> tuple[str, ...]
 
 
 def _full_names(host: str, hosts_file: Path) -> list[str]:
-    """The machine's name with its domain, where its owner has given that to loopback, as Debian does.
+    """Return this machine's fully qualified names that the hosts file maps to loopback, as on Debian.
 
-    Asking the DNS could take long. Other names of loopback may be thousands: some block advertisers so.
+    A DNS lookup could be slow. Other loopback names are ignored, because ad-blocking lists add thousands of
+    them.
     """
     try:
         lines = hosts_file.read_text(encoding="utf-8", errors="replace").splitlines()

@@ -1,7 +1,7 @@
-"""The account that the HTTP side uses on MariaDB, and its table: made by the primary, replicated to the rest.
+"""The primary creates the HTTP API's MariaDB account and table, and replication takes them to the rest.
 
-It may do with the applications' databases what an application may, and nothing in the system's and the
-cluster's: an HTTP request can never do more than that, whatever it holds.
+The account has an application's privileges on application databases, and none on the system schemas or the
+cluster's schema. No HTTP request can do more than that, whatever it contains.
 """
 
 import hashlib
@@ -26,13 +26,13 @@ log = logs.logger("wolfscale.app.api_account")
 USER = "wolfscale_api"
 _PURPOSE = b"wolfscale api account"
 _VERSION = "WolfScale's HTTP requests, 1"
-"""The table's comment, written last: account, rights and table are as this version wants them."""
+"""This table comment is written last, and shows that the account, grants and table are up to date."""
 
 PURGE_SECONDS = 600.0
 RETRY_SECONDS = 1.0
 
-# A grant on one schema beats a grant on a pattern, whatever it allows (MariaDB's acl_get takes the most
-# specific row of mysql.db alone). So these rows take the pattern's rights away where they apply.
+# A grant on one schema overrides a grant on a pattern, whatever it allows (MariaDB's acl_get uses only the
+# most specific row of mysql.db). So grants on these schemas cancel the pattern's privileges there.
 _SHIELDED = ("mysql", "wolfscale", "sys")
 _RIGHTS = (
     "SELECT, INSERT, UPDATE, DELETE, CREATE, DROP, REFERENCES, INDEX, ALTER, EXECUTE, CREATE VIEW, "
@@ -41,12 +41,12 @@ _RIGHTS = (
 
 
 def api_account(secret: bytes) -> Account:
-    """The account, with a password that every node of the cluster derives alike."""
+    """Return the HTTP API's account, whose password every node derives from the cluster secret."""
     return Account(user=USER, password=hmac.new(secret, _PURPOSE, hashlib.sha256).hexdigest())
 
 
 def account_statements(account: Account) -> list[str]:
-    """The statements that make table, account and rights; running them again changes nothing."""
+    """Return the idempotent statements that create the HTTP API's table, account and grants."""
     name = f"{identifier(account.user)}@localhost"
     identified = f"IDENTIFIED VIA mysql_native_password USING {literal(_hash(account))}"
     return [
@@ -65,7 +65,7 @@ def _hash(account: Account) -> str:
 
 
 async def keep_account(database: Database, lifecycle: Lifecycle, account: Account) -> None:
-    """Until cancelled: whenever this node is the primary, have the account there and old keys removed."""
+    """Maintain the API account and purge old idempotency keys while this node is primary, until cancelled."""
     reported = ""
     while True:
         await lifecycle.changes.wait_until(lambda: lifecycle.writable)
@@ -116,7 +116,7 @@ async def _is_there(database: Database, account: Account) -> bool:
 
 
 async def _purge(database: Database, account: Account) -> None:
-    """Remove old keys in bounded transactions; as this account, which a server that is demoted stops."""
+    """Delete old idempotency keys in batches, as the API account, which a demoted server stops."""
     async with await open_connection(database.socket_path, account) as connection:
         while await idempotency.purge(connection) == idempotency.PURGE_ROWS:
             pass

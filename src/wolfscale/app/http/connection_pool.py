@@ -1,4 +1,4 @@
-"""A few connections that are used again and again; each belongs to an epoch and ends with it."""
+"""The HTTP API reuses a few pooled connections, each valid for one epoch only, such as a Raft term."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
@@ -13,14 +13,15 @@ from wolfscale.replication.mariadb.process import Account
 
 
 class Pool:
-    """Bounded, last used first. One event loop, any number of tasks.
+    """A pool holds a limited number of MariaDB connections and reuses the most recently used one first.
 
-    A request takes a `slot`, then a connection by `get`, and holds it in `using`.
+    Any number of tasks in one event loop may share a pool. A request takes a `slot`, obtains a connection
+    with `get`, and holds the connection inside `using`.
 
     Args:
-        open_connection: logs in, for an epoch.
-        account: the only one that they log in to.
-        size: connections at most.
+        open_connection: the function that opens a connection for an epoch and logs in.
+        account: the one account that all connections log in to.
+        size: the maximum number of connections.
     """
 
     def __init__(
@@ -34,7 +35,7 @@ class Pool:
 
     @asynccontextmanager
     async def slot(self, until: float) -> AsyncIterator[bool]:
-        """A place among the connections; false when none came free in time."""
+        """Reserve a slot in the pool; yield False if no slot became free before the deadline."""
         with trio.move_on_at(until) as scope:
             await self._slots.acquire()
         if scope.cancelled_caught:
@@ -46,11 +47,11 @@ class Pool:
             self._slots.release()
 
     async def get(self, epoch: int, setup: str, database: str | None) -> Connection:
-        """A connection as good as new, in which a statement has been run.
+        """Return a connection with a clean session, in which the `setup` statement has been executed.
 
         Raises:
             ServerError: the server refused the login, the statement or the database.
-            ConnectionLost, RemoteProtocolError, OSError: there is no server.
+            ConnectionLost, RemoteProtocolError, OSError: the server cannot be reached.
         """
         user, password = self._account.user, self._account.password
         while self._idle:
@@ -61,9 +62,9 @@ class Pool:
                 elif await begin_next_session(connection, setup, database, user=user, password=password):
                     return connection
             except (ConnectionLost, RemoteProtocolError):
-                continue  # it had ended while nobody looked
+                continue  # the connection broke while it was idle
             except ServerError:
-                break  # a new connection says why, and the others stay
+                break  # a new connection reports the error, and the other pooled ones are kept
             finally:
                 self._forget_if_closed(connection)
         connection = await self._open(epoch)
@@ -79,12 +80,12 @@ class Pool:
             self._epochs.pop(connection, None)
 
     def epoch_of(self, connection: Connection) -> int:
-        """The epoch in which a connection was opened."""
+        """Return the epoch in which a connection was opened."""
         return self._epochs[connection]
 
     @asynccontextmanager
     async def using(self, connection: Connection) -> AsyncIterator[None]:
-        """Use a connection, then reset it and keep it; not after an error that nobody answers with."""
+        """Lend out a connection, then reset and pool it; close it instead after an unexpected error."""
         kept = False
         try:
             yield
@@ -94,7 +95,7 @@ class Pool:
             raise
         finally:
             if kept:
-                # Its statements may have been committed, which must be reported whatever happens here.
+                # The statements may have been committed, which must be reported even if the reset fails.
                 with suppress(ConnectionLost), trio.move_on_after(1, shield=True):
                     await end_session(connection)
             if kept and not connection.closed:
@@ -103,16 +104,16 @@ class Pool:
                 await self._drop(connection)
 
     async def keep_only(self, epoch: int, *, idle: bool) -> None:
-        """Break the connections of other epochs, those in use too; and idle ones unless they are wanted.
+        """Abort the connections of other epochs, even those in use, and all idle ones unless `idle` is true.
 
-        Whoever waits for an answer on one gets `ConnectionLost`.
+        A task that waits for a response on an aborted connection gets `ConnectionLost`.
         """
         for connection, opened in list(self._epochs.items()):
             if opened != epoch or (not idle and connection in self._idle):
                 await connection.aclose_forcefully()
 
     async def close(self) -> None:
-        """Break everything; also when cancelled."""
+        """Abort all connections of the pool, even if the calling task is cancelled."""
         for connection in list(self._epochs):
             await connection.aclose_forcefully()
 

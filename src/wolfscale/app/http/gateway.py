@@ -1,4 +1,4 @@
-"""The HTTP side's way to the data: `api.gateway.SqlGateway` over this node's server and the leader's."""
+"""The gateway runs the HTTP API's SQL on this node's MariaDB or the leader's (`api.data.gateway`)."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -32,13 +32,13 @@ WRITING_CONNECTIONS = 8
 LEADER_READING_CONNECTIONS = 4
 REPLICA_CONNECTIONS = 8
 MAX_PACKET_BYTES = 32 << 20
-"""Of an answer: one value may be this long."""
+"""A response packet, and so a single value, may be at most this long."""
 RETRY_SECONDS = 0.05
 OPEN_SECONDS = 3.0
-"""For connecting and logging in; a server that hangs takes longer."""
+"""Connecting and logging in time out after this long, which only a hung server should reach."""
 LOCK_SECONDS = 10
 
-# The protocol tells what is JSON, and what a UUID, only to clients of MariaDB's own kind.
+# The server marks JSON and UUID columns only for clients that identify as MariaDB clients.
 _CAPABILITIES = int(DEFAULT_CAPABILITIES) & ~int(Capability.MYSQL) | int(Capability.MARIADB_EXTENDED_METADATA)
 _SESSION = (
     "SET SESSION sql_mode='STRICT_ALL_TABLES,ERROR_FOR_DIVISION_BY_ZERO,NO_ENGINE_SUBSTITUTION', "
@@ -47,19 +47,21 @@ _SESSION = (
     f"lock_wait_timeout={LOCK_SECONDS}, innodb_lock_wait_timeout={LOCK_SECONDS}, "
     "session_track_system_variables='last_gtid', "
 )
-# Writes are bounded by how long they wait for locks; a commit waits for its majority as long as it takes.
+# Only the lock wait timeouts limit a write; a commit waits for its majority without a timeout.
 _WRITING = "tx_read_only=0, max_statement_time=0"
 _NO_EPOCH = 0
 _CUT_OFF = "this node is cut off: it has reached no leader for [proxy] write_wait_ms"
 _NOT_READY = frozenset(
     {Errno.ACCESS_DENIED_ERROR, Errno.SERVER_SHUTDOWN, Errno.QUERY_INTERRUPTED, Errno.CONNECTION_KILLED}
 )
-"""What a server answers to a login that is being stopped, or lacks the account that its cluster's first
-primary makes right after it has become one."""
+"""A server refuses a login with these errors while it shuts down, or while it lacks the API account.
+
+The cluster's first primary creates that account right after its promotion.
+"""
 
 
 class GatewaySession:
-    """`api.gateway.LeaderSession`."""
+    """One HTTP request uses this session on the leader's MariaDB; see `api.data.gateway.LeaderSession`."""
 
     def __init__(
         self,
@@ -79,7 +81,7 @@ class GatewaySession:
         self._wait = wait
 
     async def wait_committed(self, gtid: str) -> bool:
-        """Wait until the log holds a group that was written in this session's term."""
+        """Wait until a GTID from this session's term is committed; return False if that stays unknown."""
         views, term = self._views, self._term
         sequence = max(part.sequence for part in parse_gtid_position(gtid))
         with trio.move_on_after(self._wait), views.unless_cut_off():
@@ -93,7 +95,7 @@ class GatewaySession:
 
     @asynccontextmanager
     async def definition(self) -> AsyncIterator[None]:
-        """Hold the leader's intent mark."""
+        """Hold the leader's intent mark (DDL-in-progress marker) while the caller executes DDL."""
         number = self.connection.connection_id
         try:
             await self._intents.begin(number, term=self._term)
@@ -107,7 +109,7 @@ class GatewaySession:
             finished = True
             raise
         finally:
-            # A leader that is not told finds out by itself that the session has gone.
+            # If this call fails, the leader detects by itself that the session has ended.
             with trio.CancelScope(shield=True), trio.move_on_after(self._wait), self._views.unless_cut_off():
                 try:
                     await self._intents.end(number, term=self._term, finished=finished)
@@ -118,19 +120,21 @@ class GatewaySession:
 
 
 class Gateway:
-    """See `api.gateway.SqlGateway`; `run` must be running.
+    """The gateway gives HTTP requests pooled sessions on the leader's MariaDB and on the local one.
+
+    It implements `api.data.gateway.SqlGateway`, and works only while `run` is running.
 
     Args:
-        node: dials the leader, and asks a majority.
-        views: what the cluster looks like.
-        acknowledged: is told what clients are.
-        intents: reaches the leader's intent marks.
-        account: logs in on every server.
-        default_database: of tables named without one.
+        node: the Raft node, which connects to the leader and requests read indexes.
+        views: the current view of the cluster.
+        acknowledged: the record of the commits that were acknowledged to clients.
+        intents: the RPCs that set and clear the leader's intent mark.
+        account: the account that the gateway logs in with on every server.
+        default_database: the database of unqualified table names.
         node_account: the name of the node's own account.
         write_wait_seconds: how long a request waits for a leader.
-        read_wait_seconds: how long a read waits for this node's server.
-        staleness: how old that server's data may be for a read.
+        read_wait_seconds: how long a read waits for the local server.
+        staleness: the limit on the age of the local server's data for reads.
     """
 
     def __init__(
@@ -159,7 +163,7 @@ class Gateway:
         self._node_account = node_account
         self._committed = CommittedSequence(node.log)
         self._leader_links = LeaderLinks(node.dialer)
-        # Apart, so that slow reads never keep writes waiting.
+        # Separate pools ensure that slow reads never keep writes waiting.
         self._writers = Pool(self._open_leader, account, size=WRITING_CONNECTIONS)
         self._leader_readers = Pool(self._open_leader, account, size=LEADER_READING_CONNECTIONS)
         self._replicas = Pool(self._open_replica, account, size=REPLICA_CONNECTIONS)
@@ -175,7 +179,7 @@ class Gateway:
         try:
             while True:
                 view = views.current
-                # What an old leader still answers counts for nothing.
+                # Responses from a former leader cannot be trusted.
                 for leaders in (self._writers, self._leader_readers):
                     await leaders.keep_only(_NO_EPOCH if view.cut_off else view.term, idle=view.writable)
                 await self._replicas.keep_only(_NO_EPOCH, idle=view.database_ready)
@@ -186,14 +190,14 @@ class Gateway:
                     await pool.close()
 
     def summarize(self, sql: str) -> StatementSummary:
-        """Look at a text."""
+        """Classify an SQL statement and return its summary."""
         return summarize(sql, node_account=self._node_account)
 
     @asynccontextmanager
     async def leader(
         self, *, until: float, database: str | None = None, read_only_seconds: float | None = None
     ) -> AsyncIterator[GatewaySession]:
-        """A session on the leader's MariaDB."""
+        """Yield a pooled session on the leader's MariaDB."""
         setup = _SESSION + (_WRITING if read_only_seconds is None else _reading(read_only_seconds))
         pool = self._writers if read_only_seconds is None else self._leader_readers
         async with pool.slot(until) as slot:
@@ -217,7 +221,7 @@ class Gateway:
                 yield session
 
     def _why_too_old(self) -> str:
-        """Why this node's data is too old to be read; empty when it is not."""
+        """Return why this node's data is too stale to read, or an empty string if it is fresh enough."""
         staleness = self._staleness
         if not staleness.is_exceeded(self._views.progress.applied_sequence):
             return ""
@@ -256,7 +260,7 @@ class Gateway:
     async def replica(
         self, *, until: float, database: str | None = None, read_only_seconds: float
     ) -> AsyncIterator[Connection]:
-        """A session on the MariaDB beside this node."""
+        """Yield a pooled read-only session on this node's MariaDB."""
         async with self._replicas.slot(until) as slot:
             if not slot:
                 raise NoReplicaError("too many requests at once")
@@ -280,7 +284,7 @@ class Gateway:
                 yield connection
 
     async def wait_applied(self, sequence: int, seconds: float) -> bool:
-        """Wait until the MariaDB beside this node has applied a sequence."""
+        """Wait until this node's MariaDB has applied a GTID sequence; return whether it did in time."""
         views = self._views
         if not views.current.database_ready:
             return False
@@ -289,7 +293,7 @@ class Gateway:
         return views.current.database_ready and views.progress.applied_sequence >= sequence
 
     async def confirmed_sequence(self) -> int:
-        """What was committed when a majority confirmed the leader, as soon as this node knows it."""
+        """Obtain a read index, wait until it is committed here, and return the committed GTID sequence."""
         node = self._node
         reason = "no majority confirmed a leader"
         with trio.move_on_after(self.write_wait_seconds), self._views.unless_cut_off():
@@ -297,7 +301,7 @@ class Gateway:
                 try:
                     index = await node.read_index(timeout=self.write_wait_seconds)
                 except (RpcError, RaftError) as error:
-                    # A leader that is lost while it is asked; its successor can be.
+                    # The leader was lost during the request, so ask its successor.
                     reason = str(error)
                     await trio.sleep(RETRY_SECONDS)
                     continue

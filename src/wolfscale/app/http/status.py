@@ -1,4 +1,4 @@
-"""The whole node as the HTTP side shows it: Raft, log, database, members, proxy, process."""
+"""This module assembles the node status for HTTP from Raft, log, database, members, proxy and process."""
 
 import os
 import time
@@ -40,7 +40,7 @@ _ROLES = {
 
 
 class NodeStatusSource:
-    """Builds one `NodeStatus` for each request; nothing in it blocks."""
+    """The status source builds a new `NodeStatus` for each request, without blocking."""
 
     def __init__(
         self,
@@ -56,7 +56,7 @@ class NodeStatusSource:
         self._started = time.monotonic()
 
     def status(self) -> NodeStatus:
-        """The node as it is now."""
+        """Return the current status of the node."""
         node = self._node
         seen = node.status()
         own = self._own_notice()
@@ -64,7 +64,7 @@ class NodeStatusSource:
         newest = max(notice.committed_sequence for notice in notices.values())
         members = []
         for member in seen.members:
-            said = notices.get(member.id, MemberNotice())
+            reported = notices.get(member.id, MemberNotice())
             fresh = member.notice_age is not None and member.notice_age <= FRESH_SECONDS
             alive = member.id == node.id or (member.connected and fresh)
             members.append(
@@ -74,19 +74,21 @@ class NodeStatusSource:
                     number=member.number,
                     address=member.address,
                     suffrage=member.suffrage.name.lower(),
-                    wants_vote=said.wants_vote,
+                    wants_vote=reported.wants_vote,
                     alive=alive,
                     unreachable=member.unreachable or "",
                     cannot_reach=self._partitions.unreached_by(member.id),
                     silent_seconds=0.0 if member.id == node.id else _rounded(member.notice_age),
                     match_index=member.match_index or 0,
-                    database=_database(said),
-                    applied=_applied(said, newest if not alive or _misses_commits(said) else 0, fresh=alive),
-                    writable=said.writable and said.term == seen.term,
-                    leader=said.leader,
-                    api_url=said.api_url,
-                    mysql_address=said.mysql_address,
-                    host=_host(said.host, member.notice_age if member.id != node.id else 0.0),
+                    database=_database(reported),
+                    applied=_applied(
+                        reported, newest if not alive or _misses_commits(reported) else 0, fresh=alive
+                    ),
+                    writable=reported.writable and reported.term == seen.term,
+                    leader=reported.leader,
+                    api_url=reported.api_url,
+                    mysql_address=reported.mysql_address,
+                    host=_host(reported.host, member.notice_age if member.id != node.id else 0.0),
                 )
             )
         leader = node.leader
@@ -127,7 +129,7 @@ class NodeStatusSource:
 def failover_status(
     leader_id: str, members: Sequence[MemberStatus], notices: Mapping[NodeId, MemberNotice]
 ) -> FailoverStatus:
-    """Return who could take over from the leader, and how soon; `notices` has those of all live members."""
+    """Return which member could replace the leader, and how soon; `notices` must cover all live members."""
     voters = [member for member in members if member.suffrage != "learner"]
     left = [member for member in voters if member.alive and member.id != leader_id]
     able = ranked(
@@ -165,7 +167,7 @@ def _role(node: Node, own: MemberNotice) -> RaftRole:
     if member is None:
         return RaftRole.JOINING
     if member.suffrage is Suffrage.LEARNER:
-        # Who shall have no vote follows all the same.
+        # A member that is configured as a non-voter is shown as an ordinary follower.
         return RaftRole.LEARNER if own.wants_vote else RaftRole.FOLLOWER
     if member.suffrage is Suffrage.WITNESS and node.role is Role.FOLLOWER:
         return RaftRole.WITNESS
@@ -193,17 +195,18 @@ def _database(notice: MemberNotice) -> DatabaseStatus:
 
 
 def _misses_commits(notice: MemberNotice) -> bool:
-    """Whether a member does not know what others have committed: nobody leads it, or its log stands still."""
+    """Return whether a member cannot learn of new commits: it has no leader, or cannot write its log."""
     return notice.leader == "" or bool(notice.host.log_problem)
 
 
 def _applied(notice: MemberNotice, committed_elsewhere: int, *, fresh: bool = True) -> AppliedStatus:
-    """How far a member is.
+    """Return a member's applied position and replication lag.
 
     Args:
-        notice: what it says.
-        committed_elsewhere: what others have committed, if it does not know; else 0.
-        fresh: it has said so recently.
+        notice: the status that the member has published.
+        committed_elsewhere: the sequence that other members have committed, if this member cannot know it;
+            otherwise 0.
+        fresh: whether the notice is recent.
     """
     lag_seconds = 0.0 if notice.writable else notice.lag_seconds
     knows = fresh and committed_elsewhere <= notice.committed_sequence

@@ -1,1 +1,1 @@
-"""One node's parts but for its proxies: identity, founding, database, cluster."""
+"""This package has a node's parts other than its proxy: identity, bootstrap, database and cluster changes."""

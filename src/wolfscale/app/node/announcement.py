@@ -1,4 +1,4 @@
-"""What a node adds to its database's notice before the peers get it: itself, its machine, its pace."""
+"""A node adds its addresses, host state and commit latency to the notice (member status) that peers get."""
 
 import contextlib
 import os
@@ -16,22 +16,22 @@ from wolfscale.replication.members.notice import HostNotice, MemberNotice, Pace
 from wolfscale.security.expiry import ExpiryWatch
 
 POLL_SECONDS = 10.0
-"""How old the figures about disk and certificates may be."""
+"""The figures about disk space and certificates are refreshed when they are older than this."""
 
 
 class Announcement:
-    """Completes notices; one for each node.
+    """Each node has one announcement, which adds the node's own status to its database's notices.
 
     Args:
-        config: the node's.
-        leader: the id of the member that leads, empty when the node knows none.
-        address: where peers reach the node.
+        config: the node's configuration.
+        leader: a function that returns the leader's id, or an empty string if no leader is known.
+        address: a function that returns the address at which peers reach the node.
 
     Attributes:
-        pace: how fast the node commits; kept up to date by whoever measures it.
-        log_problem: why the node cannot write its log at the moment, empty when it can; likewise.
-        hears: whether the node hears each other member, by id; likewise.
-        directories: those that must not run out of room.
+        pace: the node's commit latency, updated by the `Recorder`.
+        log_problem: why the node cannot write its log now, or empty; updated by the `Recorder`.
+        hears: whether the node hears from each other member, by id; updated by `Partitions`.
+        directories: the directories that must not run out of disk space.
     """
 
     def __init__(self, config: Config, *, leader: Callable[[], str], address: Callable[[], str]) -> None:
@@ -42,22 +42,22 @@ class Announcement:
         self._leader = leader
         self._config = config
         self._address = address
-        self._told_address = self._api_url = self._mysql_address = ""
+        self._published_address = self._api_url = self._mysql_address = ""
         self._certificates = ExpiryWatch(given_certificates(config))
         self._fsync = config.wal.fsync
         self._priority = config.node.priority
         self._wants_vote = config.node.voter
-        self._looked_at = float("-inf")
+        self._polled_at = float("-inf")
         self._host = HostNotice()
 
     def complete(self, notice: MemberNotice) -> MemberNotice:
-        """The notice with what the database does not know."""
+        """Return the database's notice with the node's addresses, leader, host state and latency added."""
         now = time.monotonic()
-        if now - self._looked_at > POLL_SECONDS:
-            self._looked_at = now
+        if now - self._polled_at > POLL_SECONDS:
+            self._polled_at = now
             self._host = self._look()
-        if (address := self._address()) != self._told_address:
-            self._told_address = address
+        if (address := self._address()) != self._published_address:
+            self._published_address = address
             self._api_url = self._config.api_url(address)
             self._mysql_address = self._config.mysql_address(address)
         host = msgspec.structs.replace(self._host, clock=time.time(), log_problem=self.log_problem)
@@ -88,7 +88,7 @@ class Announcement:
 
 
 def least_room(directories: Iterable[Path]) -> tuple[int, int]:
-    """Size of the fullest of the directories' file systems, and what is left of it for this user."""
+    """Return the total size and this user's free bytes of the fullest file system among the directories."""
     found = []
     for directory in directories:
         with contextlib.suppress(OSError):

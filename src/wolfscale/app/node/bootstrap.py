@@ -1,8 +1,8 @@
-"""A note beside the configuration that this machine's node has been in a cluster with others.
+"""A note file beside the configuration records that this node has been in a cluster with other nodes.
 
-A data disk that is lost takes along all that a node knows. With `--bootstrap` left in a unit file it would
-then found a second cluster whenever no peer happens to be up to tell it otherwise. The configuration lies on
-another disk more often than not, so what must not be forgotten is noted there as well.
+A node that loses its data disk loses all its state. With `--bootstrap` left in a unit file, it would then
+bootstrap a second cluster whenever no peer happens to be up. The configuration is usually on another disk, so
+the fact is recorded there as well.
 """
 
 from pathlib import Path
@@ -29,7 +29,7 @@ it would make a second cluster. Remove this file to begin anew on purpose.
 
 
 class BootstrappedBefore(WolfScaleError):
-    """`--bootstrap` with an empty data directory, on a machine whose node was in a cluster already."""
+    """A node that has been in a cluster was started with `--bootstrap` and an empty data directory."""
 
     def __init__(self, note: Path, data_dir: Path) -> None:
         super().__init__(
@@ -40,23 +40,23 @@ class BootstrappedBefore(WolfScaleError):
 
 
 def note_path(config_path: Path) -> Path:
-    """Where the note stands for a configuration."""
+    """Return the path of the note file that guards a configuration against a second bootstrap."""
     return config_path.with_name(config_path.name + SUFFIX)
 
 
 def begins_empty(data_dir: Path) -> bool:
-    """Whether no node has been started on a data directory, and no backup was restored into it.
+    """Return whether no node has been started on a data directory and no backup has been restored into it.
 
-    Whoever restores a backup wants a new cluster, whatever was here before.
+    An operator who restores a backup wants a new cluster, whatever was on the machine before.
     """
     return not (data_dir / IDENTITY_FILE).exists() and not (data_dir / RECORD_FILE).exists()
 
 
 def check_not_bootstrapped_before(note: Path, data_dir: Path) -> None:
-    """Call before a node with `--bootstrap` starts.
+    """Refuse `--bootstrap` with an empty data directory if this node has been in a cluster before.
 
     Raises:
-        BootstrappedBefore: it would found a second cluster.
+        BootstrappedBefore: the node would bootstrap a second cluster.
     """
     if note.exists() and begins_empty(data_dir):
         raise BootstrappedBefore(note, data_dir)
@@ -68,9 +68,10 @@ def _write(note: Path, name: str) -> None:
 
 
 async def keep_note(node: Node, note: Path) -> None:
-    """Write the note as soon as the cluster has another member, and return. A checkpoint.
+    """Wait until the cluster has a second member, then write the note file that prevents a second bootstrap.
 
-    A directory that cannot be written is no failure: peers that are up are asked before a founding anyway.
+    An unwritable directory is not an error, because a node also asks its running peers before it bootstraps.
+    This call is a trio checkpoint.
     """
     await node.changes.wait_until(lambda: len(node.membership.members) > 1)
     try:
@@ -82,10 +83,10 @@ async def keep_note(node: Node, note: Path) -> None:
 
 
 def creates_first_data(node: Node) -> bool:
-    """Tell whether nothing was ever written, and this node is the only member that could have data.
+    """Return whether nothing was ever written and this node is the only member that could have data.
 
-    Nodes that start together may join before the first has created its data. They are learners until they
-    have cloned it, or witnesses.
+    Nodes that start together may join before the first node has created its data. They are witnesses, or
+    remain learners until they have cloned that data.
     """
     voters = [member.id for member in node.membership.members if member.suffrage is Suffrage.VOTER]
     # After a restart the commit index may be unknown, and the first group is found without it.

@@ -1,4 +1,4 @@
-"""The node as replication sees it: `replication.cluster.Cluster` over `node.Node`."""
+"""This module adapts a Raft `Node` to the interface `replication.members.cluster.Cluster`."""
 
 from collections.abc import Callable, Sequence
 
@@ -15,16 +15,16 @@ from wolfscale.replication.members.notice import MemberNotice, decode_notice, en
 from wolfscale.replication.recovery.clone import AFTER_CHECKPOINT
 
 FRESH_SECONDS = 5.0
-"""A member whose notice is older counts as gone; notices come every second."""
+"""A member counts as gone when its last notice is older than this; members send a notice every second."""
 
 
 class NodeCluster:
-    """Adapts one `Node`; holds no state of its own but the last notice.
+    """This adapter presents a Raft `Node` to the replication code; its only state is a cache of notices.
 
     Args:
-        node: what is adapted.
-        complete: adds to a notice what the database does not know.
-        wants_vote: whether this member is to have a vote.
+        node: the Raft node to adapt.
+        complete: the function that adds the node's own status to the database's notice.
+        wants_vote: whether this member is configured to be a voter.
     """
 
     def __init__(
@@ -41,58 +41,58 @@ class NodeCluster:
 
     @property
     def changes(self) -> Changes:
-        """The node's own."""
+        """Return the notifier that signals changes of the Raft node's state."""
         return self._node.changes
 
     @property
     def log(self) -> ReplicatedLog:
-        """The node's log."""
+        """Return the node's replicated log."""
         return self._node.log
 
     @property
     def name(self) -> str:
-        """This member's name."""
+        """Return this member's name."""
         return self._node.name
 
     @property
     def number(self) -> int:
-        """This member's number; 0 while it is not in the membership yet."""
+        """Return this member's number, or 0 while it is not yet in the membership."""
         return self._node.number
 
     @property
     def is_leader(self) -> bool:
-        """Whether this node leads in `term`."""
+        """Return whether this node is the leader of the current term."""
         return self._node.is_leader
 
     @property
     def is_voter(self) -> bool:
-        """Whether this node has a vote."""
+        """Return whether this node has a vote."""
         member = self._node.member
         return member is not None and member.suffrage is not Suffrage.LEARNER
 
     @property
     def wants_vote(self) -> bool:
-        """Whether this member is to have a vote."""
+        """Return whether this member is configured to be a voter."""
         return self._wants_vote
 
     @property
     def term(self) -> int:
-        """The node's Raft term."""
+        """Return the node's current Raft term."""
         return self._node.term
 
     @property
     def term_start_committed(self) -> bool:
-        """Whether this leader's first entry of `term` is committed."""
+        """Return whether this leader's first entry of the current term is committed."""
         return self._node.term_start_committed
 
     @property
     def is_transferring(self) -> bool:
-        """Whether this leader is handing its leadership over, and takes no proposals."""
+        """Return whether this leader is transferring leadership, and so accepts no proposals."""
         return self._node.is_transferring
 
     @property
     def own(self) -> Peer:
-        """This member as its peers see it, by the notice that it has published last."""
+        """Return this member as its peers see it, based on the last notice that it published."""
         node, member = self._node, self._node.member
         published = node.notices.get(node.id)
         return Peer(
@@ -105,14 +105,14 @@ class NodeCluster:
 
     @property
     def votes_elsewhere(self) -> int:
-        """How many other members could lead."""
+        """Return the number of other members that could become leader."""
         return sum(
             member.suffrage is Suffrage.VOTER and member.id != self._node.id
             for member in self._node.membership.members
         )
 
     def peers(self) -> Sequence[Peer]:
-        """The other members heard from recently."""
+        """Return the other members that are connected and have sent a notice recently."""
         now = trio.current_time()
         peers, notices = [], self._node.notices
         for member in self._node.membership.members:
@@ -142,18 +142,18 @@ class NodeCluster:
         return notice
 
     def transfer_leadership(self, to: str | None = None) -> None:
-        """Ask Raft to hand leadership on; what cannot be done now is left to the next attempt."""
+        """Ask Raft to transfer leadership; if that is not possible now, leave it to the next attempt."""
         try:
             self._node.transfer_leadership(NodeId(to) if to is not None else None)
         except (RaftError, NodeError):
             return
 
     def campaign_late(self, late: bool) -> None:
-        """Say whether this member lets the others go first in an election."""
+        """Set whether this member lets the other members campaign first in an election."""
         self._node.campaign_late(late)
 
     def publish(self, notice: MemberNotice) -> None:
-        """Tell the peers about this member's database, and where its HTTP side is."""
+        """Send the peers a notice with this member's database status and HTTP address."""
         self._node.publish(encode_notice(self._complete(notice)))
 
     async def open_clone(self, donor: Peer, *, checkpoint: bool = False) -> trio.abc.Stream:
@@ -162,7 +162,7 @@ class NodeCluster:
         return await self._node.dialer.open_stream(donor.address, "clone", header)
 
     async def has_whole_log(self) -> bool:
-        """Ask the leader what is committed, wait until it is committed here; False when nobody answered."""
+        """Wait until this node's commit index reaches the leader's; return False if no leader responded."""
         try:
             index = await self._node.read_index()
         except (RaftError, NodeError):
@@ -171,5 +171,5 @@ class NodeCluster:
         return True
 
     async def report_ready(self) -> None:
-        """Ask the leader for the vote."""
+        """Ask the leader to make this member a voter."""
         await self._node.become_voter()

@@ -1,4 +1,4 @@
-"""The MariaDB server that the configuration asks for, and how to reach a running node's."""
+"""This module builds the managed or external MariaDB server that the configuration describes."""
 
 from pathlib import Path
 
@@ -22,31 +22,31 @@ _DURABILITY = {
     ConfiguredDurability.FULL: Durability.FULL,
 }
 CONNECTION_FILE = "database-connection"
-"""In the data directory: the socket's path, for tools that run beside the node."""
+"""This file in the data directory is meant to give local tools the path of MariaDB's socket."""
 EXTERNAL_SOCKET = "/run/mysqld/mysqld.sock"
 EXTERNAL_DATA = Path("/var/lib/mysql")
-"""Where Debian's server has them, should its own files say nothing."""
+"""Debian's socket and data directory are assumed if the server's option files name none."""
 _FEWEST_NODES = 3
 _OWN_CONNECTIONS = 100
-"""For the node itself, its HTTP side, and whoever comes by the socket."""
+"""The server allows this many extra connections for the node, its HTTP API and local socket clients."""
 _MAX_CONNECTIONS = 100_000
-"""MariaDB's own limit."""
+"""MariaDB accepts no higher value for `max_connections`."""
 _FILES_OF_A_CLIENT = 4
-"""The client's connection, its two to servers, and one while it logs in."""
+"""A client needs a descriptor for its own connection, two for servers, and one more during the login."""
 _OTHER_FILES = 5000
-"""Tables, logs, peers."""
+"""This many file descriptors are reserved for tables, logs and peer connections."""
 
 
 def build_server(config: Config, account: Account, secret: bytes) -> Server | None:
-    """Return the server beside this node; None on a witness.
+    """Return this node's MariaDB server, or None on a witness.
 
     Args:
         config: the node's configuration.
-        account: the node's account on it.
-        secret: the cluster's secret, from which a managed server gets a certificate.
+        account: the node's account on the server.
+        secret: the cluster secret, from which a managed server's certificate is derived.
 
     Raises:
-        ServerUnsupported: MariaDB is not installed, or cannot be run as it must.
+        ServerUnsupported: MariaDB is not installed, or cannot be run as required.
     """
     database = config.database
     match config.database_mode:
@@ -79,11 +79,11 @@ def build_server(config: Config, account: Account, secret: bytes) -> Server | No
 
 
 def build_external_server(config: Config, account: Account) -> ExternalServer:
-    """Return the server that runs under a service of its own; what is not configured its own files say.
+    """Return the MariaDB server that runs as its own service; its option files supply unconfigured values.
 
     Args:
         config: a configuration with an external server.
-        account: the node's account on it.
+        account: the node's account on the server.
 
     Raises:
         ServerUnsupported: MariaDB is not installed.
@@ -129,7 +129,7 @@ def build_external_server(config: Config, account: Account) -> ExternalServer:
 
 
 def allow_connections(config: Config) -> None:
-    """Let this process and what it starts have as many files open as the clients' connections need."""
+    """Raise the open file limit of this process and its children to fit the configured number of clients."""
     files = _FILES_OF_A_CLIENT * config.proxy.max_connections + _OTHER_FILES
     if config.database.is_managed:
         files = max(files, _server_connections(config) + _OTHER_FILES)
@@ -144,15 +144,15 @@ def allow_connections(config: Config) -> None:
 
 
 def _server_connections(config: Config) -> int:
-    """How many connections a managed server takes: as the leader's, one of each client of each node.
+    """Return `max_connections` for a managed server: as primary it needs one for each client of each node.
 
-    Those of the server's own node may have a second one, for their reads.
+    Clients of the server's own node may have a second connection for their reads.
     """
     nodes = max(_FEWEST_NODES, len(config.cluster.peers) + 1)
     return min((nodes + 1) * config.proxy.max_connections + _OWN_CONNECTIONS, _MAX_CONNECTIONS)
 
 
 def _certificate(config: Config, secret: bytes) -> bytes:
-    """For the proxies' connections to it, and for whoever connects to its port on this machine."""
+    """Return the managed server's certificate chain, for the proxies and local clients of its TCP port."""
     names = ("localhost", "127.0.0.1", "::1", config.node.id)
     return ServerCertificate.from_secret(secret, config.node.id, names).chain_pem

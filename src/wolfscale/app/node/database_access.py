@@ -15,12 +15,12 @@ __all__ = ["admin_connection_info", "keep_database_access", "save_database_acces
 
 
 def save_database_access(data_dir: Path, access: DatabaseAccess) -> None:
-    """Write the file (0600)."""
+    """Write the file with MariaDB's socket path and the node's credentials, with mode 0600."""
     replace_file(data_dir / FILE_NAME, msgspec.json.encode(access), mode=0o600)
 
 
 async def keep_database_access(data_dir: Path, database: Database, changes: Changes) -> None:
-    """Write the file, and again whenever the server is found at another socket, until cancelled."""
+    """Write the database access file, and rewrite it whenever MariaDB's socket moves, until cancelled."""
     while True:
         account, socket = database.account, database.socket_path
         access = DatabaseAccess(socket_path=socket, user=account.user, password=account.password)

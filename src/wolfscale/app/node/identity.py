@@ -1,4 +1,4 @@
-"""What a node derives from its configuration before anything runs: directory, lock, secret, account."""
+"""Before anything runs, a node locks its data directory and derives its secret, account and certificates."""
 
 import fcntl
 import hashlib
@@ -26,11 +26,11 @@ class DataDirectoryInUse(WolfScaleError):
 
 
 def lock_data_directory(path: Path) -> int:
-    """Make the directory (0700) and hold it for this process; returns the lock's descriptor.
+    """Create the data directory (mode 0700), lock it for this process, and return the lock's descriptor.
 
     Raises:
-        DataDirectoryInUse: somebody else holds it.
-        OSError: it cannot be made.
+        DataDirectoryInUse: another process holds the lock.
+        OSError: the directory cannot be created.
     """
     path.mkdir(mode=0o700, parents=True, exist_ok=True)
     descriptor = os.open(path / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -43,11 +43,11 @@ def lock_data_directory(path: Path) -> int:
 
 
 def cluster_secret(config: Config, *, bootstrap: bool) -> ClusterSecret:
-    """Find the cluster's secret, or make it when this node bootstraps.
+    """Find the cluster secret, or create it if this node bootstraps the cluster.
 
     Raises:
-        SecretMissingError: there is none and none may be made.
-        OSError: it cannot be written.
+        SecretMissingError: no secret exists, and this node may not create one.
+        OSError: the secret cannot be written.
     """
     if not bootstrap:
         return ClusterSecret(value=find_secret(config))
@@ -59,9 +59,9 @@ def cluster_secret(config: Config, *, bootstrap: bool) -> ClusterSecret:
 
 
 def node_account(config: Config, secret: bytes) -> Account:
-    """The node's account on its MariaDB: as configured, else with a password derived from the secret.
+    """Return the node's MariaDB account, with the configured password or one derived from the secret.
 
-    Deriving it makes it the same on every node, which it must be: accounts are cloned with the data.
+    A derived password is the same on every node, as it must be, because accounts are cloned with the data.
     """
     configured = config.database.password
     if configured is not None:
@@ -72,19 +72,19 @@ def node_account(config: Config, secret: bytes) -> Account:
 
 
 def peer_dialer(config: Config, secret: bytes, name: str) -> Dialer:
-    """Reaches the cluster's nodes, for whoever is none itself.
+    """Return a dialer with which a process that is not a node connects to the cluster's nodes.
 
     Args:
-        config: may name certificates.
-        secret: the cluster's.
-        name: what the nodes know the caller by.
+        config: the configuration, which may name certificates.
+        secret: the cluster secret.
+        name: the name by which the nodes know the caller.
     """
     files = certificate_files(config)
     return Dialer(Credentials.from_files(files)) if files else Dialer.from_secret(secret, name)
 
 
 def certificate_files(config: Config) -> CertificateFiles | None:
-    """The certificates that the operator gave for the links; None: the cluster makes its own."""
+    """Return the operator's certificate files for peer links, or None if the cluster generates its own."""
     cluster = config.cluster
     if cluster.tls_cert is None or cluster.tls_key is None or cluster.tls_ca is None:
         return None
@@ -92,7 +92,7 @@ def certificate_files(config: Config) -> CertificateFiles | None:
 
 
 def given_certificates(config: Config) -> list[Path]:
-    """The files of certificates that the operator gave, for whatever is enabled: they may expire."""
+    """Return the operator's certificate files for all enabled services, so that expiry can be checked."""
     cluster, proxy, api = config.cluster, config.proxy, config.api
     given = (
         cluster.tls_cert,

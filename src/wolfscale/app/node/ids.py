@@ -1,4 +1,4 @@
-"""The ids of this node: its number and lease from the cluster, its mark in a file, its clock."""
+"""A node generates unique ids from its clock, its member number, a lease and a high-water mark on disk."""
 
 import functools
 import time
@@ -35,7 +35,7 @@ log = logs.logger("wolfscale.app.ids")
 
 MARK_FILE = "ids.json"
 TIMEOUT_SECONDS = 5.0
-"""How long whoever asks for ids waits for the clock, the cluster or the disk before it is told why."""
+"""A request for ids waits this long for the clock, the cluster or the disk, then fails with the reason."""
 
 RENEW_SECONDS = LEASE_MS / 1000 / 6
 RETRY_SECONDS = 0.5
@@ -44,22 +44,22 @@ CONFIRM_SECONDS = 15.0
 
 
 class Place(Protocol):
-    """The node's place in its cluster."""
+    """The id generator learns and confirms the node's member number through this interface."""
 
     @property
     def changes(self) -> Changes:
-        """Notified when `number` has changed."""
+        """Return the notifier that signals a change of the member number."""
 
     @property
     def number(self) -> int:
-        """The number that the cluster gave this member for good; 0 while it is none."""
+        """Return the permanent number that the cluster gave this member, or 0 while the node is no member."""
 
     async def confirm(self) -> bool:
-        """Whether a majority says, asked after the call, that `number` is this node's."""
+        """Return whether a majority confirms, after this call began, that the node still has its number."""
 
 
 class NodePlace:
-    """`Place` of a running node."""
+    """This adapter gives the id generator the member number of a running Raft node."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -67,16 +67,16 @@ class NodePlace:
 
     @property
     def changes(self) -> Changes:
-        """The node's."""
+        """Return the notifier that signals a change of the node's role or member number."""
         return self._node.role_changes
 
     @property
     def number(self) -> int:
-        """The node's."""
+        """Return the node's committed member number, or 0 while the node is no member."""
         return self._node.settled_number
 
     async def confirm(self) -> bool:
-        """Ask the leader what is committed, and look at that membership."""
+        """Catch up with the leader's commit index, and return whether the member number is unchanged."""
         number = self.number
         with trio.move_on_after(CONFIRM_SECONDS):
             return await self._cluster.has_whole_log() and self.number == number != 0
@@ -84,12 +84,12 @@ class NodePlace:
 
 
 class Mark(msgspec.Struct, frozen=True, kw_only=True):
-    """What the file holds.
+    """The file `ids.json` stores the high-water mark of the ids that this node has generated.
 
     Attributes:
         number: the member's number.
-        mark_ms: every id given so far is of an earlier millisecond.
-        opens_ms: no ids before this time; 0 for most members, see `wolfscale.ids`.
+        mark_ms: a time that is later than the timestamp of every id generated so far.
+        opens_ms: the time before which no ids may be generated; 0 for most members, see `wolfscale.ids`.
     """
 
     number: Annotated[int, msgspec.Meta(ge=1)]
@@ -98,12 +98,12 @@ class Mark(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class NodeIds:
-    """Gives ids to everything on this node that needs one: HTTP, and the proxy's workers.
+    """A node generates unique ids here for its HTTP API and its proxy workers.
 
     Args:
-        place: where the number comes from.
-        data_dir: holds the mark.
-        clock: milliseconds since 1970; may step either way.
+        place: the source of the member number.
+        data_dir: the directory that holds the high-water mark.
+        clock: a function that returns milliseconds since 1970; the clock may step in either direction.
     """
 
     def __init__(
@@ -119,10 +119,10 @@ class NodeIds:
         self._lease_wanted = trio.Event()
         self._taking = trio.Lock()
         self.given = 0
-        """Ids given since the start."""
+        """The node has generated this many ids since it started."""
 
     async def run(self) -> NoReturn:
-        """Keep the lease while this node is a member, until cancelled."""
+        """Renew the lease on ids while this node is a member, until cancelled."""
         while True:
             await self._place.changes.wait_until(lambda: self._place.number != 0)
             wanted = self._lease_wanted = trio.Event()
@@ -155,12 +155,14 @@ class NodeIds:
         return True
 
     async def take(self, count: int) -> list[int]:
-        """This many new ids, 1 to 4096, ascending. A checkpoint; cancelled, it leaves at most a gap.
+        """Return `count` new ids (1 to 4096) in ascending order.
+
+        This call is a trio checkpoint. Cancelling it leaves at most a gap in the ids.
 
         Raises:
-            IdError: so many are not given at once.
-            IdsUnavailable: there are none now; says why and what to do.
-            IdTimeOverflow: the clock says that 2095 is over.
+            IdError: `count` is out of range.
+            IdsUnavailable: no ids can be generated now; the message says why and what to do.
+            IdTimeOverflow: the clock is past the year 2095.
         """
         if not 1 <= count <= MAX_COUNT:
             raise IdError(f"{count} ids cannot be had at once: ask for 1 to {MAX_COUNT}, several times")
@@ -245,10 +247,10 @@ def _date(time_ms: int) -> str:
 
 
 def read_mark(path: Path, number: int, *, now_ms: int) -> Mark:
-    """Where the ids of a number begin; what must not be forgotten is on disk when this returns.
+    """Return the high-water mark at which a member number's ids begin; a new quarantine is persisted first.
 
     Raises:
-        OSError: the file can neither be read nor written.
+        OSError: the file cannot be read or written.
     """
     try:
         stored = msgspec.json.decode(path.read_bytes(), type=Mark)
@@ -275,9 +277,9 @@ def read_mark(path: Path, number: int, *, now_ms: int) -> Mark:
 
 
 def write_mark(path: Path, mark: Mark) -> None:
-    """Put a mark on disk, whole or not at all.
+    """Write the high-water mark of the ids to disk atomically.
 
     Raises:
-        OSError: that failed; the old one is still there.
+        OSError: the write failed, and the old mark is still in place.
     """
     replace_file(path, msgspec.json.encode(mark) + b"\n", mode=0o644)

@@ -1,4 +1,4 @@
-"""Has the leader's node change the cluster, and says of what did not go well how it stands."""
+"""Any node forwards a switchover or a member's removal to the leader, and explains a failure to the user."""
 
 from collections.abc import Sequence
 
@@ -14,16 +14,16 @@ from wolfscale.raft.quorum import majority
 from wolfscale.raft.types import Member
 
 ELECTION_SECONDS = 10.0
-"""How long an election may take before it is asked who is missing."""
+"""A request waits this long for an election before it checks which voters are unreachable."""
 
 
 def is_meant(member: Member, wanted: str) -> bool:
-    """Whether somebody means this member, by its name or its id."""
+    """Return whether `wanted` is this member's name or id."""
     return wanted in (member.name, member.id)
 
 
 def named_member(node: Node, wanted: str, failure: type[ClusterChangeFailed]) -> Member:
-    """The member that somebody means; raises the failure if there is none."""
+    """Return the member with the given name or id; raise `failure` unless exactly one member matches."""
     members = node.membership.members
     found = [member for member in members if is_meant(member, wanted)]
     if len(found) != 1:
@@ -33,7 +33,7 @@ def named_member(node: Node, wanted: str, failure: type[ClusterChangeFailed]) ->
 
 
 def missing_for_majority(node: Node, voters: Sequence[Member]) -> str:
-    """Whom the node cannot reach of these voters, if the others are no majority of them; else empty."""
+    """Return the names of the unreachable voters if the rest are no majority, otherwise an empty string."""
     down = sorted(voter.name for voter in voters if not node.connected(voter.id))
     return "" if len(voters) - len(down) >= majority(len(voters)) else ", ".join(down)
 
@@ -47,15 +47,15 @@ async def ask_leader(
     failure: type[ClusterChangeFailed],
     uncertain: str,
 ) -> bytes:
-    """Call the leader's node and return its answer.
+    """Send an RPC to the leader's node and return the response.
 
     Args:
-        node: calls it.
-        name: of the call.
-        call: its arguments.
-        timeout: longer than the change may take.
-        failure: what is raised when there is no answer.
-        uncertain: what to say and to do when nobody knows whether it was executed.
+        node: the node that sends the RPC.
+        name: the name of the RPC.
+        call: the arguments of the RPC.
+        timeout: the timeout in seconds, which must be longer than the change may take.
+        failure: the exception type to raise if there is no response.
+        uncertain: the message and advice for the case that the outcome is unknown.
     """
     await _wait_leader(node, failure)
     try:
@@ -78,7 +78,7 @@ async def ask_leader(
 
 
 async def _wait_leader(node: Node, failure: type[ClusterChangeFailed]) -> None:
-    """Wait for an election; raises the failure when too few members are up to hold one."""
+    """Wait for a leader to be elected; raise `failure` if too few voters are up for an election."""
     with trio.move_on_after(ELECTION_SECONDS):
         await node.role_changes.wait_until(lambda: node.leader is not None)
         return

@@ -1,4 +1,4 @@
-"""Gives the leadership to the member that shall have it: the one with the highest priority that can lead."""
+"""The leader transfers leadership to the member with the highest priority that is able to lead."""
 
 import trio
 
@@ -15,19 +15,19 @@ log = logs.logger("wolfscale.app.preferred_leader")
 
 POLL_SECONDS = 1.0
 SETTLED_SECONDS = 10.0
-"""A member that comes and goes shall not take the leadership with it each time."""
+"""A preferred member must be ready this long, so that a flapping member does not keep taking leadership."""
 
 
 async def keep_preferred_leader(
     node: Node, lifecycle: Lifecycle, switch_overs: SwitchOvers, *, priority: int
 ) -> None:
-    """While this member leads and one of higher priority can: hand over to it as a planned switchover does.
+    """While this member leads, start a switchover whenever a member with a higher priority is able to lead.
 
     Args:
-        node: knows the others.
-        lifecycle: of the MariaDB beside it.
-        switch_overs: carry it out, after their checks.
-        priority: this member's.
+        node: the Raft node, which knows the other members.
+        lifecycle: the lifecycle of this node's MariaDB.
+        switch_overs: the object that checks and executes the switchover.
+        priority: this member's priority.
     """
     cluster = NodeCluster(node)
     waiting, since = "", 0.0
@@ -47,5 +47,5 @@ async def keep_preferred_leader(
 
 
 def _should_lead(notice: MemberNotice, priority: int) -> bool:
-    """Whether a member is preferred to a leader of this priority, and would take writes at once."""
+    """Return whether a member outranks a leader of this priority and could accept writes at once."""
     return notice.priority > priority and seconds_to_writable(notice) <= CURRENT_SECONDS

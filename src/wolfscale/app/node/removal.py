@@ -1,4 +1,4 @@
-"""The removal of a member: checked and made on the leader's node, asked for on any."""
+"""Any node accepts a request to remove a member, and the leader's node checks and executes the removal."""
 
 import msgspec
 
@@ -15,22 +15,22 @@ log = logs.logger("wolfscale.app.removal")
 
 REMOVE_MEMBER = "member.remove"
 LEADER_SECONDS = 45.0
-"""Longer than a change of the membership may take."""
+"""The removal RPC times out after this long, which is more than a membership change may take."""
 _LEADS = "leads"
 
 
 class RemovedFromCluster(WolfScaleError):
-    """This node is no member any more, and has stopped."""
+    """This node has stopped because it is no longer a member of the cluster."""
 
 
 class Call(msgspec.Struct, frozen=True, kw_only=True):
-    """Asks the leader's node for a removal."""
+    """This RPC request asks the leader's node to remove a member."""
 
     member: str
 
 
 class Outcome(msgspec.Struct, frozen=True, kw_only=True):
-    """What came of it: who is gone and who is left, or a refusal with its HTTP status."""
+    """The leader responds to a removal with the removed and remaining members, or an HTTP error."""
 
     removed: str = ""
     members: tuple[str, ...] = ()
@@ -41,11 +41,13 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Removals:
-    """Both ends; made before the node runs, since it registers the handler.
+    """This class is both client and server of the RPC that removes a member.
+
+    It registers the RPC handler, so it must be created before the node runs.
 
     Args:
-        node: calls the leader's.
-        switch_overs: hand leadership on when the leader is to go.
+        node: the Raft node, which calls the leader's node.
+        switch_overs: the object that transfers leadership when the leader itself is to be removed.
     """
 
     def __init__(self, node: Node, switch_overs: SwitchOvers) -> None:
@@ -56,7 +58,7 @@ class Removals:
     # On any node
 
     async def remove(self, member: str) -> MemberRemoved:
-        """Remove a member for good, see `MemberRemover`."""
+        """Remove a member from the cluster permanently; see `MemberRemover`."""
         outcome = await self._ask_leader(member)
         if outcome.word == _LEADS:
             try:
@@ -69,7 +71,7 @@ class Removals:
         return MemberRemoved(removed=outcome.removed, members=outcome.members, voters=outcome.voters)
 
     async def _ask_leader(self, member: str) -> Outcome:
-        answer = await ask_leader(
+        response = await ask_leader(
             self._node,
             REMOVE_MEMBER,
             Call(member=member),
@@ -77,9 +79,9 @@ class Removals:
             failure=RemovalFailed,
             uncertain=f"whether {member} is removed is unknown, ask again",
         )
-        return msgspec.msgpack.decode(answer, type=Outcome)
+        return msgspec.msgpack.decode(response, type=Outcome)
 
-    # On the leader's
+    # On the leader's node
 
     async def _on_call(self, payload: bytes) -> bytes:
         try:
@@ -109,7 +111,7 @@ class Removals:
         )
 
     def _check_majority_without(self, member: Member) -> None:
-        """Make sure that the others can commit, now and afterwards."""
+        """Refuse a removal unless the remaining voters can commit, both now and afterwards."""
         voters = [other for other in self._node.membership.voters() if other.id != member.id]
         if not voters:
             raise RemovalFailed(

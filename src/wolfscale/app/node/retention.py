@@ -1,4 +1,4 @@
-"""Drops what the log no longer needs to keep: old, and on the disk of every living member's MariaDB."""
+"""A node purges log entries that are past the retention time and durable in every live member's MariaDB."""
 
 import itertools
 import time
@@ -20,14 +20,14 @@ CHECK_SECONDS = 60.0
 async def keep_log_short(
     node: Node, storage: RaftStorage, cluster: Cluster, lifecycle: Lifecycle, *, retention_hours: float
 ) -> None:
-    """Check once a minute until cancelled.
+    """Purge the log entries that are no longer needed once a minute, until cancelled.
 
-    A member that is silent for long is not waited for: what it misses then, it gets by a clone.
+    The log is not kept for a member that has long been silent. If that member misses entries, it is cloned.
     """
     while True:
         await trio.sleep(CHECK_SECONDS)
         settled = [peer.notice.settled_index for peer in cluster.peers()]
-        # A member finds its place by its settled group's own entry, so that one stays too.
+        # A member finds its position by the entry of its last checkpointed group, so keep that entry too.
         horizon = min([lifecycle.notice().settled_index, *settled]) - 1
         old_enough = _last_index_older_than(storage, time.time() - retention_hours * 3600)
         index = min(horizon, old_enough)
@@ -42,9 +42,9 @@ async def keep_log_short(
 
 
 def _last_index_older_than(storage: RaftStorage, moment: float) -> int:
-    """The last index of which every record was appended before a moment (seconds since 1970).
+    """Return the last log index up to which all records were appended before `moment` (Unix time).
 
-    A segment's records are older than the making of the segment that follows it.
+    A segment's records are older than the creation time of the next segment.
     """
     segments = storage.segments()
     last = 0

@@ -1,8 +1,8 @@
-"""Looks on the primary for stored programs that would run what no session may (proxy.rules.refusals).
+"""The primary is scanned for stored programs that contain refused statements (`proxy.rules.refusals`).
 
-Those that are created through a proxy are refused there, but for tables that MariaDB logs in words of its own
-(proxy.rules.table_definitions). What else is found here came another way: with the data that a cluster was
-founded on, or past the proxies. Texts that a program puts together while it runs are not seen.
+A proxy refuses to create such programs, unless the only problem is a CREATE TABLE that MariaDB rewrites for
+the binlog (`proxy.rules.table_definitions`). Any other program found here came with the data that the cluster
+was bootstrapped on, or bypassed the proxies. The scan cannot see SQL that a program builds at run time.
 """
 
 import sys
@@ -24,9 +24,9 @@ log = logs.logger("wolfscale.app.programs")
 POLL_SECONDS = 60.0
 PROGRAMS_A_QUERY = 100
 MAX_BYTES = 1 << 18
-"""Of a longer body only the beginning is looked at."""
+"""Only this many bytes at the start of a stored program's body are checked."""
 
-# MariaDB's own: some of `sys` set sql_log_bin, and write nothing but temporary tables and their settings.
+# Skip system programs: some in `sys` set sql_log_bin, but write only temporary tables and settings.
 _FOREIGN = "db NOT IN ('mysql', 'sys', 'wolfscale')"
 _SOURCES = (
     f"mysql.proc WHERE type <> 'PACKAGE' AND {_FOREIGN}",
@@ -35,11 +35,13 @@ _SOURCES = (
 
 
 async def watch_programs(database: Database, lifecycle: Lifecycle, node_account: str) -> None:
-    """Until cancelled: while this node is the primary, tell in the log what was found, and what is gone.
+    """Log each forbidden stored program that appears or disappears while this node is primary.
+
+    The task runs until it is cancelled.
 
     Args:
-        database: the node's.
-        lifecycle: its role.
+        database: the node's MariaDB.
+        lifecycle: the lifecycle that determines the server's role.
         node_account: the name of the node's own account.
     """
     known: Mapping[str, str] = {}
@@ -67,16 +69,16 @@ def _tell(known: Mapping[str, str], found: Mapping[str, str]) -> None:
 
 
 async def _state(database: Database) -> Result:
-    """Something that is another when a program was made, changed or dropped."""
+    """Return a fingerprint that changes whenever a stored program is created, altered or dropped."""
     counts = (f"SELECT COUNT(*), MAX(modified) FROM {source}" for source in _SOURCES)
     return await database.query(" UNION ALL ".join(counts))
 
 
 async def forbidden_programs(database: Database, node_account: str) -> dict[str, str]:
-    """The programs that would run a refused statement, by their names, and why it is refused.
+    """Return the reason for each stored program that would run a refused statement, by program name.
 
     Raises:
-        ServerError, ConnectionLost: the server refused or is gone.
+        ServerError, ConnectionLost: the server refused the query, or is gone.
     """
     found: dict[str, str] = {}
     for source in _SOURCES:

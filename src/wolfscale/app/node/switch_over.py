@@ -1,4 +1,4 @@
-"""A planned change of the leader: checked and begun on the leader's node, asked for on any."""
+"""Any node accepts a request for a switchover, and the leader's node checks and starts the switchover."""
 
 from collections.abc import Sequence
 
@@ -22,24 +22,24 @@ log = logs.logger("wolfscale.app.switch_over")
 
 SWITCH_OVER = "leader.switch"
 CATCH_UP_SECONDS = 5.0
-"""How long the chosen member may take to apply what is committed, before anything is stopped for it."""
+"""The chosen member has this long to apply the committed log, before writes are stopped for a switchover."""
 LEADER_SECONDS = 30.0
-"""Longer than a drain and a hand-over may take."""
+"""The switchover RPC times out after this long, more than a drain and a leadership transfer may take."""
 WRITABLE_SECONDS = 15.0
 
 
 class Call(msgspec.Struct, frozen=True, kw_only=True):
-    """Asks the leader's node for a change."""
+    """This RPC request asks the leader's node for a switchover."""
 
     to: str | None = None
 
 
 class Outcome(msgspec.Struct, frozen=True, kw_only=True):
-    """What came of it: another term, or a refusal with its HTTP status.
+    """The leader responds to a switchover request with the new term, or with an error and its HTTP status.
 
     Attributes:
-        term: the new leader leads in this term, or a later one.
-        changed: false when the wanted member was the leader already.
+        term: the earliest term in which the new leader leads.
+        changed: False if the requested member was already the leader.
     """
 
     term: int = 0
@@ -50,12 +50,14 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SwitchOvers:
-    """Both ends; made before the node runs, since it registers the handler.
+    """This class is both client and server of the switchover RPC.
+
+    It registers the RPC handler, so it must be created before the node runs.
 
     Args:
-        node: calls the leader's.
-        lifecycle: of the MariaDB beside it; None on a witness.
-        views: say when the new leader takes writes.
+        node: the Raft node, which calls the leader's node.
+        lifecycle: the lifecycle of this node's MariaDB; None on a witness.
+        views: the cluster views, which show when the new leader accepts writes.
     """
 
     def __init__(self, node: Node, lifecycle: Lifecycle | None, views: Views) -> None:
@@ -69,9 +71,9 @@ class SwitchOvers:
     # On any node
 
     async def switch_over(self, to: str | None) -> SwitchedOver:
-        """Hand leadership to a member; returns when it takes writes, see `LeaderSwitch`."""
+        """Transfer leadership to a member, and wait until that member accepts writes; see `LeaderSwitch`."""
         started = trio.current_time()
-        answer = await ask_leader(
+        response = await ask_leader(
             self._node,
             SWITCH_OVER,
             Call(to=to),
@@ -79,7 +81,7 @@ class SwitchOvers:
             failure=SwitchOverFailed,
             uncertain="whether the leader changes is unknown, look at its state",
         )
-        outcome = msgspec.msgpack.decode(answer, type=Outcome)
+        outcome = msgspec.msgpack.decode(response, type=Outcome)
         if outcome.word:
             raise SwitchOverFailed(outcome.word, outcome.status, outcome.message)
         with trio.move_on_after(WRITABLE_SECONDS) as scope:
@@ -106,41 +108,41 @@ class SwitchOvers:
     def _takes_writes(self, view: View, outcome: Outcome) -> bool:
         return view.writable and view.term >= outcome.term
 
-    # On the leader's
+    # On the leader's node
 
     async def _on_call(self, payload: bytes) -> bytes:
         to = msgspec.msgpack.decode(payload, type=Call).to
         return msgspec.msgpack.encode(await self.hand_over(to))
 
     async def hand_over(self, to: str | None) -> Outcome:
-        """Give up the leadership that this node has; None: to whoever is best placed."""
+        """Transfer this node's leadership to the member `to`, or to the best successor if `to` is None."""
         if self._under_way:
             return Outcome(
                 word="under_way", status=409, message="another switchover is under way, wait for its end"
             )
         self._under_way = True
         try:
-            return await self._hand_over(to)
+            return await self._transfer_leadership(to)
         except SwitchOverFailed as error:
             return Outcome(word=error.word, status=error.status, message=str(error))
         finally:
             self._under_way = False
 
-    async def _hand_over(self, to: str | None) -> Outcome:
+    async def _transfer_leadership(self, to: str | None) -> Outcome:
         node, lifecycle = self._node, self._lifecycle
         heir = self._named(to) if to is not None else None
         if heir is not None and heir.id == node.id:
             return Outcome(term=node.term, changed=False)
         term = node.term
-        with trio.move_on_after(CATCH_UP_SECONDS) as patience:
+        with trio.move_on_after(CATCH_UP_SECONDS) as catch_up:
             if lifecycle is None:
                 raise SwitchOverFailed("no_primary", 503, f"{node.name} leads and is a witness: try again")
             await lifecycle.changes.wait_until(lambda: lifecycle.writable or node.term != term)
             if node.term != term:
-                return Outcome(term=node.term)  # it could not take writes, and has handed over by itself
+                return Outcome(term=node.term)  # this node could not become writable, and stepped down
             goal = lifecycle.committed_sequence
             await node.changes.wait_until(lambda: self._obstacle(heir, goal) is None)
-        if patience.cancelled_caught:
+        if catch_up.cancelled_caught:
             assert lifecycle is not None
             if not lifecycle.writable:
                 raise SwitchOverFailed(
@@ -168,7 +170,7 @@ class SwitchOvers:
         return member
 
     def _obstacle(self, heir: Member | None, goal: int) -> SwitchOverFailed | None:
-        """Why leadership cannot be handed over yet; None when it can."""
+        """Return the error that prevents a leadership transfer for now, or None if nothing does."""
         peers = self._cluster.peers()
         if heir is None:
             peer = successor(peers)
@@ -190,7 +192,7 @@ class SwitchOvers:
         return self._left_behind(peer, peers) or _lag(peer, goal)
 
     def _left_behind(self, heir: Peer, peers: Sequence[Peer]) -> SwitchOverFailed | None:
-        """A server that is older than the new leader's could not follow it."""
+        """Return an error if a voter's MariaDB is older than the new leader's, and so could not replicate."""
         version = heir.notice.server_version
         assert self._lifecycle is not None
         others = {peer.name: peer.notice.server_version for peer in peers if peer.votes}

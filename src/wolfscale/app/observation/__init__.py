@@ -1,4 +1,5 @@
-"""What a node remembers and shows of itself: the last minutes, notable events, metrics.
+"""A node records its recent history and notable events here, and exposes its metrics.
 
-The parts count for themselves, in plain attributes; what is here reads them once a second, or when asked.
+The node's parts keep their own counters in ordinary attributes. This package reads the counters once a
+second, or on request.
 """

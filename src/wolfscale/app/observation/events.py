@@ -1,4 +1,4 @@
-"""The last notable events of a node, picked from what its parts log."""
+"""A node keeps its most recent notable events, which it selects from its own log messages."""
 
 import logging
 import threading
@@ -10,7 +10,7 @@ from wolfscale.logs import LoggedEvent
 
 KEPT_EVENTS = 200
 REPEATS_WITHIN = 8
-"""An event that is one of so many last ones again takes the old one's place."""
+"""A new event replaces an identical event among this many most recent events."""
 
 KINDS: dict[tuple[str, str], str] = {
     ("node.elections", "standing for election"): "election",
@@ -43,23 +43,23 @@ KINDS: dict[tuple[str, str], str] = {
     ("app.retention", "shortened the log"): "disk",
     ("app.retention", "the log could not be shortened"): "disk",
 }
-"""Which events are kept at any level, by logger and text, and what they are called."""
+"""These log messages, keyed by logger and text, are kept at any level as events of the given kind."""
 
 _KINDS_BY_PACKAGE = {"replication": "database", "wal": "disk"}
 _COUNT = "repeated"
-"""The field that says how often a repeated event came."""
+"""This field of an event counts how often the event was repeated."""
 _VARYING = frozenset({"seconds", "pid", "boot", "times", _COUNT})
 
 
 class EventLog:
-    """The last events; any thread may add and read."""
+    """The event log keeps a node's most recent events; any thread may add and read them."""
 
     def __init__(self, kept: int = KEPT_EVENTS) -> None:
         self._lock = threading.Lock()
         self._events: deque[Event] = deque(maxlen=kept)
 
     def receive(self, logged: LoggedEvent) -> None:
-        """Keep what was logged, if it is notable: it is named above, or a warning or worse."""
+        """Keep a log message as an event if it is listed in `KINDS`, or is a warning or worse."""
         name = logged.logger.removeprefix("wolfscale.")
         kind = KINDS.get((name, logged.template))
         if kind is None and logged.level >= logging.WARNING:
@@ -68,7 +68,7 @@ class EventLog:
             self.add(Event(time=logged.time, kind=kind, text=logged.text, fields=dict(logged.fields)))
 
     def add(self, event: Event) -> None:
-        """Keep an event; one of the last ones that says the same goes, and how often it came is noted."""
+        """Store an event; if it repeats a recent event, replace that event and count the repetition."""
         with self._lock:
             recent = list(self._events)[-REPEATS_WITHIN:]
             same = next((earlier for earlier in reversed(recent) if _same(earlier, event)), None)
@@ -79,7 +79,7 @@ class EventLog:
             self._events.append(event)
 
     def newest_first(self) -> tuple[Event, ...]:
-        """All that is kept."""
+        """Return all stored events, newest first."""
         with self._lock:
             return tuple(reversed(self._events))
 

@@ -1,4 +1,4 @@
-"""Takes one sample a second of how a node does, and keeps its notable events."""
+"""The recorder samples a node's performance once a second, and keeps the node's notable events."""
 
 import math
 import time
@@ -21,19 +21,19 @@ from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.members.notice import Pace, decode_notice
 
 REFUSALS_SECONDS = 10.0
-"""How often refused statements are made an event, with their number."""
+"""Refused statements are counted and reported as one event at most this often."""
 FLOW_CONTROL_SAMPLES = 10
-"""Flow control is reported as the mean of so many seconds, since it may hold few commits for long."""
+"""Flow control is reported as the mean over this many seconds, since it may delay a few commits for long."""
 KEPT_SAMPLES = 600
 INTERVAL_SECONDS = 1
 NAMES = tuple(HistorySeries.model_fields)
 
 
 class Samples:
-    """A ring of samples; 8 bytes for each value, whatever happens.
+    """A ring buffer stores a node's most recent samples in a fixed 8 bytes per value.
 
     Args:
-        kept: how many samples are kept.
+        kept: the number of samples to keep.
     """
 
     def __init__(self, kept: int = KEPT_SAMPLES) -> None:
@@ -43,7 +43,7 @@ class Samples:
         self._end_time = 0.0
 
     def add(self, time: float, values: Mapping[str, float | None]) -> None:
-        """Add one sample, taken at a time in seconds since 1970; what it does not hold is unknown."""
+        """Add a sample taken at `time` (Unix time); record any missing value as unknown."""
         place = self._taken % self._kept
         for name, series in self._series.items():
             value = values.get(name)
@@ -52,12 +52,12 @@ class Samples:
         self._end_time = time
 
     def add_gap(self, samples: int) -> None:
-        """Note that so many samples could not be taken."""
+        """Record a gap for the given number of samples that could not be taken."""
         for _ in range(min(samples, self._kept)):
             self.add(self._end_time, {})
 
     def history(self) -> History:
-        """All samples, the oldest first."""
+        """Return all stored samples, oldest first."""
         if self._taken < self._kept:
             ordered = {name: values[: self._taken] for name, values in self._series.items()}
         else:
@@ -68,7 +68,7 @@ class Samples:
             name: tuple([None if value != value else value for value in values])  # noqa: PLR0124
             for name, values in ordered.items()
         }
-        # Built here from floats: checking thousands of them again would cost more than making them.
+        # Skip validation: checking thousands of floats would cost more than building them.
         return History.model_construct(
             interval_seconds=INTERVAL_SECONDS,
             end_time=self._end_time,
@@ -77,14 +77,14 @@ class Samples:
 
 
 class Recorder:
-    """One node's memory of its last minutes: a `HistorySource`.
+    """The recorder keeps the samples and events of a node's last minutes, as a `HistorySource`.
 
     Args:
-        node: the node.
-        storage: its log.
-        lifecycle: its database's; None on a witness.
-        proxy: its proxy's status; None where it has none.
-        announcement: told the pace of commits.
+        node: the Raft node.
+        storage: the storage of the node's log.
+        lifecycle: the lifecycle of the node's MariaDB; None on a witness.
+        proxy: a function that returns the proxy's status, or None if the node has no proxy.
+        announcement: the object that publishes the measured commit latency.
     """
 
     def __init__(
@@ -108,26 +108,26 @@ class Recorder:
         self._held = Rates()
         self._held_shares: deque[float] = deque(maxlen=FLOW_CONTROL_SAMPLES)
         self._refused_seen = 0
-        self._refused_told_at = float("-inf")
-        self._cut_loose_seen = 0
+        self._refused_reported_at = float("-inf")
+        self._diverged_seen = 0
 
     def history(self) -> History:
-        """The last minutes."""
+        """Return the node's samples of the last minutes."""
         return self._samples.history()
 
     def events(self) -> tuple[Event, ...]:
-        """The last events, the newest first."""
+        """Return the node's most recent events, newest first."""
         return self._events.newest_first()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Record until cancelled; started when events are kept."""
+        """Record samples and events until cancelled; report the task as started once events are captured."""
         with logs.subscription(self._events.receive):
             task_status.started()
             await take_regularly(self._take, self._samples.add_gap)
 
     def _take(self) -> None:
         node, lifecycle = self._node, self._lifecycle
-        pace = self._pace()
+        pace = self._commit_latency()
         self._announcement.pace = pace if node.is_leader else Pace()
         self._announcement.log_problem = node.status().disk_problem or ""
         proxy = self._proxy()
@@ -137,7 +137,7 @@ class Recorder:
         rates = self._rates.since(
             now,
             {
-                # Zero while nothing is known yet: what was there at the start was not committed in a second.
+                # Treat 0 as unknown, or all earlier commits would count as one second's after the start.
                 "commits_per_second": committed or None,
                 "local_per_second": counters.get("local_statements"),
                 "leader_per_second": counters.get("leader_statements"),
@@ -156,11 +156,11 @@ class Recorder:
                 "lag_seconds": _lag_seconds(lifecycle) if lifecycle is not None else None,
             },
         )
-        self._tell_refusals(counters.get("refused_statements", 0), now)
-        self._tell_cut_loose(counters.get("programs_cut_loose", 0))
+        self._report_refusals(counters.get("refused_statements", 0), now)
+        self._report_diverged(counters.get("programs_cut_loose", 0))
 
-    def _pace(self) -> Pace:
-        """How long commits took in the last second: measured here, or by the leader's word."""
+    def _commit_latency(self) -> Pace:
+        """Return the commit latency of the last second, measured here or taken from the leader's notice."""
         node = self._node
         measured = node.statistics.commit_seconds
         counts = tuple(measured.counts)
@@ -178,19 +178,19 @@ class Recorder:
         notice = node.notices.get(leader.id) if leader is not None else None
         return decode_notice(notice.data).pace if notice is not None else Pace()
 
-    def _tell_refusals(self, refused: int, now: float) -> None:
+    def _report_refusals(self, refused: int, now: float) -> None:
         count = refused - self._refused_seen
         if count < 0:
             self._refused_seen = refused
-        elif count and now - self._refused_told_at >= REFUSALS_SECONDS:
-            self._refused_seen, self._refused_told_at = refused, now
+        elif count and now - self._refused_reported_at >= REFUSALS_SECONDS:
+            self._refused_seen, self._refused_reported_at = refused, now
             event = Event(
                 time=time.time(), kind="refusal", text="statements refused", fields={"count": str(count)}
             )
             self._events.add(event)
 
-    def _tell_cut_loose(self, total: int) -> None:
-        count, self._cut_loose_seen = total - self._cut_loose_seen, total
+    def _report_diverged(self, total: int) -> None:
+        count, self._diverged_seen = total - self._diverged_seen, total
         if count > 0:
             event = Event(
                 time=time.time(),
@@ -202,9 +202,10 @@ class Recorder:
 
 
 async def take_regularly(take: Callable[[], None], miss: Callable[[int], None]) -> None:
-    """Call a function once a second until cancelled, and another with the number of seconds without a call.
+    """Call `take` once a second until cancelled, and call `miss` with the number of any skipped seconds.
 
-    Those are told of before the next call: the process was stopped or starved, or the clock jumped.
+    Seconds are skipped when the process is stopped or starved, or the clock jumps. `miss` is called before
+    the next `take`.
     """
     take()
     due = next_aligned(INTERVAL_SECONDS)
@@ -219,20 +220,20 @@ async def take_regularly(take: Callable[[], None], miss: Callable[[int], None]) 
 
 
 class Rates:
-    """From counters to rates."""
+    """This class converts growing counters into rates per second."""
 
     def __init__(self) -> None:
         self._at = 0.0
         self._values: dict[str, float] = {}
 
     def since(self, now: float, values: Mapping[str, float | None]) -> dict[str, float | None]:
-        """How fast each counter grew since the last call; None for one that was not known then."""
+        """Return each counter's growth per second since the last call, or None if either value is unknown."""
         seconds, self._at = now - self._at, now
         rates: dict[str, float | None] = {}
         for name, value in values.items():
             before = self._values.pop(name, None)
             known = value is not None and before is not None and seconds > 0
-            # A worker that ended may take a little of what it had counted with it.
+            # A total can drop slightly when a worker exits and some of its counts are lost.
             rates[name] = max(0, value - before) / seconds if known else None  # type: ignore[operator]
             if value is not None:
                 self._values[name] = value
@@ -240,7 +241,7 @@ class Rates:
 
 
 def lag_groups(committed: int, applied: int) -> int | None:
-    """How far a server is behind; None while it has not been asked yet, as at the beginning of each role."""
+    """Return a server's lag in event groups, or None before its first poll, as at the start of each role."""
     return max(0, committed - applied) if applied or not committed else None
 
 

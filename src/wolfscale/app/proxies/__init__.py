@@ -1,1 +1,1 @@
-"""The node's proxy workers: their processes, and what they are told and answered."""
+"""This package runs a node's proxy worker processes, sends them cluster state and handles their requests."""

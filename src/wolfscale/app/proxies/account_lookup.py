@@ -1,4 +1,4 @@
-"""What proxies ask about accounts, bounded: a waiting account statement makes their readers wait with it."""
+"""Proxies look up accounts with a timeout, because a waiting account statement blocks the lookups too."""
 
 import msgspec
 import trio
@@ -13,11 +13,11 @@ LEADERS = "accounts"
 
 LOOK_UP_SECONDS = 5.0
 MAX_LOOK_UPS = 16
-"""Sessions on MariaDB at a time; those that hang in one hold their place until their time is over."""
+"""At most this many account lookups run on MariaDB at once; a hung lookup keeps its slot until timeout."""
 
 
 class AccountsUnreadable(WolfScaleError):
-    """MariaDB does not let its accounts be read now."""
+    """MariaDB did not return its accounts within the timeout."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -28,16 +28,17 @@ class AccountsUnreadable(WolfScaleError):
 
 
 class AccountsCall(msgspec.Struct, frozen=True, kw_only=True):
-    """Somebody logs in under this name."""
+    """This RPC request asks the leader for the accounts that match the user name of a login."""
 
     user: str
 
 
 class AccountLookup:
-    """Reads the accounts of the MariaDB beside the node; while that is away, the leader's.
+    """A node looks up accounts in its own MariaDB, or in the leader's while its own is down.
 
-    A MariaDB that recovers or copies its data can be away for long; the clients of its node's proxy work on
-    the leader's meanwhile. Made before the node runs, since it registers the handler.
+    A MariaDB that is recovering or being cloned can be down for a long time, and the clients of its node's
+    proxy use the leader's meanwhile. This object registers the RPC handler, so it must be created before the
+    node runs.
     """
 
     def __init__(self, node: Node, database: Database) -> None:
@@ -47,21 +48,21 @@ class AccountLookup:
         node.handle_rpc(LEADERS, self._on_call)
 
     async def accounts(self, user: str) -> list[dict[str, str]]:
-        """The accounts that a client of this name may be logged in to; see `Database.accounts`.
+        """Return the accounts that a login with this user name could match; see `Database.accounts`.
 
         Raises:
-            AccountsUnreadable: not within the bound; the session that hangs in it is given up.
-            ServerError: MariaDB refused.
-            RpcError: neither this node's MariaDB nor the leader's is there.
+            AccountsUnreadable: the lookup timed out, and its hung session is abandoned.
+            ServerError: MariaDB refused the query.
+            RpcError: neither this node's MariaDB nor the leader's is available.
         """
         try:
             return await self._read(user)
         except ConnectionLost:
             call = msgspec.msgpack.encode(AccountsCall(user=user))
-            answer = await self._node.call(
+            response = await self._node.call(
                 None, LEADERS, call, timeout=LOOK_UP_SECONDS, at_term_end=AtTermEnd.REPEAT
             )
-            return msgspec.msgpack.decode(answer, type=list[dict[str, str]])
+            return msgspec.msgpack.decode(response, type=list[dict[str, str]])
 
     async def _read(self, user: str) -> list[dict[str, str]]:
         try:

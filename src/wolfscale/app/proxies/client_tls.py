@@ -1,7 +1,7 @@
-"""TLS for MySQL clients: what a node tells its workers to serve, and how they load it.
+"""A node passes the TLS options for MySQL clients to its proxy workers, and each worker loads them.
 
-The node finds out at its start whether it can be served (`prepare`); each worker loads it for itself
-(`client_tls`). Knows no configuration, so that a worker imports little: see `tls_settings`.
+The node checks the certificate at startup (`prepare`), and each worker loads it separately (`client_tls`).
+This module does not import the configuration, so that a worker imports little; see `tls_settings`.
 """
 
 from pathlib import Path
@@ -16,14 +16,14 @@ log = logs.logger("wolfscale.app.client_tls")
 
 
 class TlsOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """What clients are offered.
+    """These options determine the TLS that the proxy offers to MySQL clients.
 
     Attributes:
-        required: whether clients without TLS are turned away.
-        certificate: the operator's certificate; None: one of the cluster's own.
-        key: its private key.
-        node: whose certificate of the cluster's own it is.
-        names: the names and addresses that it is for.
+        required: whether clients without TLS are refused.
+        certificate: the operator's certificate file; None if the cluster generates a certificate.
+        key: the private key of the operator's certificate.
+        node: the name of the node for which a certificate is generated.
+        names: the host names and addresses of a generated certificate.
     """
 
     required: bool
@@ -34,7 +34,7 @@ class TlsOptions(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def prepare(options: TlsOptions, secret: bytes, data_dir: Path | None) -> None:
-    """Find out whether it can be served, and put what clients must trust into the data directory.
+    """Check that the proxy's certificate is usable, and write a generated CA to the data directory.
 
     Raises:
         CertificateUnusable: the operator's certificate cannot be used.
@@ -54,10 +54,10 @@ def prepare(options: TlsOptions, secret: bytes, data_dir: Path | None) -> None:
 
 
 def client_tls(options: TlsOptions | None, secret: bytes) -> ClientTls | None:
-    """Load it.
+    """Load the certificate and TLS context for MySQL clients; return None if TLS is off.
 
     Raises:
-        CertificateUnusable: the operator's certificate cannot be used (any more).
+        CertificateUnusable: the operator's certificate cannot be used, or no longer can.
     """
     if options is None:
         return None

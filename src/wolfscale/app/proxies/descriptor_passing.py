@@ -1,4 +1,4 @@
-"""Gives connections of other nodes' proxies from the node's process to its workers."""
+"""The node's process passes the sockets of connections from other nodes' proxies to its workers."""
 
 import socket
 
@@ -6,10 +6,10 @@ from wolfscale.node.node import Node
 
 
 class DescriptorPassing:
-    """The node's end: whichever worker is free first takes a connection.
+    """The node sends accepted sockets over a Unix socket pair, and the first free worker takes each one.
 
     Args:
-        node: whose peers connect.
+        node: the Raft node that accepts the connections from its peers.
     """
 
     def __init__(self, node: Node) -> None:
@@ -21,16 +21,16 @@ class DescriptorPassing:
 
     @property
     def descriptor(self) -> int:
-        """Where all workers receive, see `peer_sessions.serve_passed_on`."""
+        """Return the descriptor on which all workers receive sockets; see `peer_sessions.serve_passed_on`."""
         return self._receiver.fileno()
 
     def note(self, worker: int, sessions: int) -> None:
-        """A worker serves so many sessions of other nodes now."""
+        """Record how many sessions from other nodes a worker is serving now."""
         self._sessions[worker] = sessions
         self._node.acceptor.passed_on = sum(self._sessions.values())
 
     def close(self) -> None:
-        """Pass none on any more."""
+        """Stop passing sockets to the workers, and close the socket pair."""
         self._node.acceptor.pass_on = None
         self._sender.close()
         self._receiver.close()
@@ -39,5 +39,5 @@ class DescriptorPassing:
         try:
             socket.send_fds(self._sender, [b"\0"], [connection.fileno()])
         except OSError:
-            return False  # so many wait for the workers already
+            return False  # the workers' queue is full
         return True

@@ -1,4 +1,4 @@
-"""SET GLOBAL on its way: from a node's workers to the leader's node, and from there to every node."""
+"""A SET GLOBAL travels from a proxy worker to the leader's node, and from there to every other node."""
 
 from collections.abc import Sequence
 
@@ -19,11 +19,11 @@ RECORD = "settings.record"
 APPLY = "settings.apply"
 CALL_SECONDS = 8.0
 SPREAD_SECONDS = 2.0
-"""How long the client waits for the other nodes; those that are away learn of it when they are back."""
+"""A SET GLOBAL waits this long for the other nodes; a node that is down gets the value when it returns."""
 
 
 class RecordCall(msgspec.Struct, frozen=True, kw_only=True):
-    """The leader's MariaDB has taken global variables in a term."""
+    """This RPC request asks the leader to record the global variables set on its MariaDB in a term."""
 
     term: int
     names: list[str]
@@ -32,17 +32,19 @@ class RecordCall(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ApplyCall(msgspec.Struct, frozen=True, kw_only=True):
-    """Settings have changed in the group of this sequence number, or before."""
+    """This RPC request asks a node to apply the global variables recorded up to a GTID sequence number."""
 
     sequence: int
 
 
 class GlobalSettingCalls:
-    """Both ends of the calls; made before the node runs, since it registers the handlers.
+    """This class is both client and server of the RPCs that replicate SET GLOBAL.
+
+    It registers the RPC handlers, so it must be created before the node runs.
 
     Args:
-        node: calls the others.
-        lifecycle: of the MariaDB beside it; None on a witness.
+        node: the Raft node, which calls the other nodes.
+        lifecycle: the lifecycle of this node's MariaDB; None on a witness.
     """
 
     def __init__(self, node: Node, lifecycle: Lifecycle | None) -> None:
@@ -53,19 +55,19 @@ class GlobalSettingCalls:
             node.handle_rpc(APPLY, self._on_apply)
 
     async def spread(self, *, term: int, names: Sequence[str], defaults: Sequence[str], user: str) -> None:
-        """Have the leader's node keep its values of these variables, and give them to the others.
+        """Ask the leader's node to record its values of these global variables and send them to all nodes.
 
         Raises:
-            RpcUnavailable, RpcUncertain, RpcFailed: it is not known that they are kept.
+            RpcUnavailable, RpcUncertain, RpcFailed: the values may not have been recorded.
         """
         call = RecordCall(term=term, names=list(names), defaults=list(defaults), user=user)
         await self._node.call(None, RECORD, msgspec.msgpack.encode(call), timeout=CALL_SECONDS)
 
     async def listed(self) -> list[dict[str, str]]:
-        """The settings, as the MariaDB beside this node has them.
+        """Return the cluster-wide global variables as this node's MariaDB has them.
 
         Raises:
-            DatabaseUnavailable: it cannot be asked.
+            DatabaseUnavailable: MariaDB cannot be queried.
         """
         if self._lifecycle is None or not self._lifecycle.serving:
             raise DatabaseUnavailable("it does not serve")

@@ -1,4 +1,4 @@
-"""Intents on their way to the leader's node: from its own workers, and from other nodes' by call."""
+"""Proxy workers on any node set and clear the leader's intent mark (DDL-in-progress marker) by RPC."""
 
 import msgspec
 
@@ -12,12 +12,13 @@ CALL_SECONDS = 8.0
 
 
 class IntentCall(msgspec.Struct, frozen=True, kw_only=True):
-    """A session of the leader's MariaDB begins or has ended a statement that is no plain transaction.
+    """This RPC request reports that a session on the primary begins or ends a non-transactional statement.
 
     Attributes:
-        connection_id: the session's, in that MariaDB.
-        finished: somebody saw its end.
-        term: in which it was begun, since the next leader's MariaDB has the same ids; 0: not told.
+        connection_id: the session's connection id on the leader's MariaDB.
+        finished: whether the caller saw the statement finish.
+        term: the term in which the statement began, since the next leader's MariaDB uses the same connection
+            ids; 0 if not given.
     """
 
     connection_id: int
@@ -26,11 +27,13 @@ class IntentCall(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class IntentCalls:
-    """Both ends of the calls; made before the node runs, since it registers the handlers.
+    """This class is both client and server of the RPCs that set and clear the DDL-in-progress marker.
+
+    It registers the RPC handlers, so it must be created before the node runs.
 
     Args:
-        node: calls the leader's.
-        lifecycle: of the MariaDB beside it; None on a witness, which is never the called one.
+        node: the Raft node, which calls the leader's node.
+        lifecycle: the lifecycle of this node's MariaDB; None on a witness, which never serves these RPCs.
     """
 
     def __init__(self, node: Node, lifecycle: Lifecycle | None) -> None:
@@ -41,18 +44,19 @@ class IntentCalls:
             node.handle_rpc(END, self._on_end)
 
     async def begin(self, connection_id: int, *, term: int) -> None:
-        """Have the leader's mark on its disk; the statement may be sent then only.
+        """Have the leader persist its DDL-in-progress marker; the statement may be sent only afterwards.
 
         Raises:
-            RpcUnavailable, RpcUncertain, RpcFailed: it is not known to be there.
+            RpcUnavailable, RpcUncertain, RpcFailed: the marker may not be on disk.
         """
         await self._call(BEGIN, IntentCall(connection_id=connection_id, term=term))
 
     async def end(self, connection_id: int, *, term: int, finished: bool) -> None:
-        """Say that the statement has ended.
+        """Report to the leader that a statement under its DDL-in-progress marker has ended.
 
         Raises:
-            RpcUnavailable, RpcUncertain, RpcFailed: the leader was not told; its sweep finds out.
+            RpcUnavailable, RpcUncertain, RpcFailed: the report may be lost; the leader's periodic sweep then
+                clears the marker.
         """
         await self._call(END, IntentCall(connection_id=connection_id, finished=finished, term=term))
 
@@ -63,7 +67,7 @@ class IntentCalls:
         call = msgspec.msgpack.decode(payload, type=IntentCall)
         lifecycle = await self._primary_of(call)
         await lifecycle.definitions.turn()
-        # That may take seconds, and a switchover less.
+        # The DDL throttle may wait for seconds, which is long enough for a switchover.
         await self._primary_of(call)
         await lifecycle.open_intents.begin(call.connection_id)
         return b""

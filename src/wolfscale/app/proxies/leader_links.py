@@ -1,4 +1,4 @@
-"""The links over which a proxy's sessions reach the leader's MariaDB, many on each."""
+"""A proxy multiplexes its sessions to the leader's MariaDB over shared links."""
 
 import math
 from dataclasses import dataclass, field
@@ -19,29 +19,29 @@ from wolfscale.proxy.cluster.view import View
 
 KIND = "shared-session"
 LOGIN_KIND = "login-session"
-"""The same link, on which a channel without a header begins with a request for a login (`remote_login`)."""
+"""On a shared link of this kind, a channel without a header starts with a login request (`remote_login`)."""
 MAX_PIPELINED = 8
-"""So many logins may be unanswered with a statement behind them; further ones wait for their response.
+"""At most this many pending logins may have a statement pipelined behind them; further logins wait.
 
-The outcome of such a statement may stay unknown if the leader has fallen silent, while one that has waited
-runs on the next leader.
+If the leader stops responding, the outcome of a pipelined statement may stay unknown, whereas a statement
+that waited for the login response runs on the next leader.
 """
 SESSIONS = 100
-"""On one link. Each is served by one of the leader's workers, so that many sessions are spread over all."""
+"""A link carries at most this many sessions, to spread them over the leader's workers (one per link)."""
 _TERM_ENDED = "its term has ended"
 
 
 @dataclass(slots=True, kw_only=True)
 class _Leader:
-    """The leader of one term.
+    """A proxy keeps this connection state for the leader of one term.
 
     Attributes:
         election_seconds: the cluster's election timeout.
-        logs_in: false if it takes no requests for logins: it is older.
-        pipelined: the channels whose response to such a request nobody has waited for.
-        shares: false if it takes a stream for each session only: it is older.
-        dialing: held while a link is opened.
-        failure: of the newest attempt that has failed.
+        logs_in: False if the leader runs an older release that accepts no login requests.
+        pipelined: the channels on which a statement was sent without waiting for the login response.
+        shares: False if the leader runs an older release that needs one stream per session.
+        dialing: the lock that is held while a link is being opened.
+        failure: the error of the most recent failed attempt to open a link.
     """
 
     address: str
@@ -55,7 +55,7 @@ class _Leader:
 
 
 class LeaderLinks:
-    """Those of one process."""
+    """Each process keeps one set of shared links to the leader, and opens its sessions over them."""
 
     def __init__(self, dialer: Dialer) -> None:
         self._dialer = dialer
@@ -65,7 +65,7 @@ class LeaderLinks:
         self._opened, self._unwatched = trio.open_memory_channel[tuple[SharedLink, float]](math.inf)
 
     async def run(self) -> None:
-        """Serve them until cancelled; then close all."""
+        """Serve the links to the leader until cancelled, then close them all."""
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._loop.run)
@@ -76,18 +76,20 @@ class LeaderLinks:
                 link.close()
 
     async def open(self, view: View, proxy_header: bytes) -> trio.abc.Stream:
-        """Open a stream to the leader's MariaDB, which gets the PROXY header first.
+        """Open a stream to the leader's MariaDB, and send the PROXY header first.
 
         Raises:
-            OSError: there is no leader that takes writes, or it cannot be reached.
+            OSError: no leader accepts writes, or the leader cannot be reached.
         """
         leader = self._leader_of(view)
         if leader is not None and leader.shares:
             try:
-                # Until MariaDB has greeted: thousands that logged in together would all take too long.
+                # Throttle until MariaDB's greeting: thousands of simultaneous logins would all time out.
                 async with self._dialer.turn(leader.address, "channel"):
-                    link = self._link_with_room(leader) or await self._dial(leader)
-                    return await _answered(link, leader.address, link.open(proxy_header, ConfirmedChannel))
+                    link = self._available_link(leader) or await self._dial(leader)
+                    return await _wait_for_response(
+                        link, leader.address, link.open(proxy_header, ConfirmedChannel)
+                    )
             except StreamRefused:
                 leader.shares = False
             except NodeError as error:
@@ -103,7 +105,7 @@ class LeaderLinks:
             return None
         try:
             async with self._dialer.turn(leader.address, "channel"):
-                link = self._link_with_room(leader) or await self._dial(leader)
+                link = self._available_link(leader) or await self._dial(leader)
                 if not leader.logs_in:
                     return None
                 stream = link.open(b"", ConfirmedChannel)
@@ -112,7 +114,7 @@ class LeaderLinks:
                 if pipelined := pipelined and len(leader.pipelined) < MAX_PIPELINED:
                     leader.pipelined.append(stream.socket)
                 await _send(stream, request)
-                return stream if pipelined else await _answered(link, leader.address, stream)
+                return stream if pipelined else await _wait_for_response(link, leader.address, stream)
         except StreamRefused:
             leader.shares = False
             return None
@@ -120,7 +122,10 @@ class LeaderLinks:
             raise OSError(str(error)) from error
 
     def _leader_of(self, view: View) -> _Leader | None:
-        """Each term has links of its own: one from before may lead to a machine that has been lost since."""
+        """Return the state of the view's writable leader, if any, and retire the links of earlier terms.
+
+        A link from an earlier term may lead to a machine that has been lost since.
+        """
         if view.leader_address is None or not view.writable:
             return None
         if (view.leader_address, view.term) != (self._leader.address, self._leader.term):
@@ -131,17 +136,17 @@ class LeaderLinks:
             )
         return self._leader
 
-    def _link_with_room(self, leader: _Leader) -> SharedLink | None:
+    def _available_link(self, leader: _Leader) -> SharedLink | None:
         if leader is not self._leader:
             raise Unreachable(leader.address, _TERM_ENDED)
-        with_room = (link for link in self._links if link.takes_channels and len(link.channels) < SESSIONS)
-        return next((link for link in with_room if not is_silent(link.plain_socket, STALLED_MS)), None)
+        available = (link for link in self._links if link.takes_channels and len(link.channels) < SESSIONS)
+        return next((link for link in available if not is_silent(link.plain_socket, STALLED_MS)), None)
 
     async def _dial(self, leader: _Leader) -> SharedLink:
-        """Open a link; those who need one at the same time share the attempt, and its failure."""
+        """Open a link to the leader; concurrent callers share one attempt and its failure."""
         known = leader.failure
         async with leader.dialing:
-            if link := self._link_with_room(leader):
+            if link := self._available_link(leader):
                 return link
             if leader.failure is not None and leader.failure is not known:
                 raise leader.failure
@@ -177,8 +182,8 @@ async def _send(stream: NonblockingStream, data: bytes) -> None:
         raise
 
 
-async def _answered(link: SharedLink, address: str, stream: NonblockingStream) -> NonblockingStream:
-    """Return a new channel's stream when something has come on it."""
+async def _wait_for_response(link: SharedLink, address: str, stream: NonblockingStream) -> NonblockingStream:
+    """Wait until the first data arrives on a new channel, and return the channel's stream."""
     assert isinstance(stream.socket, ConfirmedChannel)
     try:
         with trio.move_on_after(OPEN_TIMEOUT):

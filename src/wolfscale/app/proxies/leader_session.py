@@ -1,4 +1,4 @@
-"""How a proxy reaches what only nodes have: the leader's MariaDB, and the log."""
+"""A proxy opens dedicated streams to a node to reach the leader's MariaDB or the committed log."""
 
 import trio
 
@@ -8,12 +8,13 @@ from wolfscale.proxy.cluster.view import View
 
 
 async def open_leader_session(dialer: Dialer, view: View, proxy_header: bytes) -> trio.abc.Stream:
-    """Open a stream to the MariaDB of a leader that is too old for shared links.
+    """Open a stream to the MariaDB of a leader whose release is too old for shared links.
 
-    Such a leader does not say what is committed, so the proxy waits for its own node to learn it.
+    Such a leader does not report what is committed, so the proxy waits for its own node to learn of each
+    commit.
 
     Raises:
-        OSError: there is no leader that takes writes, or it cannot be reached.
+        OSError: no leader accepts writes, or the leader cannot be reached.
     """
     address = view.leader_address
     if address is None or not view.writable:
@@ -28,7 +29,7 @@ async def open_log(dialer: Dialer, address: str, request: bytes) -> trio.abc.Str
     """Open a stream of a node's committed log.
 
     Args:
-        dialer: proves the secret.
+        dialer: the dialer, which authenticates with the cluster secret.
         address: the node's peer address.
         request: an encoded `LogRequest`.
 

@@ -1,7 +1,7 @@
-"""Tells when a node's clients keep the leader busy and read nothing here, as an import or a queue's worker.
+"""A node detects when its clients keep the leader busy but read nothing locally, as an import does.
 
-To have each of their commits applied here at once would slow them down, for nobody. Their next
-local read waits for what they have written, as ever, and ends the pause.
+Applying each of their commits locally at once would slow such clients down and benefit nobody. Their next
+local read waits for their writes as usual, and ends the pause.
 """
 
 from collections.abc import Mapping
@@ -9,15 +9,15 @@ from math import inf
 from time import monotonic
 
 PAUSE_SECONDS = 1.0
-"""So long without a local read, and a pause has begun."""
+"""Local reads count as paused when none has run for this long."""
 REPORT_SECONDS = 0.5
-"""Workers report twice as often while their counters move."""
+"""A pause in local reads lasts this long after a report; busy workers report twice in that time."""
 BUSY_STATEMENTS = 10
-"""At the leader between two reports. For fewer there is nothing to save."""
+"""Clients count as busy at this many leader statements between two reports; fewer leave nothing to save."""
 
 
 class LocalReads:
-    """This follows the counters of a node's proxies."""
+    """This class watches the counters of a node's proxy workers to detect a pause in local reads."""
 
     def __init__(self) -> None:
         self._local = self._leader = 0
@@ -25,11 +25,11 @@ class LocalReads:
 
     @property
     def have_paused(self) -> bool:
-        """Whether nobody has read here lately, although the clients are busy."""
+        """Return whether the clients are busy but have not read from the local MariaDB recently."""
         return monotonic() < self._paused_until
 
     def note(self, counters: Mapping[str, int]) -> None:
-        """A worker has reported; these are the sums over all."""
+        """Handle a worker's report, given the counters summed over all workers."""
         now = monotonic()
         local, leader = counters.get("local_statements", 0), counters.get("leader_statements", 0)
         if local != self._local:

@@ -1,4 +1,4 @@
-"""What a node's proxies ask it on behalf of their clients: what is committed for sure, and who is there."""
+"""A node responds to its proxies' queries for the confirmed commit position and the member list."""
 
 from collections.abc import Awaitable, Callable
 
@@ -7,11 +7,12 @@ from wolfscale.api.models import NodeStatus
 
 
 class NodeQueries:
-    """Answers from the node's own parts.
+    """This class responds to the proxies' queries about the cluster from the node's own state.
 
     Args:
-        status: the node as it is now.
-        confirmed_sequence: waits for a majority to confirm the leader; the GTID sequence committed then.
+        status: a function that returns the node's current status.
+        confirmed_sequence: a function that waits for a majority to confirm the leader, and returns the GTID
+            sequence committed at that time.
     """
 
     def __init__(
@@ -21,15 +22,15 @@ class NodeQueries:
         self._confirmed_sequence = confirmed_sequence
 
     async def read_position(self) -> int:
-        """The GTID sequence that a strong read must have seen.
+        """Return the GTID sequence that a server must have applied before it runs a strong read.
 
         Raises:
-            WolfScaleError: no majority confirms it.
+            WolfScaleError: no majority confirms the leader.
         """
         return await self._confirmed_sequence()
 
     def members(self) -> list[dict[str, str]]:
-        """The members as this node knows them, one row each, all values text."""
+        """Return one row of strings for each member that this node knows."""
         summary = cluster_summary(self._status())
         leader = summary.leader.id if summary.leader else None
         return [

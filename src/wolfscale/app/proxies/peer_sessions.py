@@ -1,8 +1,8 @@
-"""Sessions that other nodes' proxies have on the MariaDB beside this node.
+"""A node serves the sessions that other nodes' proxies open on its MariaDB.
 
-The node's workers serve them, so that the process that commits has nothing to do with their bytes; the node
-itself serves commands' sessions, those of older nodes, which do not say early enough what they open a stream
-for, and those for which no worker has room.
+The node's workers serve most of these sessions, so that the process that commits does not relay their bytes.
+The node's own process serves the sessions of command-line tools, those of older nodes, which do not announce
+the kind of a stream early enough, and those that no worker can take.
 """
 
 import socket
@@ -24,19 +24,19 @@ from wolfscale.proxy.cluster.view import View, Views
 log = logs.logger("wolfscale.app.member")
 
 NEWS_SECONDS = 1.0
-"""Other nodes may hear that this one leads, or serves, before this process does."""
+"""A session waits this long for the local view, as peers may learn first that this node leads or serves."""
 
 
 class PeerSessions:
-    """Serves each to its end, as a handler of streams.
+    """These stream handlers relay sessions from other nodes' proxies to the local MariaDB until they end.
 
     Args:
-        loop: serves their sockets.
-        views: who leads, and what is committed.
+        loop: the event loop that serves the sessions' sockets.
+        views: the cluster views, which show the leader and the commit position.
 
     Attributes:
-        open: how many there are.
-        changes: notified when that has changed.
+        open: the number of open sessions.
+        changes: the notifier that signals a change of `open`.
     """
 
     def __init__(self, loop: EventLoop, views: Views) -> None:
@@ -50,24 +50,24 @@ class PeerSessions:
         handle(LOGIN_KIND, self.serve_shared)
         handle(KIND, self.serve_shared)
         handle("read-session", self.serve_reading)
-        # Proxies of older releases open these.
+        # Proxies of older releases open these kinds.
         handle("confirmed-session", self.serve_confirmed)
         handle("session", self.serve_unconfirmed)
 
     async def serve_unconfirmed(self, _kind: str, header: bytes, stream: NonblockingStream) -> None:
-        """On the leader's MariaDB, for an older proxy: its own node tells it what is committed."""
+        """Relay an older proxy's session to the primary; that proxy learns of commits from its own node."""
         if await self._is(lambda view: view.is_leader):
             await self._relay(header, stream)
 
     async def serve_confirmed(self, _kind: str, header: bytes, stream: NonblockingStream) -> None:
-        """On the leader's MariaDB."""
+        """Relay a session to the primary, and send the committed GTID sequence with each response."""
         if not await self._is(lambda view: view.is_leader):
             return
         progress, term = self._views.progress, self._views.current.term
         await self._relay(header, stream, lambda: progress.committed_in(term))
 
     async def serve_shared(self, kind: str, _header: bytes, stream: NonblockingStream) -> None:
-        """On the leader's MariaDB, each on a channel of the stream."""
+        """Relay many sessions to the primary, each on its own channel of a shared stream."""
 
         async def serve_one(header: bytes, channel: NonblockingStream) -> None:
             try:
@@ -85,7 +85,7 @@ class PeerSessions:
                 link.close()
 
     async def serve_reading(self, _kind: str, header: bytes, stream: NonblockingStream) -> None:
-        """On this node's, which the proxy keeps to reads as one beside it does."""
+        """Relay a session to this node's MariaDB; the remote proxy restricts the session to reads."""
         if await self._is(lambda view: view.database_ready):
             await self._relay(header, stream)
 
@@ -120,7 +120,7 @@ class PeerSessions:
 
 
 async def serve_passed_on(receiver: socket.socket, acceptor: Acceptor) -> None:
-    """Serve what the node's `DescriptorPassing` passes on, until cancelled or the node is gone."""
+    """Serve the sockets that the node passes to this worker, until cancelled or until the node exits."""
     receiver.setblocking(False)
     with receiver:
         async with trio.open_nursery() as nursery:
@@ -130,7 +130,7 @@ async def serve_passed_on(receiver: socket.socket, acceptor: Acceptor) -> None:
                 try:
                     data, descriptors, _, _ = socket.recv_fds(receiver, 1, 1, socket.MSG_CMSG_CLOEXEC)
                 except BlockingIOError:
-                    continue  # another worker has taken it
+                    continue  # another worker has taken the socket
                 if not data:
                     break
                 for descriptor in descriptors:

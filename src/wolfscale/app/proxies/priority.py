@@ -1,7 +1,8 @@
-"""A worker raises its priority above that of MariaDB's threads.
+"""A proxy worker raises its scheduling priority above that of MariaDB's threads.
 
-The kernel shares processors by thread. A worker is one thread for all clients, beside one of MariaDB for
-each: it would get the share of a single client, and lose the processor to each thread that it wakes.
+The kernel shares CPU time by thread. A worker is one thread for all clients, whereas MariaDB has one thread
+for each client. At equal priority the worker would get the share of a single client, and would be preempted
+by each thread that it wakes.
 """
 
 import os
@@ -11,9 +12,9 @@ NICE = -10
 
 
 def raise_priority() -> None:
-    """Set this thread's niceness to `NICE`, unless the administrator has chosen one or does not allow it.
+    """Set this thread's niceness to `NICE`, unless the administrator has chosen a value or forbids it.
 
-    It takes root, CAP_SYS_NICE, or a limit that allows it (`LimitNICE=` of systemd, `ulimit -e 30`).
+    The change requires root, CAP_SYS_NICE, or a suitable limit (systemd's `LimitNICE=`, `ulimit -e 30`).
     """
     with suppress(OSError):
         if os.getpriority(os.PRIO_PROCESS, 0) == 0:

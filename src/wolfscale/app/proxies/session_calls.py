@@ -1,4 +1,4 @@
-"""KILL, and the lists of sessions, between a node's workers and all nodes."""
+"""A node forwards KILL and process list requests between its proxy workers and all other nodes."""
 
 import contextlib
 from typing import TypeVar
@@ -24,19 +24,19 @@ UPLOADS = "sessions.uploads"
 PROCESSES = "sessions.processes"
 KILL_SECONDS = 9.0
 UPLOADS_SECONDS = 1.0
-"""Writes stand still meanwhile."""
+"""Counting the uploads in progress has this short timeout, because writes are paused meanwhile."""
 PROCESSES_SECONDS = 2.0
-"""A node that does not tell its sessions in this time is left out of the list."""
+"""A node that does not report its sessions within this time is left out of the process list."""
 SERVER_SECONDS = 1.0
-"""Likewise for what its MariaDB knows of them."""
+"""MariaDB's threads are left out of the process list if the server does not report them within this time."""
 INTERRUPT_SECONDS = 3.0
-"""With the wait for a commit (`proxy.session.interruption.COMMIT_SECONDS`) it is less than the other."""
+"""This RPC timeout plus `proxy.session.interruption.COMMIT_SECONDS` stays below `KILL_SECONDS`."""
 
 _Answer = TypeVar("_Answer")
 
 
 class InterruptCall(msgspec.Struct, frozen=True, kw_only=True):
-    """A connection of a proxy to the primary of a term."""
+    """This RPC request asks the leader of a term to interrupt one proxy connection on its MariaDB."""
 
     connection_id: int
     term: int
@@ -44,10 +44,13 @@ class InterruptCall(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SessionCalls:
-    """Both ends of the calls; made before the node runs, since it registers the handlers.
+    """This class is both client and server of the RPCs that kill and list sessions across the cluster.
+
+    It registers the RPC handlers, so it must be created before the node runs.
 
     Attributes:
-        workers: ask the proxy workers that follow this node; whoever serves them adds and removes them.
+        workers: a caller for each proxy worker that follows this node; the task that serves a worker adds and
+            removes its caller.
     """
 
     def __init__(self, node: Node, lifecycle: Lifecycle) -> None:
@@ -61,9 +64,10 @@ class SessionCalls:
         lifecycle.count_uploads = self.uploads
 
     async def kill(self, call: KillCall) -> Killed:
-        """Kill sessions in the whole cluster.
+        """Kill the matching sessions anywhere in the cluster.
 
-        A member that cannot be reached may have had the session: then it is gone, or nobody can kill it now.
+        An unreachable member may have had the session. In that case the session is gone, or cannot be killed
+        now.
         """
         found = [await self._kill_here(call)]
         if found[0].found and call.user is None:
@@ -72,32 +76,32 @@ class SessionCalls:
         return sum(found, Killed())
 
     async def interrupt(self, connection_id: int, *, leader: bool, term: int, connection: bool) -> bool:
-        """Have the MariaDB beside this node, or the leader's, interrupt a connection; false: it commits.
+        """Interrupt a connection on the local or the leader's MariaDB; return False if it is committing.
 
         Raises:
-            WolfScaleError: it was perhaps not done.
+            WolfScaleError: the connection may not have been interrupted.
         """
         if not leader:
             return await self._interrupt_here(connection_id, connection=connection)
         call = InterruptCall(connection_id=connection_id, term=term, connection=connection)
-        answer = await self._node.call(
+        response = await self._node.call(
             None, INTERRUPT, msgspec.msgpack.encode(call), timeout=INTERRUPT_SECONDS
         )
-        return answer == b"\x01"
+        return response == b"\x01"
 
     async def uploads(self) -> int:
-        """How many commands proxies of all nodes are passing on to the leader that they cannot send again.
+        """Return how many commands the proxies of all nodes are streaming to the leader and cannot resend.
 
-        A member that does not answer at once has none.
+        A member that does not respond promptly is counted as having none.
         """
         here = await self._uploads_here()
         return here + sum(await self._ask_others(UPLOADS, b"", int, timeout=UPLOADS_SECONDS))
 
     async def is_applying_blocked(self) -> bool:
-        """Whether this node's MariaDB cannot apply the log because a session holds a lock.
+        """Return whether this node's MariaDB cannot apply the log because a session holds a lock.
 
         Raises:
-            DatabaseUnavailable: it cannot be asked.
+            DatabaseUnavailable: MariaDB cannot be queried.
         """
         try:
             return await self._lifecycle.is_applying_blocked()
@@ -105,7 +109,7 @@ class SessionCalls:
             raise DatabaseUnavailable(str(error)) from error
 
     async def listed(self) -> list[dict[str, str]]:
-        """The sessions of the workers that follow this node."""
+        """Return the sessions of the proxy workers that follow this node, ordered by id."""
         rows: list[dict[str, str]] = []
         for worker in list(self.workers):
             try:
@@ -115,17 +119,17 @@ class SessionCalls:
         return sorted(rows, key=lambda row: int(row["Id"]))
 
     async def processes(self) -> Processes:
-        """What runs in the whole cluster, whichever server runs it."""
-        told = [await self._processes_here()]
-        told += await self._ask_others(PROCESSES, b"", NodeProcesses, timeout=PROCESSES_SECONDS)
-        known = {node.node for node in told}
+        """Return the process list of the whole cluster, merged from all nodes and their servers."""
+        reports = [await self._processes_here()]
+        reports += await self._ask_others(PROCESSES, b"", NodeProcesses, timeout=PROCESSES_SECONDS)
+        known = {node.node for node in reports}
         silent = [node_name(member.id) for member in self._node.membership.members if member.id not in known]
-        return merged(told, silent)
+        return merged(reports, silent)
 
     async def _processes_here(self) -> NodeProcesses:
         columns: tuple[str, ...] = COLUMNS
         threads: list[Row] = []
-        # First, so that no session that has just come is taken for somebody else's.
+        # List the threads first, so that a new session's thread is not mistaken for a foreign one.
         with (
             trio.move_on_after(SERVER_SECONDS),
             contextlib.suppress(ServerError, ConnectionLost, WolfScaleError, OSError),
@@ -143,10 +147,10 @@ class SessionCalls:
         killed = Killed()
         for worker in list(self.workers):
             try:
-                answer = await worker.request("kill", call=msgspec.to_builtins(call))
+                response = await worker.request("kill", call=msgspec.to_builtins(call))
             except ControlLost:
                 continue
-            killed += msgspec.convert(answer, Killed)
+            killed += msgspec.convert(response, Killed)
         return killed
 
     async def _interrupt_here(self, connection_id: int, *, connection: bool) -> bool:
@@ -156,17 +160,17 @@ class SessionCalls:
             raise DatabaseUnavailable(str(error)) from error
 
     async def _ask_others(
-        self, method: str, payload: bytes, answer_type: type[_Answer], *, timeout: float
+        self, method: str, payload: bytes, response_type: type[_Answer], *, timeout: float
     ) -> list[_Answer]:
-        """Ask all other members at the same time; those that do not answer are left out."""
+        """Send an RPC to all other members concurrently, and return the responses that arrive in time."""
         found: list[_Answer] = []
 
         async def ask(address: str) -> None:
             try:
-                answer = await self._node.call(address, method, payload, timeout=timeout)
+                response = await self._node.call(address, method, payload, timeout=timeout)
             except (NodeError, WolfScaleError):
                 return
-            found.append(msgspec.msgpack.decode(answer, type=answer_type))
+            found.append(msgspec.msgpack.decode(response, type=response_type))
 
         async with trio.open_nursery() as nursery:
             for member in self._node.membership.members:

@@ -1,8 +1,9 @@
-"""The leader's end of a follower's client session: bytes between a peer stream and MariaDB's socket.
+"""The leader relays the bytes of a follower's client session between a peer stream and MariaDB's socket.
 
-A follower's proxy opens a channel on which it has this node log in (`remote_login`), or one whose header is
-the PROXY protocol header that MariaDB shall read first; an older one, a stream of kind `confirmed-session` or
-`session`. Nothing of MariaDB's is parsed here; a session that ends on either side ends on both.
+A follower's proxy opens a channel on which it asks this node to log in (`remote_login`), or a channel whose
+header is the PROXY protocol header that MariaDB must read first. An older proxy opens a stream of kind
+`confirmed-session` or `session`. This module parses none of MariaDB's packets. A session that ends on either
+side ends on both.
 """
 
 import contextlib
@@ -21,7 +22,7 @@ from wolfscale.proxy.cluster.node_backends import StreamOpener
 from wolfscale.proxy.cluster.view import Views
 
 CHUNK_BYTES = 64 * 1024
-"""Received at a time. TLS gives a record of at most 16 KiB, and keeps nothing of it back."""
+"""The relay receives this much at a time, so a TLS record (at most 16 KiB) is never left partly read."""
 
 
 async def relay_session(
@@ -31,18 +32,20 @@ async def relay_session(
     proxy_header: bytes,
     committed: Callable[[], int] | None = None,
 ) -> None:
-    """Connect a peer's stream with MariaDB's unix socket until either side ends.
+    """Relay bytes between a peer's stream and MariaDB's Unix socket until either side closes.
+
+    This call is a trio checkpoint, and cancelling it closes both ends.
 
     Args:
-        loop: serves both, since tasks that wait for them would cost more than the bytes.
-        stream: the peer's end; closed on return.
-        socket_path: MariaDB's unix socket.
-        proxy_header: sent to MariaDB before anything else (PROXY protocol v1 or v2).
-        committed: the newest GTID sequence that is committed, told with each answer; None: the peer's proxy
-            does not want to hear of it.
+        loop: the event loop for both sockets, since waiting tasks would cost more than relaying the bytes.
+        stream: the stream from the peer; closed on return.
+        socket_path: the path of MariaDB's Unix socket.
+        proxy_header: the PROXY protocol header (v1 or v2), which is sent to MariaDB first.
+        committed: a function that returns the newest committed GTID sequence, which is sent with each
+            response; None if the peer's proxy does not expect the sequence.
 
     Raises:
-        OSError: MariaDB's socket cannot be reached. A checkpoint; cancelling closes both ends.
+        OSError: MariaDB's socket cannot be reached.
     """
     async with stream, await open_unix_stream(socket_path) as database:
         await database.send_all(proxy_header)
@@ -52,13 +55,13 @@ async def relay_session(
 async def log_in_and_relay(
     loop: EventLoop, stream: NonblockingStream, views: Views, open_server: StreamOpener
 ) -> None:
-    """Log in as a peer's stream requests, then connect it with that connection until either side ends.
+    """Log in to MariaDB as a peer's stream requests, then relay the session until either side closes.
 
     Args:
-        loop: as for `relay_session`.
-        stream: the peer's end; closed on return.
-        views: tell whether this node leads, and what is committed.
-        open_server: opens a `NonblockingStream` to MariaDB.
+        loop: the event loop for both sockets.
+        stream: the stream from the peer; closed on return.
+        views: the cluster views, which show whether this node leads and what is committed.
+        open_server: the function that opens a `NonblockingStream` to MariaDB.
     """
     async with stream:
         with contextlib.suppress(ConnectionLost, RemoteProtocolError):
@@ -77,7 +80,7 @@ async def log_in_and_relay(
 
 
 class _End:
-    """One socket of a session, and what it has no room for yet."""
+    """Each end of a relayed session has a socket, and the bytes that did not fit into its send buffer."""
 
     __slots__ = ("committed", "descriptor", "is_database", "mask", "other", "socket", "unsent")
 
@@ -92,7 +95,7 @@ class _End:
 
 
 class _Session:
-    """Its two sockets, in the loop until `run` returns."""
+    """A relayed session keeps its two sockets registered in the event loop until `run` returns."""
 
     def __init__(
         self,
@@ -110,19 +113,19 @@ class _Session:
         self._watch(second)
 
     async def run(self) -> None:
-        """Relay until either side ends."""
+        """Relay bytes between the peer and MariaDB until either side closes."""
         try:
             await self.ended.wait()
         finally:
             self._leave()
 
     def _leave(self) -> None:
-        """Watch neither any more; to be called before they are closed."""
+        """Unregister both sockets from the event loop, which must happen before they are closed."""
         for end in self._ends:
             self._loop.forget(end.descriptor)
 
     def _watch(self, end: _End) -> None:
-        """Wait for what can be done with a socket now: one that has ended is ready for anything."""
+        """Poll a socket only for events that can be handled now, since a disconnected one is always ready."""
         mask = (0 if end.other.unsent else EPOLLIN) | (EPOLLOUT if end.unsent else 0)
         if mask == end.mask:
             return
@@ -161,15 +164,15 @@ class _Session:
 
 
 def _send(end: _End) -> None:
-    """Send what is left, as far as there is room."""
+    """Send as many of a socket's pending bytes as its send buffer accepts."""
     try:
         while end.unsent:
-            # TLS wants the same bytes again when it could not send them.
+            # TLS requires a retry with the same bytes after a send that would have blocked.
             end.unsent = end.unsent[end.socket.send(end.unsent) :]
     except NOT_NOW:
         pass
     except OSError:
         if not end.is_database:
             raise
-        # MariaDB has said why it closes, as for a packet that is too large: the session ends behind that.
+        # MariaDB sends an error before it closes, as for an oversized packet: relay that error first.
         end.unsent = b""

@@ -1,4 +1,4 @@
-"""What the configuration says about TLS for MySQL clients."""
+"""This module derives the TLS options for MySQL clients from the configuration."""
 
 import socket
 
@@ -10,12 +10,12 @@ log = logs.logger("wolfscale.app.tls_settings")
 
 
 def tls_options(config: Config, *, node: str, listen: str) -> TlsOptions | None:
-    """What the configuration says about TLS for clients; None: it is off.
+    """Return the configured TLS options for MySQL clients, or None if TLS is off.
 
     Args:
-        config: the node's, or the standalone proxy's.
-        node: the name for a certificate of the cluster's own.
-        listen: where clients are taken.
+        config: the configuration of the node or of the standalone proxy.
+        node: the name for a certificate that the cluster generates.
+        listen: the address on which clients are accepted.
     """
     proxy = config.proxy
     if not proxy.tls:

@@ -1,7 +1,8 @@
-"""What the node tells its proxies: the `View` built from Raft, the log and the database, and the numbers.
+"""A node publishes to its proxies a `View` of Raft, the log and the database, and its GTID positions.
 
-The numbers move with each commit. They are written into the memory that the node's own proxies share, from
-within the log's notice and so before the commit is acknowledged; only who waits for them is sent a message.
+The positions advance with each commit. The node writes them to the memory that it shares with its own
+proxies, from within the log's change callback and so before the commit is acknowledged. Only a proxy that
+waits for a position is sent a message.
 """
 
 from collections.abc import Iterator
@@ -27,11 +28,11 @@ from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.members.notice import decode_notice
 
 POLL_SECONDS = 0.5
-"""Between two looks whether the node is cut off."""
+"""The node checks this often whether it is cut off from the leader."""
 
 
 class ViewPublisher:
-    """Keeps one `Views` up to date; every proxy of this node is pushed the same one."""
+    """The publisher keeps the node's cluster view up to date; all local proxies receive the same view."""
 
     def __init__(
         self,
@@ -41,24 +42,25 @@ class ViewPublisher:
         numbers: SharedNumbers,
         config: Config,
     ) -> None:
-        """Prepare.
+        """Create the publisher, which updates the views only while `run` is running.
 
         Args:
-            node: knows the leader and the log.
-            database: the MariaDB beside it; None on a witness.
-            lifecycle: likewise.
-            numbers: the memory that the node's own proxies share.
-            config: has the election timeout, and how long statements wait for a leader.
+            node: the Raft node, which knows the leader and the log.
+            database: the node's MariaDB; None on a witness.
+            lifecycle: the lifecycle of that server; None on a witness.
+            numbers: the memory that the node shares with its own proxies.
+            config: the configuration, with the election timeout and the time that statements wait for a
+                leader.
         """
         self._progress = Progress(numbers)
         self.views = Views(progress=self._progress)
-        """For the proxies of this node."""
+        """This node's own proxy workers receive these views."""
         self.remote_views = Views()
-        """For proxies elsewhere, which have no MariaDB beside them and reach the nodes' as peers."""
+        """Standalone proxies, which have no local MariaDB and connect as peers, receive these views."""
         if lifecycle is not None:
             self.views.on_waits_for_server = lifecycle.applied_demand.renew
         self.local_reads = LocalReads()
-        """This is told what the node's proxies report."""
+        """The node's proxy workers report their counters to this detector of pauses in local reads."""
         self._node = node
         self._database = database
         self._lifecycle = lifecycle
@@ -67,10 +69,10 @@ class ViewPublisher:
         self._isolation = Isolation(config.proxy.write_wait_ms / 1000)
         self._isolation_changes = Changes()
         self._followers = 0
-        """Proxies elsewhere that follow this node."""
+        """This many standalone proxies follow this node."""
 
     async def run(self) -> None:
-        """Update until cancelled: after each change of what a view is made of, and never without one."""
+        """Update the views after each change of their inputs, and at no other time, until cancelled."""
         sources, moving = [self._node.changes, self._isolation_changes], [self._node.log.changes]
         if self._lifecycle is not None:
             sources.append(self._lifecycle.changes)
@@ -88,9 +90,9 @@ class ViewPublisher:
 
     @contextmanager
     def followed(self) -> Iterator[None]:
-        """While this lasts, `remote_views` has the numbers of each moment."""
+        """Keep the GTID positions in `remote_views` current for the duration of the context."""
         self._followers += 1
-        self._tell_followers(self._view())
+        self._update_followers(self._view())
         try:
             yield
         finally:
@@ -98,14 +100,14 @@ class ViewPublisher:
 
     async def _follow(self, changes: Changes) -> None:
         while True:
-            # Before anybody hears of a new term.
+            # Record the positions before any proxy learns of a new term.
             self._note()
             view = self._view()
             if view != self.views.current:
                 self.views.update(view)
             elif self._progress.is_awaited():
                 self.views.changes.notify()
-            self._tell_followers(view)
+            self._update_followers(view)
             await changes.wait()
 
     def _on_progress(self) -> None:
@@ -113,7 +115,7 @@ class ViewPublisher:
         if self._progress.is_awaited():
             self.views.changes.notify()
         if self._followers:
-            self._tell_followers(self.views.current)
+            self._update_followers(self.views.current)
         if self._lifecycle is not None:
             if self._followers:
                 self._lifecycle.applied_demand.renew()
@@ -130,7 +132,7 @@ class ViewPublisher:
         applied = 0 if lifecycle is None else lifecycle.applied_sequence
         self._progress.note(term=self._node.term, committed=committed, applied=applied)
 
-    def _tell_followers(self, view: View) -> None:
+    def _update_followers(self, view: View) -> None:
         view = msgspec.structs.replace(
             view,
             is_leader=False,
@@ -181,12 +183,12 @@ class ViewPublisher:
         return self._isolation.note(contact, trio.current_time())
 
     def _leadership(self) -> tuple[bool, bool]:
-        """Whether the leader has announced itself writable in the present term, and that this will end."""
+        """Return whether the leader has announced itself writable in this term, and whether that will end."""
         if self._lifecycle is not None and self._lifecycle.writable:
             return True, self._lifecycle.ending
         leader = self._node.leader
-        said = self._node.notices.get(leader.id) if leader and leader.id != self._node.id else None
-        if said is None:
+        published = self._node.notices.get(leader.id) if leader and leader.id != self._node.id else None
+        if published is None:
             return False, False
-        notice = decode_notice(said.data)
+        notice = decode_notice(published.data)
         return notice.writable and notice.term == self._node.term, notice.ending

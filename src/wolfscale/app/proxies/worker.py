@@ -1,4 +1,4 @@
-"""A proxy worker process: `python -m wolfscale.app.proxies.worker`, started by the node alone."""
+"""Only the node starts a proxy worker process, as `python -m wolfscale.app.proxies.worker`."""
 
 import contextlib
 import copy
@@ -41,7 +41,7 @@ REPORT_SECONDS = 0.25
 
 
 def main() -> None:
-    """Serve clients until the node is gone; after SIGTERM only until they have ended what is under way."""
+    """Serve clients until the node exits; after SIGTERM, only let the clients finish their current work."""
     # The node stops its workers itself; a Ctrl-C in the terminal goes to the whole process group.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     options = decoded(sys.stdin.buffer.read())
@@ -50,7 +50,7 @@ def main() -> None:
         level=options.log_level,
         secrets=[options.secret.decode(errors="replace")],
     )
-    # What the modules have made stays: looking through it for garbage would stop all sessions for 50 ms.
+    # Objects created at import time are permanent, and collecting over them stalls sessions for 50 ms.
     gc.freeze()
     raise_priority()
     trio.run(_run, options)
@@ -107,39 +107,40 @@ async def _run(options: WorkerOptions) -> None:
             nursery.start_soon(_report, control, listener.statistics)
             if options.max_lag:
                 nursery.start_soon(_follow_server, control.views)
-            nursery.start_soon(_drain_when_told, listener)
+            nursery.start_soon(_drain_on_sigterm, listener)
             await listener.serve([clients])
-            # The node ends this process, with other nodes' sessions, when it leads no more.
+            # The node ends this process, and with it other nodes' sessions, once it no longer leads.
             await control.request("drained")
     except* ControlLost:
         log.debug("the node is gone")
 
 
-async def _drain_when_told(listener: Listener) -> None:
+async def _drain_on_sigterm(listener: Listener) -> None:
     with trio.open_signal_receiver(signal.SIGTERM) as received:
         async for _ in received:
             listener.drain()
 
 
 async def _follow_server(views: Views) -> None:
-    """Each read depends on how far behind the replica is, not only those that wait for it."""
+    """Keep the node polling its MariaDB's position, because with `max_lag` every read depends on the lag."""
     while True:
         views.on_waits_for_server()
         await trio.sleep(REPORT_SECONDS)
 
 
 async def _report(control: ControlClient, statistics: Statistics) -> None:
-    """Tell the node the counters while they change, so often that a rate over a second is about right.
+    """Report changed counters to the node often enough for a rate over one second to be about right.
 
-    A node that stands still for a while is told later: that it is gone is seen where its messages are read.
+    A node that stalls gets the report later. The task that reads the control stream detects a node that has
+    exited.
     """
-    told = None
+    reported = None
     while True:
-        if statistics != told:
+        if statistics != reported:
             with contextlib.suppress(ControlLost):
                 now = copy.copy(statistics)
                 await control.request("report", counters=now.as_dict())
-                told = now
+                reported = now
         await sleep_aligned(REPORT_SECONDS)
 
 
@@ -156,14 +157,14 @@ async def _serve_peers(peers: socket.socket, credentials: Credentials, control: 
 
 
 async def _report_peers(control: ControlClient, sessions: PeerSessions) -> None:
-    """Tell the node how many sessions of other nodes are served here; at once when there are any."""
-    told = 0
+    """Report to the node how many sessions from other nodes this worker serves, promptly after a change."""
+    reported = 0
     while True:
-        await sessions.changes.wait_until(lambda seen=told: sessions.open != seen)  # type: ignore[misc]
+        await sessions.changes.wait_until(lambda seen=reported: sessions.open != seen)  # type: ignore[misc]
         with contextlib.suppress(ControlLost):
             now = sessions.open
             await control.request("peer_sessions", open=now)
-            told = now
+            reported = now
         await trio.sleep(REPORT_SECONDS)
 
 

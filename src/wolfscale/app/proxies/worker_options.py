@@ -1,4 +1,4 @@
-"""What a node tells its proxy workers at their start; apart, so that a worker imports little."""
+"""A node passes these options to a new proxy worker; the module is separate to keep its imports small."""
 
 import os
 from pathlib import Path
@@ -11,28 +11,28 @@ from wolfscale.logs import LogFormat
 
 
 class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """What a worker is told on its standard input.
+    """A proxy worker reads these options from its standard input.
 
     Attributes:
-        name: the node's name, for its certificate and its log lines.
-        secret: the cluster's secret.
-        certificates: certificate, key and authority files where they are given.
-        listen_descriptor: the listening socket.
-        control_descriptor: the control stream's socket.
-        peers_descriptor: where connections of other nodes' proxies are passed on.
-        numbers_descriptor: memory for `Acknowledged`.
-        place: this worker's there.
-        max_connections: clients at once in all workers together.
-        server_connections: connections to MariaDB that these may hold while idle; 0: any number.
-        write_wait: seconds that a statement waits for a leader.
-        read_wait: seconds that a read waits for the local MariaDB.
-        consistency: how much reads must have seen, unless a session chooses otherwise.
-        max_lag: transactions that the local MariaDB may be behind and still serve reads; 0: any number.
-        max_staleness: seconds that its data may be old, likewise.
-        tls: what clients are offered; None: no TLS.
-        log_format: what log lines look like.
-        log_level: events below it are dropped.
-        reuse_connections: a session may take over the connections of one that has ended.
+        name: the node's name, for the worker's certificate and log lines.
+        secret: the cluster secret.
+        certificates: the operator's certificate, key and CA files, if configured.
+        listen_descriptor: the listening socket for clients.
+        control_descriptor: the socket of the control stream.
+        peers_descriptor: the socket over which the node passes connections from other nodes' proxies.
+        numbers_descriptor: the shared memory for `Acknowledged` and `Progress`.
+        place: this worker's slot in the shared memory.
+        max_connections: the limit on concurrent clients of all workers together.
+        server_connections: the limit on MariaDB connections that idle clients may hold; 0 for no limit.
+        write_wait: the seconds that a statement waits for a leader.
+        read_wait: the seconds that a read waits for the local MariaDB.
+        consistency: the default consistency level of reads, which a session may override.
+        max_lag: the lag in transactions up to which the local MariaDB serves reads; 0 for no limit.
+        max_staleness: the data age in seconds up to which the local MariaDB serves reads; 0 for no limit.
+        tls: the TLS options for clients; None if TLS is off.
+        log_format: the format of log lines.
+        log_level: the lowest level that is logged.
+        reuse_connections: whether a new session may reuse the pooled connections of an ended session.
     """
 
     name: str
@@ -57,15 +57,15 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def encoded(options: WorkerOptions) -> bytes:
-    """As a worker reads it from its standard input: JSON, paths as text."""
+    """Encode a worker's options as JSON for its standard input, with paths as strings."""
     return msgspec.json.encode(options, enc_hook=os.fspath)
 
 
 def decoded(text: bytes) -> WorkerOptions:
-    """What `encoded` has made, as it was."""
+    """Decode a worker's options from the JSON that `encoded` produced."""
     return msgspec.json.decode(text, type=WorkerOptions, dec_hook=_path)
 
 
 def _path(_kind: type, value: Any) -> Path:
-    """The one type that msgspec does not know itself."""
+    """Decode a `Path`, the only type in the worker options that msgspec does not support itself."""
     return Path(value)

@@ -1,7 +1,7 @@
-"""The node's proxy worker processes: started, fed with views, answered, counted, restarted when they die.
+"""A node starts its proxy workers, sends them views, handles their requests and restarts them if they die.
 
-A worker gets the listening socket and its end of the control stream as descriptors, and what it must know
-as JSON on its standard input, so that no secret stands in its arguments or environment.
+A worker inherits the listening socket and its end of the control stream as descriptors. It reads its options
+as JSON from standard input, so that no secret appears in its arguments or environment.
 """
 
 import os
@@ -46,16 +46,16 @@ log = logs.logger("wolfscale.app.workers")
 BACKLOG = 1024
 RESTART_SECONDS = 0.5
 REMOTE = -1
-"""Stands for the number of a worker that is none of this node's."""
+"""A standalone proxy, which is not one of this node's workers, has this worker number."""
 REMOTE_PAUSE_SECONDS = 0.001
-"""A proxy elsewhere follows all nodes, and a commit is news of each: under load several are told at once."""
+"""Updates to a standalone proxy are batched for this long, since every node reports every commit to it."""
 
 
 def bind_clients(address: str) -> socket.socket:
-    """A listening socket for MySQL clients.
+    """Return a listening socket for MySQL clients.
 
     Raises:
-        OSError: the address is taken, or not this machine's.
+        OSError: the address is in use, or does not belong to this machine.
     """
     parsed = parse_address(address)
     family = socket.AF_INET6 if ":" in parsed.host else socket.AF_INET
@@ -75,23 +75,23 @@ def bind_clients(address: str) -> socket.socket:
 
 
 class Workers:
-    """All workers of one node.
+    """This class supervises all proxy worker processes of one node, and handles their requests.
 
     Args:
         config: the node's configuration.
-        secret: the cluster's secret.
-        listener: the clients' socket, shared by all workers.
-        publisher: what the workers are pushed; somebody else runs it.
-        numbers_descriptor: memory that the workers share with this process, which has place 0 there; `run`
-            closes it.
-        accounts: asked for accounts.
-        intents: where intents go.
-        settings: where global variables go.
-        sessions: where KILL goes; asks the workers.
-        ids: asked for ids.
-        questions: asked for what is committed, and for the members.
-        log: asked for what a former leader has committed.
-        descriptor_passing: passes other nodes' sessions on to the workers; `run` closes it.
+        secret: the cluster secret.
+        listener: the listening socket for clients, shared by all workers.
+        publisher: the source of the views that the workers are sent; the caller runs it.
+        numbers_descriptor: the memory that the workers share with this process, which has slot 0; `run`
+            closes the descriptor.
+        accounts: the handler of account lookups.
+        intents: the RPCs that set and clear the leader's intent mark.
+        settings: the RPCs that replicate SET GLOBAL.
+        sessions: the RPCs for KILL and the process list, which query the workers.
+        ids: the generator of unique ids.
+        questions: the handler of queries for the commit position and the member list.
+        log: the replicated log, which shows what a former leader committed.
+        descriptor_passing: the sender of other nodes' sessions to the workers; `run` closes it.
 
     Raises:
         CertificateUnusable: the operator's certificate for clients cannot be used.
@@ -125,7 +125,7 @@ class Workers:
         self._sessions = sessions
         self._places: set[int] = set()
         self._ids = ids
-        self._questions = questions
+        self._queries = questions
         self._log = log
         self._descriptor_passing = descriptor_passing
         self._reports: dict[int, dict[str, int]] = {}
@@ -134,13 +134,13 @@ class Workers:
         self._draining = False
         self._drained: set[int] = set()
         self._ends = Changes()
-        """Notified when a worker has drained its clients' sessions, or has ended."""
+        """This notifier fires when a worker has drained its client sessions or has exited."""
         self._tls = tls_options(config, node=config.node.id, listen=config.proxy.bind_address)
         if self._tls is not None:
             prepare(self._tls, secret, config.data_dir)
 
     async def run(self) -> None:
-        """Keep the workers running until cancelled; then none is left."""
+        """Keep the proxy workers running until cancelled, then stop them all."""
         try:
             async with trio.open_nursery() as nursery:
                 for number in range(self._config.proxy.workers):
@@ -150,9 +150,9 @@ class Workers:
             self._descriptor_passing.close()
 
     async def drain(self) -> None:
-        """Take no more clients, and let what they have under way end, within a bound.
+        """Stop accepting clients, and wait up to a timeout for the sessions to finish their current work.
 
-        Other nodes' sessions go on: they are over when this node leads no more, or when `run` is cancelled.
+        Sessions from other nodes continue until this node no longer leads, or until `run` is cancelled.
         """
         self._draining = True
         self._listener.close()
@@ -162,7 +162,7 @@ class Workers:
             await self._ends.wait_until(lambda: self._children.keys() <= self._drained)
 
     def status(self) -> ProxyStatus:
-        """Where the proxy listens, its sessions and counters, summed over the workers."""
+        """Return the proxy's address, with its session count and counters summed over the workers."""
         total = Counter(self._past)
         for report in self._reports.values():
             total.update(report)
@@ -215,7 +215,7 @@ class Workers:
             pass_descriptors=descriptors,
         )
         assert child.stdin is not None
-        # The whole text fits into the pipe, so this does not block.
+        # The encoded options fit into the pipe's buffer, so this write does not block.
         with child.stdin as pipe:
             pipe.write(encoded(self._options(*descriptors, place)))
         return child
@@ -255,14 +255,14 @@ class Workers:
         )
 
     async def watch(self, _kind: str, _header: bytes, stream: trio.abc.Stream) -> None:
-        """Serve a proxy on another machine, which knows this node only."""
+        """Serve the control stream of a standalone proxy on another machine."""
         await self._serve(REMOTE, stream)
 
     async def _serve(self, number: int, stream: trio.abc.Stream) -> None:
         async def handle(name: str, arguments: dict[str, Any]) -> Any:
             return await self._handle(number, name, arguments)
 
-        # Two workers of a place give two sessions the same id; only more than there are places share one.
+        # Workers that share a slot would issue the same session ids, so they share only when slots run out.
         place = next((place for place in range(WORKERS) if place not in self._places), WORKERS - 1)
         self._places.add(place)
         publisher = self._publisher
@@ -292,7 +292,7 @@ class Workers:
             case "follow_server":
                 self._publisher.views.on_waits_for_server()
             case "read_position":
-                return await self._questions.read_position()
+                return await self._queries.read_position()
             case "is_written":
                 return await is_written(
                     self._log, term=int(arguments["term"]), sequence=int(arguments["sequence"])
@@ -331,7 +331,7 @@ class Workers:
             case "settings":
                 return await self._settings.listed()
             case "members":
-                return self._questions.members()
+                return self._queries.members()
             case "intent_begin":
                 await self._intents.begin(int(arguments["connection_id"]), term=int(arguments.get("term", 0)))
             case "intent_end":

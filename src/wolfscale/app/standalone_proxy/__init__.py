@@ -1,1 +1,1 @@
-"""A proxy on a machine without a node."""
+"""A standalone proxy serves MySQL clients on a machine that has no node."""

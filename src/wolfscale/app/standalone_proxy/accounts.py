@@ -1,4 +1,4 @@
-"""Accounts for clients, made and changed from beside any node."""
+"""An operator can create client accounts and change their passwords from any node's machine."""
 
 from collections.abc import Sequence
 
@@ -18,11 +18,11 @@ from wolfscale.replication.lifecycle.first_database import (
 )
 
 _LAST_OF_NAMES = 0xFFFF
-"""MariaDB keeps names in utf8mb3."""
+"""MariaDB stores account names in utf8mb3, which has no code point above this one."""
 
 
 class AccountError(WolfScaleError):
-    """The account cannot be made as asked: says why."""
+    """An account cannot be created or changed as requested; the message says why."""
 
 
 async def create_account(
@@ -31,17 +31,18 @@ async def create_account(
     """Create an account for clients from any address.
 
     Args:
-        config: a node's; its secret is used.
+        config: a node's configuration, which supplies the cluster secret.
         user: the account's name.
-        password: its password.
-        database: gets all rights on this one, which is created if it does not exist.
-        administrator: gets all rights outside the system schemas, and may hand them on.
-        replica: may read all data and the binary log.
+        password: the account's password.
+        database: a database on which the account gets all privileges; created if it does not exist.
+        administrator: whether the account gets all privileges outside the system schemas, with the grant
+            option.
+        replica: whether the account may read all data and the binary log.
 
     Raises:
-        AccountError: it exists, or may not be made: the message says why.
-        NoLeader: no node takes writes now.
-        ServerError: the leader's MariaDB refuses.
+        AccountError: the account exists or may not be created; the message says why.
+        NoLeader: no node accepts writes now.
+        ServerError: the leader's MariaDB refused a statement.
     """
     _check_name(config, user)
     if database is not None and database.lower() in SHIELDED:
@@ -71,11 +72,12 @@ async def create_account(
 
 
 async def change_password(config: Config, user: str, password: str) -> None:
-    """Give an account of clients from any address another password.
+    """Change the password of the account `user`@'%'.
 
     Raises:
-        AccountError: there is no such account.
-        NoLeader, ServerError: as `create_account`.
+        AccountError: the account does not exist.
+        NoLeader: no node accepts writes now.
+        ServerError: the leader's MariaDB refused a statement.
     """
 
     async def work(connection: Connection) -> Sequence[str]:
@@ -88,7 +90,7 @@ async def change_password(config: Config, user: str, password: str) -> None:
 
 def _check_name(config: Config, user: str) -> None:
     if not user.strip():
-        # MariaDB would let in whoever gives any unknown name.
+        # An anonymous account would let a client log in under any unknown name.
         raise AccountError("an account needs a name")
     if user == config.database.user:
         raise AccountError(f"{user!r} is the node's own account: choose another name")
@@ -103,7 +105,7 @@ def _check_name(config: Config, user: str) -> None:
 
 
 async def _exists(connection: Connection, user: str) -> bool:
-    answer = await connection.query(
+    result = await connection.query(
         f"SELECT COUNT(*) FROM mysql.global_priv WHERE User={literal(user)} AND Host='%'"
     )
-    return answer.value != "0"
+    return result.value != "0"

@@ -1,7 +1,8 @@
-"""Runs an owner's statements on the leader's MariaDB, as the node's own account, from beside any node.
+"""An operator's command runs statements on the leader's MariaDB as the node's own account, from any node.
 
-The cluster's secret opens a session on the leader's node as a proxy does, and gives the account's password.
-So whoever may read a node's data directory can make the first account, and one that nobody can be without.
+The cluster secret authenticates a session to the leader's node, as it does for a proxy, and yields the
+account's password. So anyone who can read a node's data directory can create the first account, and any
+account that is indispensable.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -17,24 +18,24 @@ from wolfscale.mysql.proxy_protocol import build_local
 from wolfscale.replication.mariadb.password_rules import query_unchecked
 
 WAIT_SECONDS = 30.0
-"""For an election, at most."""
+"""An operator's command waits at most this long for a leader to be elected."""
 NAME = "account"
 
 
 class NoLeader(WolfScaleError):
-    """No node answers, or none takes writes."""
+    """No node responds, or no node accepts writes."""
 
 
 async def run_on_leader(config: Config, work: Callable[[Connection], Awaitable[Sequence[str]]]) -> None:
-    """Run the statements that `work` gives, with the leader's intent mark on its disk.
+    """Run the statements that `work` returns on the leader, under the leader's DDL-in-progress marker.
 
     Args:
-        config: a node's; its secret is used.
-        work: may ask the leader first.
+        config: a node's configuration, which supplies the cluster secret.
+        work: the function that returns the statements; it may query the leader first.
 
     Raises:
-        NoLeader: no node takes writes now.
-        ServerError: the leader's MariaDB refuses.
+        NoLeader: no node accepts writes now.
+        ServerError: the leader's MariaDB refused a statement.
     """
     secret = find_secret(config)
     account = node_account(config, secret)

@@ -1,12 +1,10 @@
-"""All nodes of a cluster, followed by a proxy that has none beside it, each by a control stream of its own.
+"""A standalone proxy follows every node of the cluster, each over its own control stream.
 
-One of them is asked what a node is asked; each tells what its own MariaDB has applied. Sessions read at one
-of them (`session_backends`), chosen by the rules of `proxy.cluster.reader_choice`.
+Every node reports what its own MariaDB has applied. Each session reads from one node (`session_backends`),
+chosen by the rules of `proxy.cluster.reader_choice`.
 
-The control stream to one of several nodes, on which no request waits beyond the end of a term.
-
-The node that is asked is the leader's if possible. When that is cut off it answers late or never, while the
-others have elected another.
+The proxy sends its requests to one node, the leader if possible. A leader that is cut off responds late or
+never while the others elect a successor, so a request does not wait beyond the end of a term.
 """
 
 import functools
@@ -45,28 +43,28 @@ log = logs.logger("wolfscale.app.followed_cluster")
 
 RETRY_SECONDS = 0.2
 MAX_RETRY_SECONDS = 2.0
-"""A node that comes back is noticed that late at most."""
+"""The proxy retries a lost node at least this often, which limits how late it notices the node's return."""
 POLL_SECONDS = 0.5
-"""How often it is looked whether a node has fallen behind while nothing was told, and whether sessions are
-spread unevenly."""
+"""The proxy checks this often for a node that lags silently, and for unevenly spread sessions."""
 QUERY_SECONDS = 2.0
 RESPONSE_SECONDS = 5.0
-"""A node that does not answer for so long is stuck: it is followed no more until it does."""
+"""A node that does not respond for this long counts as hung, and is dropped until it responds again."""
 _REPEATED = frozenset(
     {"accounts", "groups_written", "groups_written_by_unknown", "ids", "is_written", "read_position"}
 )
-"""Any node can answer these, and it does no harm if two do."""
+"""Any node can handle these requests, and repeating one on a second node is harmless."""
 _OF_ONE_TERM = frozenset({"intent_begin", "intent_end", "spread_settings"})
-"""Only the leader that they name can carry these out."""
+"""Only the leader of the term that these requests name can execute them."""
 
 
 class FollowedControl(ControlClient):
-    """A `ControlClient` of a proxy that follows all nodes.
+    """A standalone proxy uses this control stream client, which stops waiting for a node when the term ends.
 
     Args:
-        stream: to one node.
-        cluster_views: tell the newest term that any node knows.
-        asked: gives the client of the node that is asked now; raises `ControlLost` if there is none.
+        stream: the control stream to one node.
+        cluster_views: the cluster views, which show the newest term that any node knows.
+        asked: a function that returns the client of the node that now receives requests, or raises
+            `ControlLost` if there is none.
     """
 
     def __init__(
@@ -77,7 +75,11 @@ class FollowedControl(ControlClient):
         self._asked = asked
 
     async def request(self, name: str, **arguments: Any) -> Any:
-        """Ask the node, or the one that is asked in the next term; see `Caller.request`."""
+        """Send a request to the node, and retry or fail a term-sensitive request if the term ends first.
+
+        `_REPEATED` lists the requests that are retried, and `_OF_ONE_TERM` those that fail. See
+        `Caller.request`.
+        """
         if name not in _REPEATED and name not in _OF_ONE_TERM:
             return await super().request(name, **arguments)
         with self._cluster_views.while_term_lasts():
@@ -88,24 +90,24 @@ class FollowedControl(ControlClient):
 
 
 class Reading(Protocol):
-    """A session that reads at a node."""
+    """A session that reads from a followed node implements this interface."""
 
     def cut(self) -> None:
-        """Close what it has open there: the node is lost."""
+        """Close the session's connection to a node that has been lost."""
         ...
 
 
 class FollowedNode:
-    """One node, as long as one control stream to it lasts.
+    """A standalone proxy keeps this state for one node while the control stream to the node lasts.
 
     Attributes:
-        address: its peer address.
-        control: the stream's client.
-        views: what a session sees that reads there.
-        delay: of its MariaDB.
-        sessions: those that read there.
-        moves: so many of them may still choose another node before it is looked again.
-        lost: set when the stream has ended.
+        address: the node's peer address.
+        control: the client of the control stream.
+        views: the views for the sessions that read from this node.
+        delay: the replication delay of the node's MariaDB.
+        sessions: the sessions that read from this node.
+        moves: how many of these sessions may still move to another node before the next poll.
+        lost: the event that is set when the control stream has ended.
     """
 
     def __init__(self, address: str, control: ControlClient) -> None:
@@ -119,24 +121,24 @@ class FollowedNode:
 
     @property
     def id(self) -> str:
-        """The node's id."""
+        """Return the followed node's id."""
         return self.view.node
 
     @property
     def view(self) -> View:
-        """What it tells."""
+        """Return the latest view that the followed node has sent."""
         return self.control.views.current
 
 
 class FollowedCluster:
-    """What the proxy knows of the cluster; `watch` must be running.
+    """A standalone proxy combines the views of all nodes here, while `watch` is running.
 
     Args:
-        dialer: proves the secret.
-        peers: addresses of nodes; all members are followed as soon as one of these tells them.
-        limits: how far a server may be behind and be read from.
-        quiet: nodes that cannot be followed are no news to whoever needs the leader only.
-        write_wait_seconds: after so many without a leader the views say `cut_off`.
+        dialer: the dialer, which authenticates with the cluster secret.
+        peers: the addresses of some nodes; all members are followed once one of these nodes reports them.
+        limits: the lag up to which a server may serve reads.
+        quiet: whether to omit warnings about unreachable nodes, for callers that need only the leader.
+        write_wait_seconds: the time without a leader after which the views report `cut_off`.
     """
 
     def __init__(
@@ -149,9 +151,9 @@ class FollowedCluster:
         write_wait_seconds: float = math.inf,
     ) -> None:
         self.views = Views()
-        """Who leads, as of the node that knows it best."""
+        """These views show the leader according to the best-informed node."""
         self.handler: Handler | None = None
-        """Answers what a node asks the proxy."""
+        """This handler responds to the requests that a node sends to the proxy."""
         self.dialer = dialer
         self.leader_links = LeaderLinks(dialer)
         self._peers = tuple(peers)
@@ -159,20 +161,20 @@ class FollowedCluster:
         self._quiet = quiet
         self._isolation = Isolation(write_wait_seconds)
         self._nodes: dict[str, FollowedNode] = {}
-        """By their ids."""
+        """This dictionary holds the followed nodes by id."""
         self._left: set[FollowedNode] = set()
-        """Nodes that are lost; their sessions wait for what the others tell until they choose again."""
+        """These lost nodes still have sessions, which get view updates until they choose another node."""
         self._asked: FollowedNode | None = None
-        """The node that is asked, and that asks."""
+        """The proxy sends its requests to this node, and reports its sessions only to this node."""
         self._readers: frozenset[str] = frozenset()
-        """The ids of those that sessions may read from."""
+        """Sessions may read from the nodes with these ids."""
 
     async def watch(self) -> None:
         """Follow the cluster's nodes until cancelled."""
         scopes: dict[str, trio.CancelScope] = {}
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.leader_links.run)
-            nursery.start_soon(self._look_regularly)
+            nursery.start_soon(self._poll_regularly)
             while True:
                 members = self.views.current.peers
                 wanted = {*self._peers, *members}
@@ -193,7 +195,7 @@ class FollowedCluster:
                 try:
                     await self._follow(address)
                 except* StreamRefused as group:
-                    # A witness, or a node whose proxy is switched off: nobody reads there.
+                    # The node is a witness or has its proxy disabled, so no session reads from it.
                     if failures.times(StreamRefused) == 1:
                         log.info("a node takes no proxies", through=address, reason=_reason(group))
                 except* (NodeError, ControlLost, OSError) as group:
@@ -205,9 +207,10 @@ class FollowedCluster:
                 await trio.sleep(seconds)
 
     async def _follow(self, address: str) -> None:
-        """Follow a node until it is lost.
+        """Follow the node at an address until the connection is lost.
 
-        Raises: what has ended it, within an exception group.
+        Raises:
+            ExceptionGroup: the group holds the error that ended the connection.
         """
         stream = await self.dialer.open_stream(address, "watch")
         control = FollowedControl(stream, self.views, lambda: self.control)
@@ -222,7 +225,7 @@ class FollowedCluster:
             if other is None:
                 await self._keep(node)
             nursery.cancel_scope.cancel()
-        # It is followed by another address of its already, one of which was given and not a member's.
+        # The node is already followed at another address: a configured one may differ from the member's.
         assert other is not None
         await other.lost.wait()
 
@@ -232,7 +235,7 @@ class FollowedCluster:
         log.info("following a node", node=id, through=node.address)
         try:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._question, node.control)
+                nursery.start_soon(self._check_responsive, node.control)
                 while True:
                     self._look()
                     await node.control.views.changes.wait()
@@ -244,8 +247,8 @@ class FollowedCluster:
             for session in node.sessions:
                 session.cut()
 
-    async def _question(self, control: ControlClient) -> None:
-        """A process that is stopped, or a machine that hangs, keeps its connections and says nothing."""
+    async def _check_responsive(self, control: ControlClient) -> None:
+        """Poll a node to detect a stopped process or a hung machine, whose connections stay open."""
         while True:
             await trio.sleep(QUERY_SECONDS)
             with trio.move_on_after(RESPONSE_SECONDS) as scope:
@@ -253,26 +256,26 @@ class FollowedCluster:
             if scope.cancelled_caught:
                 raise ControlLost(f"the node did not answer for {RESPONSE_SECONDS:g} s")
 
-    async def _look_regularly(self) -> None:
+    async def _poll_regularly(self) -> None:
         while True:
             await trio.sleep(POLL_SECONDS)
             self._count()
             self._look()
 
     def _count(self) -> None:
-        """Let some sessions of the nodes move that have many more than another."""
+        """Allow some sessions to move away from each node that has many more than the least used node."""
         least = min((len(self._nodes[id].sessions) for id in self._readers), default=0)
         for id, node in self._nodes.items():
             node.moves = excess(len(node.sessions), least) if id in self._readers else 0
 
     def _look(self) -> None:
-        """Put together what the nodes have told."""
+        """Combine the views of all followed nodes into the proxy's views of the leader and the readers."""
         nodes = self._nodes
         asked = self._asked
         views = [node.view for node in nodes.values()]
         best = best_informed(views, asked.view if asked is not None else None)
         if best is None:
-            # Who leads now nobody knows; what is open on the leader may go on.
+            # The current leader is unknown, but sessions that are open on the leader may continue.
             self._asked = None
             found: frozenset[str] = frozenset()
             base = msgspec.structs.replace(self.views.current, writable=False, ending=False)
@@ -284,14 +287,14 @@ class FollowedCluster:
         contact = Contact.LEADER if best is not None and best.leader is not None else Contact.MINORITY
         base = msgspec.structs.replace(base, cut_off=self._isolation.note(contact, trio.current_time()))
         changed, self._readers = found != self._readers, found
-        # All at once: whoever is woken by one of them finds the others up to date.
+        # Update all views without yielding, so that a task woken by one finds the others up to date.
         if (view := leader_view(base, alone=not found)) != self.views.current or changed:
             self.views.update(view)
         self._left = {node for node in self._left if node.sessions}
         for node in (*nodes.values(), *self._left):
             ready = node.id in found and not node.lost.is_set()
             view = reader_view(base, node.view, ready=ready, crowded=node.moves > 0)
-            # Whoever waits at a node that does not serve may choose one that has come.
+            # A session that waits at an unavailable node may now choose a node that has become available.
             if view != node.views.current or changed:
                 node.views.update(view)
 
@@ -312,22 +315,22 @@ class FollowedCluster:
         return candidates
 
     def choose(self, but: Container[str]) -> FollowedNode | None:
-        """The node for a session to read at; None: the leader only.
+        """Return the least used node for a session's reads, or None if only the leader is available.
 
         Args:
-            but: none of these ids.
+            but: the ids of the nodes to exclude.
         """
         found = [self._nodes[id] for id in self._readers if id not in but]
-        # So that the first sessions of several proxies do not meet at one node.
+        # Shuffle so that the first sessions of several proxies do not all pick the same node.
         random.shuffle(found)
         return least_used(found, lambda node: len(node.sessions))
 
     def choose_anew(self, node: FollowedNode, but: Container[str]) -> FollowedNode | None:
-        """Another node for a session of one that has many; None: it stays.
+        """Return a less loaded node for a session on a crowded node, or None if the session should stay.
 
         Args:
-            node: where it reads.
-            but: none of these ids.
+            node: the node that the session reads from now.
+            but: the ids of the nodes to exclude.
         """
         other = self.choose(but)
         if other is None or not is_uneven(len(node.sessions), len(other.sessions)):
@@ -338,7 +341,7 @@ class FollowedCluster:
         return other
 
     async def _answer(self, node: FollowedNode, name: str, arguments: dict[str, Any]) -> Any:
-        """What a node asks the proxy; all but one are told of no sessions, so that none is found twice."""
+        """Handle a node's request; report sessions to one node only, so that no session is counted twice."""
         if self.handler is None:
             raise ControlLost("this proxy has not begun to serve")
         if node is not self._asked:
@@ -347,10 +350,10 @@ class FollowedCluster:
 
     @property
     def control(self) -> ControlClient:
-        """Of the node that is asked.
+        """Return the control stream client of the node that receives the proxy's requests.
 
         Raises:
-            ControlLost: there is none.
+            ControlLost: no node can be reached.
         """
         if self._asked is None:
             raise ControlLost("no node of the cluster can be reached")
@@ -358,7 +361,7 @@ class FollowedCluster:
 
 
 def _reason(error: BaseException) -> str:
-    """The first error's words; nurseries put groups into groups."""
+    """Return the message of the first error in the nested exception groups that nurseries raise."""
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
     return str(error)

@@ -1,7 +1,7 @@
-"""`wolfscale proxy`: takes MySQL clients where no node is; they read at one of the followers each.
+"""`wolfscale proxy` accepts MySQL clients on a machine without a node; each client reads from a follower.
 
-It follows all nodes of the cluster, which it learns from those that it is given, and needs nothing but the
-cluster's secret.
+The proxy discovers all nodes of the cluster from the given peers and follows them. It needs nothing but the
+cluster secret.
 """
 
 import functools
@@ -31,12 +31,12 @@ NAME = "proxy"
 
 
 def run_proxy(config: Config, listen: str, peers: tuple[str, ...]) -> int:
-    """Run a proxy without a MariaDB beside it until SIGTERM or SIGINT; returns the exit code.
+    """Run a proxy without a local MariaDB until SIGTERM or SIGINT, and return the exit code.
 
     Raises:
-        SecretMissingError: it does not know the cluster's secret.
+        SecretMissingError: the cluster secret cannot be found.
         CertificateUnusable: the certificate for clients cannot be used.
-        OSError: the address cannot be listened on.
+        OSError: the proxy cannot listen on the address.
     """
     return trio.run(_run, config, listen, peers)
 
@@ -54,7 +54,7 @@ async def _run(config: Config, listen: str, peers: tuple[str, ...]) -> int:
         max_lag=config.proxy.max_lag,
         staleness=Staleness(config.proxy.max_staleness_seconds),
     )
-    # A read waits so long before the leader answers it: after that another follower is the better one.
+    # A read waits this long before it falls back to the leader; at a greater lag another follower is better.
     seconds = max(DELAY_SECONDS, limits.replica_seconds)
     cluster = FollowedCluster(
         dialer,

@@ -1,7 +1,7 @@
-"""The servers of one session of a proxy that has none beside it.
+"""Each session of a standalone proxy chooses its servers among all nodes of the cluster.
 
-They are `proxy.cluster.backends.Backends` over all nodes. The session reads at one node, which it keeps
-while that serves, keeps up, and has no more than its share of the sessions; everything else is the leader's.
+This module implements `proxy.cluster.backends.Backends`. A session reads from one node for as long as that
+node serves, keeps up, and has no more than its share of the sessions. All other statements go to the leader.
 """
 
 from collections.abc import Container, Iterator
@@ -20,12 +20,12 @@ from wolfscale.proxy.cluster.node_backends import open_in_term
 from wolfscale.proxy.cluster.view import Views
 
 AVOID_SECONDS = 1.0
-"""A server that has failed the session is not chosen for so long."""
+"""A session avoids a server for this long after the server has failed it."""
 
 
 @contextmanager
 def session_backends(cluster: FollowedCluster) -> Iterator["SessionBackends"]:
-    """The servers of one new session, while it lasts."""
+    """Yield the backends of a new session, and release its read node when the session ends."""
     session = SessionBackends(cluster)
     try:
         yield session
@@ -34,27 +34,27 @@ def session_backends(cluster: FollowedCluster) -> Iterator["SessionBackends"]:
 
 
 class SessionBackends:
-    """One session's `Backends`: the node that it reads at, and the leader.
+    """A standalone proxy's session uses these backends: one node for reads, and the leader for the rest.
 
     Args:
-        cluster: all nodes.
+        cluster: the followed nodes to choose from.
     """
 
     def __init__(self, cluster: FollowedCluster) -> None:
         self._cluster = cluster
         self._node: FollowedNode | None = None
         self._avoided: dict[str, float] = {}
-        """Nodes that have failed this session, and until when they are not chosen."""
+        """The session avoids each of these failed nodes until the given time."""
         self._stream: NonblockingStream | None = None
 
     @property
     def views(self) -> Views:
-        """Who leads, and how far the MariaDB of the chosen node is."""
+        """Return the views that show the leader and the applied position of the session's read node."""
         return self._cluster.views if self._node is None else self._node.views
 
     @property
     def node(self) -> ControlClient:
-        """The node that is asked for all sessions.
+        """Return the control stream client of the node that handles the requests of all sessions.
 
         Raises:
             ControlLost: no node is followed now.
@@ -63,12 +63,15 @@ class SessionBackends:
 
     @property
     def reading_node(self) -> ControlClient | None:
-        """The chosen node, the only one to be asked about its MariaDB; None: there is none, or it is lost."""
+        """Return the read node's control client, or None if the session has no read node or it is lost.
+
+        Only the read node can be queried about its own MariaDB.
+        """
         node = self._node
         return None if node is None or node.lost.is_set() else node.control
 
     def reselect_reader(self) -> bool:
-        """Choose another node if this one does not serve, lags, leads or is crowded; whether there is one."""
+        """Replace a read node that is unavailable, lags, leads or is crowded; return whether it changed."""
         view, node = self.views.current, self._node
         if not view.database_ready:
             return self._move_to(self._choice())
@@ -78,7 +81,7 @@ class SessionBackends:
         return other is not None and self._move_to(other)
 
     def reject_reader(self) -> bool:
-        """The chosen node has failed this session: choose another; false: there is none but the leader."""
+        """Replace a read node that has failed this session; return False if only the leader is left."""
         node = self._node
         if node is None:
             return False
@@ -105,19 +108,19 @@ class SessionBackends:
         return True
 
     def leave(self) -> None:
-        """Read nowhere any more."""
+        """Detach the session from its read node."""
         node, self._node, self._stream = self._node, None, None
         if node is not None:
             node.sessions.discard(self)
 
     def cut(self) -> None:
-        """Close the connection to the chosen node's MariaDB: what it runs has no answer to come."""
+        """Close the connection to a lost read node's MariaDB, because no response will arrive on it."""
         stream, self._stream = self._stream, None
         if stream is not None:
             stream.close()
 
     async def open_local(self, proxy_header: bytes) -> trio.abc.Stream:
-        """A stream to the MariaDB of the chosen node, or of the leader if the session reads there."""
+        """Open a stream to the read node's MariaDB, or to the leader's if the session has no read node."""
         node = self._node
         if node is None:
             return await self.open_leader(proxy_header)
@@ -134,7 +137,7 @@ class SessionBackends:
         return stream
 
     async def open_log(self, request: LogRequest) -> trio.abc.Stream:
-        """The committed log of the chosen node, or of the leader."""
+        """Open a stream of the committed log from the session's read node, or else from the leader."""
         node = self._node
         address = self._cluster.views.current.leader_address if node is None else node.address
         if address is None:
@@ -149,6 +152,6 @@ class SessionBackends:
         )
 
     async def open_leader(self, proxy_header: bytes) -> trio.abc.Stream:
-        """A stream to the leader's MariaDB, which gets the PROXY header first."""
+        """Open a stream to the leader's MariaDB, and send the PROXY header first."""
         links = self._cluster.leader_links
         return await open_in_term(self._cluster.views, lambda view: links.open(view, proxy_header))

@@ -1,7 +1,7 @@
-"""Fills MariaDB's tables of time zones for the whole cluster, from one machine's files.
+"""This module loads MariaDB's time zone tables for the whole cluster from one machine's zoneinfo files.
 
-MariaDB's own program writes 7,000 statements for that. Its tables have no transactions, so each statement
-would wait for a majority of the nodes by itself; here the same rows are a few statements.
+`mariadb-tzinfo-to-sql` emits 7,000 statements for that. The tables are non-transactional, so each statement
+would wait for a majority of the nodes separately. This module inserts the same rows in a few statements.
 """
 
 import re
@@ -17,9 +17,9 @@ from wolfscale.mysql.client import Connection
 
 PROGRAM = "mariadb-tzinfo-to-sql"
 Zone = re.Match[str]
-"""What that program says of a time zone: whether it counts leap seconds, and its rows."""
+"""A zone is matched in the output of `mariadb-tzinfo-to-sql`: its leap second flag, then its rows."""
 NOT_ZONES = ("posix/", "right/")
-"""Copies of all zones: the same ones, and those that count leap seconds."""
+"""These directories are skipped because they duplicate all zones, without and with leap seconds."""
 
 _ZONE = re.compile(
     r"INSERT INTO time_zone \(Use_leap_seconds\) VALUES \('([YN])'\);(.*?)(?=INSERT INTO time_zone \(|\Z)",
@@ -29,14 +29,14 @@ _ROWS = re.compile(r"INSERT INTO (time_zone_\w+) (\([^)]*\)) VALUES\s*(.*?)\s*;"
 
 
 class NoTimeZones(WolfScaleError):
-    """The machine has no files of time zones, or not the program that reads them."""
+    """The machine lacks the time zone files, or the program that reads them."""
 
 
 def read_zones(directory: Path) -> Sequence[Zone]:
-    """The time zones in a directory; blocks.
+    """Read the time zones in a zoneinfo directory with a blocking call of `mariadb-tzinfo-to-sql`.
 
     Raises:
-        NoTimeZones: there are none, or the program is missing.
+        NoTimeZones: the directory has no time zones, or the program is missing.
     """
     program = shutil.which(PROGRAM)
     if program is None:
@@ -45,7 +45,7 @@ def read_zones(directory: Path) -> Sequence[Zone]:
         raise NoTimeZones(
             f"there is no directory {directory}: install the package tzdata, or name another one"
         )
-    # It warns of each file that is no time zone.
+    # The program warns about each file that is not a time zone.
     found = subprocess.run([program, str(directory)], capture_output=True, text=True, check=False)
     zones = [zone for zone in _ZONE.finditer(found.stdout) if not _name(zone).startswith(NOT_ZONES)]
     if not zones:
@@ -56,11 +56,11 @@ def read_zones(directory: Path) -> Sequence[Zone]:
 
 
 async def load(config: Config, zones: Sequence[Zone]) -> None:
-    """Give all of the cluster's servers these time zones in the place of those that they know.
+    """Replace the time zones on all of the cluster's servers with the given ones.
 
     Raises:
-        NoLeader: no node takes writes now.
-        ServerError: the leader's MariaDB refuses.
+        NoLeader: no node accepts writes now.
+        ServerError: the leader's MariaDB refused a statement.
     """
 
     async def work(connection: Connection) -> Sequence[str]:
@@ -70,7 +70,7 @@ async def load(config: Config, zones: Sequence[Zone]) -> None:
 
 
 def statements(zones: Sequence[Zone]) -> Iterator[str]:
-    """What fills new tables and puts them in the place of the old ones, all at once."""
+    """Yield the statements that fill new time zone tables and swap them in with a single RENAME TABLE."""
     columns = {"time_zone": "(Time_zone_id, Use_leap_seconds)"}
     rows: dict[str, list[str]] = {"time_zone": []}
     for id, zone in enumerate(zones, 1):

@@ -1,5 +1,5 @@
-"""From what the parts count to Prometheus: one module a part, one table of all metrics.
+"""This package exports a node's counters to Prometheus, with one module for each part of the node.
 
-The parts know nothing of Prometheus. `registry.build_registry` makes a registry of its own whose collector
-reads the live objects when it is scraped; nothing global is touched.
+The parts do not depend on Prometheus. `registry.build_registry` creates a private registry whose collector
+reads the live objects at each scrape, so no global state is touched.
 """

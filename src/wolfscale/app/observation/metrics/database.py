@@ -1,4 +1,4 @@
-"""Metrics of the MariaDB beside a node: its state, its position, what it was and what it cost."""
+"""These metrics describe a node's MariaDB: its state and position, and its role changes and their cost."""
 
 from wolfscale.app.observation.metrics.metric import Sample, Samples, counter, gauge, info, states
 from wolfscale.replication.lifecycle.statistics import LifecycleStatistics
@@ -45,7 +45,7 @@ METRICS = (
 
 
 def database_samples(notice: MemberNotice, lag_seconds: float | None) -> Samples:
-    """How a node's MariaDB is."""
+    """Yield the metric samples for the state, position and lag of a node's MariaDB."""
     yield Sample(UP, notice.process_id != 0)
     yield Sample(STATE, {state.value: state is notice.state for state in DatabaseState})
     if notice.server_version:
@@ -61,7 +61,7 @@ def database_samples(notice: MemberNotice, lag_seconds: float | None) -> Samples
 
 
 def lifecycle_samples(counted: LifecycleStatistics) -> Samples:
-    """What it has been through."""
+    """Yield the metric samples for the promotions, demotions, recoveries and clones of a node's MariaDB."""
     yield Sample(PROMOTIONS, counted.promotions)
     yield Sample(PROMOTION_SECONDS, counted.promotion_seconds)
     yield Sample(DEMOTIONS, counted.demotions_planned, ("planned",))

@@ -1,4 +1,4 @@
-"""What a metric is, and what a part gives for it."""
+"""This module defines metrics and the samples that a node's parts supply for them."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -8,27 +8,27 @@ from wolfscale.histogram import Histogram
 
 
 class Kind(StrEnum):
-    """A metric's type in Prometheus' words."""
+    """Each metric has one of these Prometheus types."""
 
     GAUGE = "gauge"
     COUNTER = "counter"
-    """Shown with the suffix `_total`."""
+    """A counter is exposed with the suffix `_total`."""
     HISTOGRAM = "histogram"
     INFO = "info"
-    """Always 1, its labels say something; shown with the suffix `_info`."""
+    """An info metric is always 1, has its data in its labels, and is exposed with the suffix `_info`."""
     STATES = "stateset"
-    """1 for the state that holds, 0 for the others; its label is named like the metric."""
+    """A state set is 1 for the current state and 0 for the others; its label has the metric's name."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Metric:
-    """One row of the table.
+    """A metric is declared by its name, Prometheus type, help text and label names.
 
     Attributes:
-        name: without the suffix that its kind adds.
-        kind: its type.
-        meaning: for people.
-        labels: their names.
+        name: the metric's name, without the suffix that its type adds.
+        kind: the Prometheus type.
+        meaning: the help text.
+        labels: the names of the labels.
     """
 
     name: str
@@ -38,23 +38,23 @@ class Metric:
 
     @property
     def shown_name(self) -> str:
-        """As it is written in queries."""
+        """Return the metric's name as PromQL queries spell it, including the suffix."""
         suffix = {Kind.COUNTER: "_total", Kind.INFO: "_info"}.get(self.kind, "")
         return self.name + suffix
 
 
 Value = float | Histogram | Mapping[str, bool] | Mapping[str, str]
-"""A number; a histogram; for a state set each state and whether it holds; for an info its labels."""
+"""A sample's value is a number, a histogram, a flag for each state of a set, or an info metric's labels."""
 
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """A metric's value for one set of labels.
+    """A sample is the value of a metric for one set of labels.
 
     Attributes:
-        metric: which.
-        value: what it is now.
-        labels: the labels' values, in the order of their names.
+        metric: the metric that is sampled.
+        value: the metric's current value.
+        labels: the label values, in the order of the metric's label names.
     """
 
     metric: Metric
@@ -66,25 +66,25 @@ Samples = Iterator[Sample]
 
 
 def gauge(name: str, meaning: str, *labels: str) -> Metric:
-    """A value that goes up and down."""
+    """Declare a metric whose value can go up and down."""
     return Metric(name=f"wolfscale_{name}", kind=Kind.GAUGE, meaning=meaning, labels=labels)
 
 
 def counter(name: str, meaning: str, *labels: str) -> Metric:
-    """A value that only grows, from 0 at the node's start."""
+    """Declare a metric that starts at 0 when the node starts, and only increases."""
     return Metric(name=f"wolfscale_{name}", kind=Kind.COUNTER, meaning=meaning, labels=labels)
 
 
 def histogram(name: str, meaning: str) -> Metric:
-    """How values are spread."""
+    """Declare a metric that records a distribution of values."""
     return Metric(name=f"wolfscale_{name}", kind=Kind.HISTOGRAM, meaning=meaning)
 
 
 def info(name: str, meaning: str) -> Metric:
-    """Something to be known that is no number."""
+    """Declare a metric that reports non-numeric facts in its labels."""
     return Metric(name=f"wolfscale_{name}", kind=Kind.INFO, meaning=meaning)
 
 
 def states(name: str, meaning: str) -> Metric:
-    """One of several states."""
+    """Declare a metric that reports which one of several states is current."""
     return Metric(name=f"wolfscale_{name}", kind=Kind.STATES, meaning=meaning)

@@ -1,4 +1,4 @@
-"""docs/metrics.md: all metrics, and alerts to begin with."""
+"""This module generates docs/metrics.md, which lists all metrics and a starter set of alerts."""
 
 from dataclasses import dataclass
 
@@ -7,13 +7,13 @@ from wolfscale.app.observation.metrics.table import metrics_table
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Alert:
-    """One rule for Prometheus' alerting.
+    """An alert is one alerting rule for Prometheus.
 
     Attributes:
-        name: the rule's.
-        expression: in PromQL.
-        minutes: for how long it must hold.
-        meaning: what to think, and where to look.
+        name: the name of the rule.
+        expression: the condition, in PromQL.
+        minutes: how long the condition must hold.
+        meaning: the likely cause, and what to check.
     """
 
     name: str
@@ -134,14 +134,14 @@ This page is written by `make reference`; change `src/wolfscale/app/observation/
 
 
 def metrics_page() -> str:
-    """The whole page, as Markdown."""
+    """Return docs/metrics.md as Markdown."""
     return "\n".join(
         [_INTRODUCTION, "## Alerts worth having", "", _alerts(), "## All metrics", "", metrics_table()]
     )
 
 
 def alert_rules() -> str:
-    """The alerts as a rule file."""
+    """Return the suggested alerts as a Prometheus rule file."""
     lines = ["groups:", "  - name: wolfscale", "    rules:"]
     for alert in ALERTS:
         lines += [f"      - alert: {alert.name}", f"        expr: {alert.expression}"]

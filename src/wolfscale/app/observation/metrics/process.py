@@ -1,4 +1,4 @@
-"""Metrics of the node itself: its process, its disk, its HTTP side."""
+"""These metrics describe the node's own process, disk and HTTP API."""
 
 import os
 import resource
@@ -37,7 +37,7 @@ METRICS = (
 
 
 def process_samples(name: str, id: str, process: ProcessStatus, host: HostNotice) -> Samples:
-    """What a node shows of its process and its disk."""
+    """Yield the metric samples for the node's process, disk space and certificate expiry."""
     used = resource.getrusage(resource.RUSAGE_SELF)
     yield Sample(NODE, {"name": name, "id": id, "version": __version__})
     yield Sample(UPTIME, process.uptime_seconds)
@@ -53,7 +53,7 @@ def process_samples(name: str, id: str, process: ProcessStatus, host: HostNotice
 
 
 def request_samples(counts: RequestCounts) -> Samples:
-    """What was asked over HTTP."""
+    """Yield the metric samples for the number and duration of HTTP requests."""
     for (method, route, status), count in sorted(counts.answers.items()):
         yield Sample(REQUESTS, count, (method, route, str(status)))
     yield Sample(REQUEST_SECONDS, counts.seconds)

@@ -1,4 +1,4 @@
-"""Metrics of the proxy, summed over a node's workers."""
+"""These metrics describe the proxy, summed over a node's workers."""
 
 from wolfscale.api.models import ProxyStatus
 from wolfscale.app.observation.metrics.metric import Metric, Sample, Samples, counter, gauge
@@ -77,13 +77,13 @@ COUNTERS: dict[str, tuple[Metric, tuple[str, ...]]] = {
     "classified_from_cache": (_CLASSIFIED, ("cache",)),
     "classified_anew": (_CLASSIFIED, ("parsed",)),
 }
-"""A worker's counters by their names, and the metric of each."""
+"""This table maps the name of each proxy worker counter to its metric and label values."""
 
 METRICS = (SESSIONS, *dict.fromkeys(metric for metric, _ in COUNTERS.values()))
 
 
 def proxy_samples(status: ProxyStatus) -> Samples:
-    """What a node's proxy shows; counters that no worker has told of are 0."""
+    """Yield the metric samples for a node's proxy; a counter that no worker has reported is 0."""
     yield Sample(SESSIONS, status.sessions)
     for name, (metric, labels) in COUNTERS.items():
         yield Sample(metric, status.counters.get(name, 0), labels)

@@ -1,4 +1,4 @@
-"""Metrics of Raft and of the links between the members."""
+"""These metrics describe Raft and the links between the members."""
 
 import math
 
@@ -65,7 +65,7 @@ METRICS = (
 
 
 def raft_samples(status: NodeStatus, counted: RaftStatistics, spare_voters: int) -> Samples:
-    """What a node shows of Raft."""
+    """Yield the metric samples for a node's Raft state, log indexes and elections."""
     yield Sample(TERM, status.term)
     yield Sample(ROLE, {role.value: role is status.role for role in Role})
     yield Sample(HAS_LEADER, status.leader is not None)
@@ -91,13 +91,13 @@ def raft_samples(status: NodeStatus, counted: RaftStatistics, spare_voters: int)
 
 
 def failover_samples(failover: FailoverStatus) -> Samples:
-    """What the loss of the leader would cost."""
+    """Yield the metric samples for the number of possible successors and the estimated failover time."""
     yield Sample(SPARE_LEADERS, failover.spare_leaders)
     yield Sample(FAILOVER, math.inf if failover.seconds is None else failover.seconds)
 
 
 def peer_samples(status: NodeStatus) -> Samples:
-    """What a node shows of the other members."""
+    """Yield the metric samples for the other members and for this node's peer port."""
     peers = [member for member in status.members if member.id != status.id]
     yield Sample(CONNECTED, sum(peer.connected for peer in peers))
     for peer in peers:

@@ -1,4 +1,4 @@
-"""All metrics of one running node."""
+"""A Prometheus registry collects all metrics of one running node."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import accumulate
@@ -29,17 +29,17 @@ from wolfscale.replication.members.notice import MemberNotice
 
 
 class SampleCollector(Collector):
-    """Asks for all samples at each scrape.
+    """This Prometheus collector reads all samples afresh at each scrape.
 
     Args:
-        samples: reads the live objects; must be quick.
+        samples: the function that reads the live objects; it must be fast.
     """
 
     def __init__(self, samples: Callable[[], Iterable[Sample]]) -> None:
         self._samples = samples
 
     def collect(self) -> Iterator[prometheus.Metric]:
-        """One family for each metric that has samples, in the table's order."""
+        """Yield a metric family for each metric that has samples, in the order of `METRICS`."""
         found: dict[Metric, list[Sample]] = {}
         for sample in self._samples():
             found.setdefault(sample.metric, []).append(sample)
@@ -49,7 +49,7 @@ class SampleCollector(Collector):
 
 
 def registry_of(samples: Callable[[], Iterable[Sample]]) -> CollectorRegistry:
-    """A registry of its own with nothing else in it."""
+    """Return a private Prometheus registry that contains only the given samples."""
     registry = CollectorRegistry(auto_describe=False)
     registry.register(SampleCollector(samples))
     return registry
@@ -87,7 +87,7 @@ def _family(metric: Metric, samples: Iterable[Sample]) -> prometheus.Metric:
 
 
 def _buckets(histogram: Histogram) -> list[tuple[str, float]]:
-    """Prometheus' buckets count everything below their bound."""
+    """Return a histogram's buckets with cumulative counts, as Prometheus expects them."""
     bounds = [*map(floatToGoString, histogram.bounds), "+Inf"]
     return [(bound, float(count)) for bound, count in zip(bounds, accumulate(histogram.counts), strict=True)]
 
@@ -102,26 +102,26 @@ def build_registry(
     requests: RequestCounts,
     ids_given: Callable[[], int],
 ) -> CollectorRegistry:
-    """A registry that reads these objects at each scrape.
+    """Return a Prometheus registry that reads the given parts of a node at each scrape.
 
     Args:
-        node: the node.
-        storage: its log.
-        database: its database's lifecycle and feed; None on a witness.
-        notice: what it says of itself.
-        status: what it shows.
-        requests: what was asked of its HTTP side.
-        ids_given: how many ids it has given.
+        node: the Raft node.
+        storage: the storage of the node's log.
+        database: the lifecycle and the feed of the node's MariaDB; None on a witness.
+        notice: a function that returns the node's own notice (member status).
+        status: the source of the node status that the HTTP API shows.
+        requests: the counters of HTTP requests.
+        ids_given: a function that returns how many ids the node has generated.
     """
 
     def samples() -> Iterator[Sample]:
-        seen, shown, said = node.status(), status.status(), notice()
+        seen, shown, own_notice = node.status(), status.status(), notice()
         yield from raft_samples(seen, node.statistics, spare_voters(cluster_summary(shown)))
         if shown.failover is not None:
             yield from failover_samples(shown.failover)
         yield from peer_samples(seen)
         yield from wal_samples(storage, seen.disk_problem)
-        yield from database_samples(said, shown.applied.lag_seconds)
+        yield from database_samples(own_notice, shown.applied.lag_seconds)
         if database is not None:
             lifecycle, feed = database
             yield from lifecycle_samples(lifecycle.statistics)
@@ -129,7 +129,7 @@ def build_registry(
             yield from feed_samples(feed)
         if shown.proxy is not None:
             yield from proxy_samples(shown.proxy)
-        yield from process_samples(node.name, node.id, shown.process, said.host)
+        yield from process_samples(node.name, node.id, shown.process, own_notice.host)
         yield Sample(IDS, ids_given())
         yield from request_samples(requests)
 

@@ -1,4 +1,4 @@
-"""Metrics of capture (MariaDB to log) and feed (log to MariaDB)."""
+"""These metrics describe the capture (primary's binlog to Raft log) and the feed (Raft log to replica)."""
 
 from wolfscale.app.observation.metrics.metric import Sample, Samples, counter, gauge, histogram
 from wolfscale.replication.capture.groups import CaptureStatistics
@@ -37,7 +37,7 @@ METRICS = (
 
 
 def capture_samples(counted: CaptureStatistics) -> Samples:
-    """What was captured, over all of this node's tenures."""
+    """Yield the metric samples for binlog capture, summed over all of this node's terms as primary."""
     yield Sample(GROUPS, counted.groups)
     yield Sample(NOT_PLAIN, counted.not_plain)
     yield Sample(FRAGMENTS, counted.fragments)
@@ -51,7 +51,7 @@ def capture_samples(counted: CaptureStatistics) -> Samples:
 
 
 def feed_samples(feed: Feed) -> Samples:
-    """What was fed."""
+    """Yield the metric samples for the feed, the binlog server that this node's MariaDB replicates from."""
     counted = feed.statistics
     yield Sample(FED_GROUPS, counted.groups)
     yield Sample(FED_NOT_PLAIN, counted.not_plain)

@@ -1,4 +1,4 @@
-"""All metrics, in the order in which they are shown, and the page about them."""
+"""This module lists all metrics in display order, and renders them as tables for the documentation."""
 
 from wolfscale.app.observation.metrics import database, process, proxy, raft, replication, wal
 from wolfscale.app.observation.metrics.metric import Metric
@@ -15,7 +15,7 @@ METRICS: tuple[Metric, ...] = tuple(metric for section in SECTIONS.values() for 
 
 
 def metrics_table() -> str:
-    """The tables of docs/metrics.md, as Markdown."""
+    """Return the metric tables of docs/metrics.md as Markdown."""
     lines: list[str] = []
     for title, metrics in SECTIONS.items():
         lines += [f"### {title}", "", "| name | type | labels | meaning |", "|---|---|---|---|"]

@@ -1,4 +1,4 @@
-"""Metrics of the log on the disk."""
+"""These metrics describe the write-ahead log on disk."""
 
 from wolfscale.app.observation.metrics.metric import Sample, Samples, counter, gauge, histogram
 from wolfscale.node.storage.raft_storage import RaftStorage
@@ -17,7 +17,7 @@ METRICS = (WRITABLE, APPENDED, WRITES, FSYNC, SEGMENTS, SIZE, FIRST)
 
 
 def wal_samples(storage: RaftStorage, disk_problem: str | None) -> Samples:
-    """What a node shows of its log's files."""
+    """Yield the metric samples for the writes, syncs and segment files of the write-ahead log."""
     counted, segments = storage.statistics, storage.segments()
     yield Sample(WRITABLE, disk_problem is None)
     yield Sample(APPENDED, counted.appended_bytes)
