@@ -1,8 +1,7 @@
-"""The `wolfscale` command: one module a command, and what they share.
+"""This package implements the `wolfscale` command, with one module per subcommand and some shared helpers.
 
-The package knows arguments, exit codes and how things are shown. It knows nothing of how a node works:
-`start` and `proxy` hand over to `wolfscale.app`, `status` asks a node's HTTP side, `demo` drives
-`wolfscale.demo`.
+The package handles arguments, exit codes and output, and knows nothing of how a node works: `start` and
+`proxy` call `wolfscale.app`, `status` queries a node's HTTP API, and `demo` drives `wolfscale.demo`.
 """
 
 from wolfscale.cli.commands import main

@@ -1,4 +1,4 @@
-"""`wolfscale account`: the first account, and the password of one, from beside a node."""
+"""`wolfscale account` creates a client account or changes its password, from any node's machine."""
 
 import sys
 from pathlib import Path
@@ -90,8 +90,8 @@ def _password(file: Path | None) -> str:
                 exit_code=Exit.USAGE,
                 next_step='name a file with --password-file, or "-" and write it to standard input',
             )
-        answer: str = typer.prompt("Password", hide_input=True, confirmation_prompt=True)
-        return answer
+        password: str = typer.prompt("Password", hide_input=True, confirmation_prompt=True)
+        return password
     try:
         text = decode_typed(sys.stdin.buffer.read() if str(file) == "-" else file.read_bytes())
     except OSError as error:

@@ -1,4 +1,4 @@
-"""`wolfscale archive`: the committed log as files, for a restore up to any moment."""
+"""`wolfscale archive` saves the committed log as binlog files, for a point-in-time restore."""
 
 import itertools
 import signal
@@ -36,7 +36,7 @@ log = logs.logger("wolfscale.cli.archive")
 
 NAME: Final = "archive"
 SERVER_ID: Final = 0x7FFFFFFE
-"""No server's of a cluster."""
+"""The archiver reads the log under this server id, which no server of a cluster uses."""
 SYNC_SECONDS: Final = 1.0
 RETRY_SECONDS: Final = 1.0
 _SHOWN_CHARACTERS: Final = 200
@@ -112,7 +112,7 @@ async def _run(settings: Config, directory: Path, dial_anew: Callable[[], Dialer
 async def _follow(
     dialer: Dialer, dial_anew: Callable[[], Dialer], addresses: list[str], writer: ArchiveWriter
 ) -> CommandError:
-    """Read from one node after another, until the cluster's log has no longer what comes next."""
+    """Archive from each node in turn, and return an error once the log no longer has the next transaction."""
     resume = writer.resume
     for address in itertools.cycle(addresses):
         request = LogRequest(
@@ -130,12 +130,12 @@ async def _follow(
                 await _receive(stream, writer)
         except (OSError, trio.BrokenResourceError, BinlogError) as error:
             log.warning("a node cannot be read; trying the next", node=address, reason=str(error))
-            # All nodes may have stopped to get another secret.
+            # All nodes may have been stopped to change the cluster secret.
             with suppress(CommandError, ConfigError):
                 dialer = dial_anew()
         except (ServerError, ArchiveUnusable) as error:
             if isinstance(error, ServerError) and resume is not None:
-                # The log may just have dropped it, and have all that follows.
+                # The log may just have purged the resume position, and still have everything after it.
                 resume = None
                 continue
             reason = error.message if isinstance(error, ServerError) else str(error)
@@ -153,7 +153,7 @@ async def _receive(stream: trio.abc.Stream, writer: ArchiveWriter) -> None:
     async for data in stream:
         for part in decoder.feed(data):
             writer.receive(part)
-        # An idle log sends a heartbeat as often.
+        # An idle log sends heartbeats at the same interval, so this check still runs.
         if trio.current_time() - synced >= SYNC_SECONDS:
             await trio.to_thread.run_sync(writer.sync)
             synced = trio.current_time()
@@ -169,9 +169,9 @@ def find(
 ) -> None:
     """Print time, GTID and statement of the archive's transactions, the oldest first.
 
-    Of changes of rows it knows the table and how many.
+    Row changes are shown as the table and the number of rows.
 
-    What it prints first is what `wolfscale restore --until` takes. Exits with 1 when there is none.
+    `wolfscale restore --until` takes the printed time or GTID. Exits with 1 when nothing matches.
     """
     wanted, found = text.lower(), False
     for moment, gtid, statement in _statements(directory):
@@ -183,7 +183,7 @@ def find(
 
 
 def _statements(directory: Path) -> Iterator[tuple[datetime, str, str]]:
-    """Time, GTID and text of each statement; of changes of rows, which have none, the tables and counts."""
+    """Yield the time, GTID and SQL of each archived statement; summarize row events by table and count."""
     moment, gtid, rows = datetime.now(UTC), "", bytearray()
     with open_archive(directory) as files:
         for event in itertools.chain.from_iterable(map(events_of, files)):
@@ -196,7 +196,7 @@ def _statements(directory: Path) -> Iterator[tuple[datetime, str, str]]:
             if header.type in _STATEMENTS:
                 compressed = header.type == EventType.QUERY_COMPRESSED
                 text = parse_query(event, end=len(event) - CHECKSUM_BYTES, compressed=compressed).sql
-                # So ends what engines without transactions have changed.
+                # Changes to non-transactional tables end with a COMMIT query instead of an XID event.
                 ends = text == "COMMIT"
                 if text not in ("BEGIN", "COMMIT"):
                     yield moment, gtid, " ".join(text.split())
@@ -209,7 +209,7 @@ def _statements(directory: Path) -> Iterator[tuple[datetime, str, str]]:
 
 
 def _changes(events: bytes) -> list[str]:
-    """What a transaction did to rows."""
+    """Summarize a transaction's row events as one line per table and operation."""
     counts: Counter[str] = Counter()
     try:
         for change in changed_rows(events):

@@ -1,4 +1,4 @@
-"""What the commands share that run an owner's statements from beside a node."""
+"""Commands that run statements on the leader as the node's own account share these helpers."""
 
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -12,10 +12,10 @@ from wolfscale.config import Config, ConfigError, find_secret
 
 
 def read_with_secret(config: Path | None) -> Config:
-    """A node's configuration, if the cluster's secret can be read too.
+    """Load a node's configuration, and check that the cluster secret is readable too.
 
     Raises:
-        CommandError: it cannot.
+        CommandError: the configuration or the secret cannot be read.
     """
     settings = read(config)
     try:
@@ -26,10 +26,10 @@ def read_with_secret(config: Path | None) -> Config:
 
 
 def run_as_owner(work: Callable[[], Awaitable[None]]) -> None:
-    """Run what needs a leader.
+    """Run an async function that needs a leader, and turn a missing leader into a command error.
 
     Raises:
-        CommandError: there is none.
+        CommandError: no leader accepts writes.
     """
     try:
         trio.run(work)

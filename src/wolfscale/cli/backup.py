@@ -1,4 +1,4 @@
-"""`wolfscale backup`: the cluster's data from the node on this machine, and whether a backup is whole."""
+"""`wolfscale backup` backs up the cluster's data from this machine's node, or verifies a backup."""
 
 import sys
 from collections.abc import Iterator
@@ -20,7 +20,7 @@ from wolfscale.cli.transfer import Progress, shown_size
 from wolfscale.host.process import allow_open_files
 
 _OPEN_FILES = 1_000_000
-"""mariadb-backup has every table open."""
+"""The open file limit is raised to this value, because mariadb-backup keeps every table open."""
 
 
 class _BackupGroup(DefaultCommandGroup):

@@ -1,4 +1,4 @@
-"""Which server `wolfscale backup` copies: that of this machine's node, unless another one is the better."""
+"""`wolfscale backup` backs up the server of this machine's node, unless another node is a better source."""
 
 from contextlib import suppress
 from dataclasses import dataclass
@@ -26,11 +26,11 @@ _RESPONSE_SECONDS = 10.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Source:
-    """A server to copy.
+    """A backup is taken from this server.
 
     Attributes:
-        server: it.
-        knows_position: whether it knows the last transaction in its data.
+        server: the running MariaDB server.
+        knows_position: whether the server knows the last transaction in its data.
     """
 
     server: RunningServer
@@ -38,15 +38,15 @@ class Source:
 
 
 def find_server(settings: Config, config: Path | None, *, leader: bool) -> Source:
-    """The server beside the node of a configuration; says on standard error which one it is.
+    """Return the configured node's MariaDB as the backup source, and name it on standard error.
 
     Args:
-        settings: the configuration.
-        config: its file, where one was named.
-        leader: whether it may be the leader's.
+        settings: the node's configuration.
+        config: the configuration file, if the user named one.
+        leader: whether the leader's server may be the source.
 
     Raises:
-        CommandError: no backup should be taken there now; says where else.
+        CommandError: no backup should be taken from this node now; the message suggests other nodes.
     """
     name = settings.node.id
     if settings.database_mode is DatabaseMode.NONE:
@@ -54,27 +54,27 @@ def find_server(settings: Config, config: Path | None, *, leader: bool) -> Sourc
             f"{name} is a witness and has no data", next_step="run it on another node's machine"
         )
     socket_path, account = _access(settings)
-    answer = trio.run(_answer, socket_path, account)
-    if answer is None:
+    response = trio.run(_answer, socket_path, account)
+    if response is None:
         raise CommandError(
             f"the MariaDB of {name} does not answer at {socket_path}",
             exit_code=Exit.UNREACHABLE,
             next_step="is the node running? `wolfscale status` shows what its MariaDB is doing",
         )
     status = _status(settings, config)
-    if answer.leads and not leader:
+    if response.leads and not leader:
         raise CommandError(
             f"{name} leads, and clients' commits would wait for the backup",
             next_step=f"run it {_elsewhere(status)}, or add --leader",
         )
     is_left = status is not None and _is_left(status)
-    role = "which its cluster's majority has left" if is_left else _role(status, leads=answer.leads)
+    role = "which its cluster's majority has left" if is_left else _role(status, leads=response.leads)
     typer.echo(f"backing up {name}, {role}", err=True)
     server = RunningServer(
         socket_path=socket_path,
         account=account,
-        data_directory=answer.data_directory,
-        owner=data_owner(answer.data_directory),
+        data_directory=response.data_directory,
+        owner=data_owner(response.data_directory),
         program=settings.database.mariadbd,
     )
     return Source(server=server, knows_position=not is_left)
@@ -93,14 +93,14 @@ def _access(settings: Config) -> tuple[str, Account]:
 
 
 async def _answer(socket_path: str, account: Account) -> ServerResponse | None:
-    """What the server says of itself; None when it is not there, or hangs."""
+    """Query a server for its role and data directory; return None if the server is down or hangs."""
     with trio.move_on_after(_RESPONSE_SECONDS), suppress(ConnectionLost):
         return await ask(socket_path, account)
     return None
 
 
 def _status(settings: Config, config: Path | None) -> NodeStatus | None:
-    """What the node says of itself; None when it serves no HTTP."""
+    """Fetch the node's status over HTTP; return None if the API is disabled or the request fails."""
     if not settings.api.enabled:
         return None
     url, credentials = target(None, config, None, None)
@@ -115,19 +115,20 @@ def _status(settings: Config, config: Path | None) -> NodeStatus | None:
 
 
 def _is_left(status: NodeStatus) -> bool:
-    """Whether the server was the leader's, and waits for a majority that may never come back.
+    """Return whether the server is a former primary that waits for a majority, which may never come back.
 
-    It is then recovered, and takes no writes, but only the rest of the log could confirm where it stands.
+    Such a server has finished crash recovery and accepts no writes, but only the rest of the log could
+    confirm its position.
     """
     lost = status.leader is None and spare_voters(cluster_summary(status)) < 0
     return lost and status.database.state is DatabaseState.RECOVERING
 
 
 def _role(status: NodeStatus | None, *, leads: bool) -> str:
-    """What the server is in the cluster.
+    """Describe the backup source's role in the cluster for the user.
 
     Raises:
-        CommandError: its data is not the cluster's present one.
+        CommandError: the server is not a serving replica, so its data may not be current.
     """
     if leads:
         return "the leader"

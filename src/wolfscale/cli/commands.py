@@ -1,7 +1,7 @@
-"""The commands by name, each in a module of its own that is imported only when it is asked for.
+"""Each command lives in its own module, which is imported only when the command is run.
 
-`wolfscale start` lives as long as its node: it must not carry what only `demo` or `status` need. The list
-and the shell's completion need no command at all, so they are quick.
+`wolfscale start` runs as long as its node, so it must not load code that only `demo` or `status` needs. The
+command list and shell completion import no command at all, which keeps them fast.
 """
 
 import importlib
@@ -37,7 +37,7 @@ COMMANDS: Final = {
     "demo": "Run a whole cluster on this machine.",
     "reference": "Print a page of the documentation.",
 }
-"""Each command with the line that the list of commands shows."""
+"""This table maps each command to its one-line summary in the command list."""
 HIDDEN: Final = frozenset({"reference"})
 
 HELP: Final = (
@@ -51,16 +51,16 @@ _CONTEXT: Final = {"help_option_names": ["-h", "--help"]}
 
 
 class CommandGroup(typer.core.TyperGroup):
-    """The program: knows its commands by name and imports one when it is run."""
+    """The top-level command group knows its commands by name, and imports a command only to run it."""
 
     def __init__(self, **attributes: Any) -> None:
         super().__init__(**attributes)
-        # typer reads the names here for its "did you mean"; the commands themselves come from `get_command`.
+        # typer reads these names for its "did you mean"; the commands themselves come from `get_command`.
         self.commands = dict.fromkeys(name for name in COMMANDS if name not in HIDDEN)  # type: ignore[assignment]
         self._lists = False
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        """Name the place of an option that stands before the command and belongs to it."""
+        """Parse the arguments, and reject with a hint any command option that precedes the command."""
         own = {"--", *(name for parameter in self.get_params(ctx) for name in parameter.opts)}
         first = args[0].partition("=")[0] if args and not ctx.resilient_parsing else ""
         if first.startswith("-") and first not in own:
@@ -69,7 +69,7 @@ class CommandGroup(typer.core.TyperGroup):
         return super().parse_args(ctx, args)
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
-        """The command itself, or what stands for it in a list; None for an unknown name."""
+        """Return the named command, or a stub while commands are listed; return None for an unknown name."""
         if cmd_name not in COMMANDS:
             return None
         if self._lists:
@@ -82,12 +82,12 @@ class CommandGroup(typer.core.TyperGroup):
         return build_command(cmd_name)
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
-        """Write the list of commands."""
+        """Write the list of commands for the help text, without importing them."""
         with self._listing():
             super().format_commands(ctx, formatter)
 
     def shell_complete(self, ctx: Any, incomplete: str) -> Any:
-        """What the shell offers for the beginning of a command's name or of an option."""
+        """Return the shell completions for a partly typed command name or option."""
         with self._listing():
             return super().shell_complete(ctx, incomplete)
 
@@ -107,7 +107,7 @@ def _show_version(wanted: bool) -> None:
 
 
 def build_command(name: str) -> Any:
-    """One command, imported now: `command` of its module in `wolfscale.cli`, named alike with underscores."""
+    """Import and build the command of this name from its module in `wolfscale.cli` (`-` becomes `_`)."""
     command = importlib.import_module(f"wolfscale.cli.{name.replace('-', '_')}").command
     if isinstance(command, typer.Typer):
         built = typer.main.get_command(command)
@@ -119,7 +119,7 @@ def build_command(name: str) -> Any:
 
 
 def build() -> Any:
-    """The whole command line."""
+    """Build the top-level `wolfscale` command."""
     app = _typer(add_completion=True)
 
     @app.callback(cls=CommandGroup, epilog=EPILOG, no_args_is_help=True)
@@ -128,7 +128,7 @@ def build() -> Any:
             False, "--version", callback=_show_version, is_eager=True, help="Show the version and exit."
         ),
     ) -> None:
-        """Options before the command."""
+        """Handle the options that precede the command."""
 
     # Without this typer would take the callback's own docstring as the program's help.
     app.info.help = HELP

@@ -1,4 +1,4 @@
-"""Finding and reading the configuration for a command, with the way out when it is wrong."""
+"""Commands find and load the configuration here, and give the user a next step if it is unusable."""
 
 import errno
 import os
@@ -16,14 +16,14 @@ ConfigOption = Annotated[
         "--config",
         "-c",
         metavar="FILE",
-        readable=False,  # told below, with the next step
+        readable=False,  # `read` reports an unreadable file, with the next step
         help="The configuration. Default: WOLFSCALE_CONFIG, ./wolfscale.toml, /etc/wolfscale/wolfscale.toml.",
     ),
 ]
 
 
 def locate(path: Path | None) -> Path:
-    """The given file, or the one that counts when none is given."""
+    """Return the given configuration path, or the default configuration file if no path is given."""
     try:
         return path if path is not None else find_config()
     except ConfigError as error:
@@ -33,10 +33,10 @@ def locate(path: Path | None) -> Path:
 
 
 def read(path: Path | None) -> Config:
-    """The configuration, ready to use.
+    """Find, load and validate the configuration for a command.
 
     Raises:
-        CommandError: there is none, or it cannot be used; lists every problem.
+        CommandError: no configuration exists, or it is unusable; the message lists every problem.
     """
     found = locate(path)
     try:
@@ -46,7 +46,7 @@ def read(path: Path | None) -> Config:
 
 
 def as_command_error(error: ConfigError) -> CommandError:
-    """A configuration error as a command's end."""
+    """Convert a configuration error into a command error with an exit code and a next step."""
     if not isinstance(error, InvalidConfigError):
         return CommandError(str(error), exit_code=Exit.USAGE, next_step="see docs/configuration.md")
     if not error.path.exists():

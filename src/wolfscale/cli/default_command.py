@@ -1,4 +1,4 @@
-"""A command with commands of its own, the most used of which can be left out."""
+"""A command group can have a default subcommand, which the user may omit."""
 
 from typing import Any, ClassVar
 
@@ -8,13 +8,13 @@ _HELP = ("-h", "--help")
 
 
 class DefaultCommandGroup(typer.core.TyperGroup):
-    """`wolfscale backup DIR` is what people type, for `wolfscale backup create DIR`."""
+    """This group runs a default subcommand, so `wolfscale backup DIR` means `wolfscale backup create DIR`."""
 
     default: ClassVar[str]
-    """The command that can be left out."""
+    """The group runs this subcommand when the user names none."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        """Add it where none of the commands is named."""
+        """Parse the arguments, inserting the default subcommand if they name none."""
         if args and args[0] not in (*self.commands, *_HELP):
             args = [self.default, *args]
         return super().parse_args(ctx, args)

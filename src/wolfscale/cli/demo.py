@@ -1,4 +1,4 @@
-"""`wolfscale demo`: a cluster on this machine to try things on, and the scripted tour."""
+"""`wolfscale demo` runs a trial cluster on this machine, and can play a scripted tour on it."""
 
 import shutil
 import signal
@@ -89,14 +89,14 @@ def command(
 
 
 class _Scratch:
-    """The demo's directory: removed on the way out when it was made here and is not to be kept."""
+    """The demo's directory is removed on exit, unless it existed before or the user asked to keep it."""
 
     def __init__(self, directory: Path | None, *, keep: bool) -> None:
         self._existed = directory is not None and directory.exists()
         self.is_kept = keep or self._existed
         if directory is None:
             directory = Path(tempfile.mkdtemp(prefix="wolfscale-demo-", dir="/tmp"))
-            # The servers run as another user than root and must be able to walk through.
+            # The servers run as a user other than root, and must be able to traverse the directory.
             directory.chmod(0o711)
         self.path = directory.absolute()
 
@@ -109,7 +109,7 @@ class _Scratch:
 
 
 class _Show:
-    """One run of the demo on the terminal: progress, addresses, live table or tour, and a clean end."""
+    """This class runs the demo in the terminal: startup, a live table or the tour, and a clean stop."""
 
     def __init__(self, plan: ClusterPlan, *, keep: bool) -> None:
         self._plan = plan
@@ -117,9 +117,9 @@ class _Show:
         self._console = wide_console()
 
     async def run(self, tour: bool) -> bool:
-        """Whether everything that was to hold did; being told to stop is no failure."""
+        """Run the demo, and return whether it succeeded and stopped cleanly; a signal fails only a tour."""
         cluster = DemoCluster(self._plan, access=admin_connection_info)
-        held = not tour  # a tour that is interrupted has not held
+        held = not tour  # an interrupted tour counts as failed
         async with trio.open_nursery() as nursery:
             await nursery.start(_cancel_on_signal, nursery.cancel_scope)
             try:
@@ -154,7 +154,7 @@ class _Show:
         return True
 
     async def _show_table(self, cluster: DemoCluster) -> None:
-        """Show all nodes until cancelled; a dead node too, since somebody may have killed it to see."""
+        """Show a live table of all nodes until cancelled, including any that the user has killed."""
         is_terminal = self._console.is_terminal
         with Live(console=self._console, auto_refresh=False, transient=is_terminal) as live:
             while True:
@@ -175,7 +175,7 @@ async def _cancel_on_signal(
 
 
 def connection_help(plan: ClusterPlan) -> str:
-    """Every node's addresses, with a line to paste for a client and a URL for SQLAlchemy."""
+    """Return every node's addresses, with a `mariadb` command line to paste and a URL for SQLAlchemy."""
     lines = [f"Account {ACCOUNT}, password {PASSWORD}, database {DATABASE}; connect to any node:"]
     for node in plan.nodes:
         lines += [

@@ -1,4 +1,4 @@
-"""A configuration that is being put together: its values, what is wrong with them, and its file."""
+"""`wolfscale init` collects and validates its values in a draft before it writes the configuration file."""
 
 import os
 import re
@@ -19,17 +19,17 @@ _SECRETS: Final = tuple(
     for key in model.model_fields
     if key.endswith("_file") and key.removesuffix("_file") in model.model_fields
 )
-"""The keys that hold a secret; each has a twin that names a file instead."""
+"""These keys hold a secret, and each has a `_file` variant that names a file instead."""
 _REFERENCE_PAGE: Final = "docs/configuration.md explains every key"
 _REFERENCE: Final = re.compile(r"\$\{[A-Za-z_][A-Za-z0-9_]*\}")
 
 
 class Draft:
-    """The values chosen so far.
+    """A draft holds the configuration values that the user has chosen so far.
 
     Attributes:
-        path: where the file will be; named in errors.
-        values: by section and key.
+        path: the file that will be written, which error messages name.
+        values: the chosen values, by section and key.
     """
 
     def __init__(self, path: Path) -> None:
@@ -37,11 +37,11 @@ class Draft:
         self.values: dict[Key, object] = {}
 
     def text(self) -> str:
-        """The document as it stands."""
+        """Return the draft as a commented TOML document."""
         return commented_document(self.values)
 
     def problems(self) -> tuple[list[ConfigError], list[ConfigError]]:
-        """What is wrong with the values, and what only waits for a file that is not there yet."""
+        """Return the draft's errors in two lists: invalid values, and secret files that do not exist yet."""
         try:
             parse(self.text(), path=self.path, environment=os.environ)
         except InvalidConfigError as error:
@@ -56,21 +56,21 @@ class Draft:
         return not Path(str(self.values[section, key])).expanduser().exists()
 
     def holds_secrets(self) -> bool:
-        """Whether a password or a secret stands in the file itself, so that only its owner may read it."""
+        """Return whether the draft contains a literal password or secret, so its file must be private."""
         return any(key in self.values and not _REFERENCE.fullmatch(str(self.values[key])) for key in _SECRETS)
 
 
 def default_node_id() -> str:
-    """This machine's name as far as it can be a node's, else `node-1`."""
+    """Return this machine's host name, reduced to a valid node name, or else `node-1`."""
     name = re.sub(r"[^A-Za-z0-9._-]+", "-", socket.gethostname().partition(".")[0]).strip("._-")[:63]
     return name or "node-1"
 
 
 def parsed_setting(text: str) -> tuple[Key, object]:
-    """Take `section.key=value` apart; the value is read as TOML, and as a text where it is none.
+    """Parse `section.key=value`, reading the value as TOML, or as a string if it is not valid TOML.
 
     Raises:
-        CommandError: it has another form.
+        CommandError: the setting is malformed, or names an unknown key.
     """
     name, separator, value = text.partition("=")
     section, dot, key = name.strip().partition(".")

@@ -1,4 +1,4 @@
-"""Which node a command asks over HTTP, with which token, and what to do when it gives no answer."""
+"""Commands choose a node's HTTP endpoint and token here, and turn failed requests into advice."""
 
 import os
 import tomllib
@@ -29,7 +29,7 @@ _Answer = TypeVar("_Answer")
 DEFAULT_ENDPOINT: Final = "http://127.0.0.1:8080"
 TOKEN_VARIABLE: Final = "WOLFSCALE_TOKEN"
 _LOOPBACK: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}
-"""Where a listener on every address is reached from its own machine."""
+"""A listener on a wildcard address is reached from its own machine at these loopback addresses."""
 
 EndpointOption = Annotated[
     str | None,
@@ -75,13 +75,13 @@ def target(
     *,
     right: str = "read",
 ) -> tuple[str, Access]:
-    """Which node to ask, and with what; of several tokens the one that allows no more than the right needs.
+    """Return the URL and credentials for a request, with the least privileged token that grants `right`.
 
-    The node whose configuration this is, unless an endpoint is given; its token and its authority are then
-    read from its own files, where this user may.
+    Unless an endpoint is given, the URL is that of the configured node. The token and the CA certificate are
+    then read from that node's files, if this user may read them.
 
     Raises:
-        CommandError: the configuration was named and cannot be used, or what was given is no token.
+        CommandError: the named configuration cannot be used, or the given token is invalid.
     """
     given = access(token_file, ca_file, right=right)
     if endpoint is not None:
@@ -93,7 +93,7 @@ def target(
     try:
         settings = load(found)
     except ConfigError as error:
-        # Who may not read the secrets that the configuration names may still ask the node how it is.
+        # A user who cannot read the configuration's secret files may still query the node's status.
         address = _bind_address(found)
         if address is not None:
             return _url(address), given
@@ -108,7 +108,7 @@ def target(
         )
     url = _url(settings.api.bind_address, encrypted=settings.api.tls)
     return url, Access(
-        token=given.token or _own_token(settings, right), ca_file=given.ca_file or _own_authority(settings)
+        token=given.token or _own_token(settings, right), ca_file=given.ca_file or _own_ca_file(settings)
     )
 
 
@@ -120,7 +120,7 @@ def _own_token(config: Config, right: str) -> str | None:
         return None
 
 
-def _own_authority(config: Config) -> Path | None:
+def _own_ca_file(config: Config) -> Path | None:
     path = config.data_dir / "tls-authority.pem"
     own = config.api.tls and config.api.tls_cert is None
     return path if own and os.access(path, os.R_OK) else None
@@ -133,7 +133,7 @@ def _url(bind_address: str, *, encrypted: bool = False) -> str:
 
 
 def _bind_address(path: Path) -> str | None:
-    """The address in a configuration that cannot be used as a whole; None when even that cannot be read."""
+    """Return the HTTP address from an otherwise unusable configuration, or None if it cannot be read."""
     try:
         address = tomllib.loads(read_typed(path))["api"]["bind_address"]
         parse_address(address)
@@ -143,10 +143,10 @@ def _bind_address(path: Path) -> str | None:
 
 
 def access(token_file: Path | None, ca_file: Path | None, *, right: str = "read") -> Access:
-    """The token from its file or from `WOLFSCALE_TOKEN`, and the authority.
+    """Return the HTTP credentials: the token from its file or from `WOLFSCALE_TOKEN`, and the CA file.
 
     Raises:
-        CommandError: what was given is no token.
+        CommandError: the file or the variable holds no valid token.
     """
     if token_file is not None:
         try:
@@ -172,7 +172,7 @@ def access(token_file: Path | None, ca_file: Path | None, *, right: str = "read"
 
 
 def _token_in(text: str, right: str) -> str | None:
-    """The token in a file: alone, or with its right before it; of several the one that allows just enough."""
+    """Return a token file's only token, or the least privileged of its tokens that grants `right`."""
     lines = [words for line in text.splitlines() if (words := line.partition("#")[0].split())]
     if len(lines) == 1 and len(lines[0]) == 1 and _is_token(lines[0][0]):
         return lines[0][0]
@@ -194,10 +194,10 @@ _TOKENS: Final = (
 
 
 def ask_for_change(ask: Callable[[], Awaitable[_Answer]]) -> _Answer:
-    """Have a node change the cluster, and return what came of it.
+    """Run an HTTP request that changes the cluster, and return its result.
 
     Raises:
-        CommandError: it was not changed, nobody knows whether it was, or no node answered.
+        CommandError: the change failed, its outcome is unknown, or no node responded.
     """
     try:
         return trio.run(ask)
@@ -208,7 +208,7 @@ def ask_for_change(ask: Callable[[], Awaitable[_Answer]]) -> _Answer:
 
 
 def no_response(error: ApiError) -> CommandError:
-    """The end of a command that got no answer."""
+    """Convert a failed HTTP request into a command error with an exit code and a next step."""
     if isinstance(error, TokenRefusedError):
         return CommandError(str(error), exit_code=Exit.REFUSED, next_step=_TOKENS)
     if isinstance(error, EndpointInvalidError):

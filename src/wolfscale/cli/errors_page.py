@@ -1,4 +1,4 @@
-"""docs/errors.md: the error numbers that clients see, and what to do about each."""
+"""This module generates docs/errors.md, which lists the error numbers that clients see, with remedies."""
 
 from dataclasses import dataclass
 from typing import Final
@@ -24,12 +24,12 @@ from wolfscale.proxy.login.client_tls import InsecureTransport
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One cause of an error.
+    """A row of the error table describes one cause of an error, and its remedy.
 
     Attributes:
-        error: the proxy's error or its number; a number of its own where only MariaDB or the driver has it.
-        when: what has happened.
-        remedy: what the application or the operator should do.
+        error: the proxy's error or its number; a bare number if only MariaDB or the driver raises the error.
+        when: the cause of the error.
+        remedy: the action that the application or the operator should take.
     """
 
     error: ProxyError | int
@@ -38,12 +38,12 @@ class Row:
 
     @property
     def number(self) -> int:
-        """The error number."""
+        """Return the error number that the client sees."""
         return self.error if isinstance(self.error, int) else self.error.errno
 
     @property
     def shown(self) -> str:
-        """The number, with the SQLSTATE where that says more than the number."""
+        """Return the error number as text, with the SQLSTATE unless that is the generic HY000."""
         if isinstance(self.error, int) or self.error.sqlstate == "HY000":
             return str(self.number)
         return f"{self.number} ({self.error.sqlstate})"
@@ -223,7 +223,7 @@ PROXY: Final = (
         "an error in the client or its driver",
     ),
 )
-"""Errors that the proxy answers with itself."""
+"""The proxy itself sends these errors to clients."""
 
 OTHERS: Final = (
     Row(
@@ -260,7 +260,7 @@ OTHERS: Final = (
     ),
     Row(2026, "from the driver: TLS failed", "see [accounts.md](accounts.md#tls)"),
 )
-"""Errors of MariaDB and of drivers that have a particular cause or answer in a cluster."""
+"""These errors come from MariaDB or a driver, but have a particular cause or remedy in a cluster."""
 
 _HEAD: Final = """\
 # Errors
@@ -284,6 +284,6 @@ This page is written by `make reference`; change `src/wolfscale/cli/errors_page.
 
 
 def errors_page() -> str:
-    """The page as Markdown, by number."""
+    """Return docs/errors.md as Markdown, sorted by error number."""
     rows = sorted((*PROXY, *OTHERS), key=lambda row: row.number)
     return "".join([_HEAD, *(f"| {row.shown} | {row.when} | {row.remedy} |\n" for row in rows), _FOOT])

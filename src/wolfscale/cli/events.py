@@ -1,4 +1,4 @@
-"""How a long-running command writes its events: the options, and the start of logging."""
+"""Long-running commands share these logging options and this logging setup."""
 
 import logging
 from enum import StrEnum
@@ -11,7 +11,7 @@ from wolfscale.config import Config
 
 
 class LogLevel(StrEnum):
-    """From which level on events are written."""
+    """The log level sets the lowest severity of the events that are written."""
 
     DEBUG = "debug"
     INFO = "info"

@@ -1,4 +1,4 @@
-"""How a command ends: exit codes, and errors that say what to do next."""
+"""A command ends with one of these exit codes, and its errors tell the user what to do next."""
 
 import errno
 import os
@@ -10,28 +10,28 @@ from wolfscale.errors import InvariantError, WolfScaleError
 
 
 class Exit(IntEnum):
-    """The exit codes of every command (a number because the system wants one)."""
+    """Every command exits with one of these codes, which are integers because the system requires that."""
 
     OK = 0
-    """It is done; for `status`: the node can serve clients."""
+    """The command succeeded; for `status`, the node can serve clients."""
     FAILED = 1
-    """It did not work, or what was looked at is not in order."""
+    """The command failed, or found a problem in what it checked."""
     USAGE = 2
     """The command line or the configuration cannot be used."""
     UNREACHABLE = 3
-    """No node answers."""
+    """No node responds to the command's request."""
     REFUSED = 4
-    """A node answers and wants a token, or another one."""
+    """A node responds, but requires a token or rejects the given one."""
     INTERRUPTED = 130
-    """Ended by Ctrl-C."""
+    """The user interrupted the command with Ctrl-C."""
 
 
 class CommandError(WolfScaleError):
-    """An expected end of a command: what happened, what to do next, and the exit code.
+    """A command fails in an expected way, with a message, a next step for the user and an exit code.
 
     Attributes:
-        exit_code: what the process ends with.
-        next_step: one line for the user; may be empty.
+        exit_code: the exit code of the process.
+        next_step: one line of advice for the user; may be empty.
     """
 
     def __init__(self, message: str, *, exit_code: Exit = Exit.FAILED, next_step: str = "") -> None:
@@ -62,11 +62,11 @@ _SYSTEM_ERRORS: Final = {
     errno.ENFILE: "allow the system more open files (`sysctl fs.file-max`)",
     errno.ENOMEM: "free some memory",
 }
-"""The system's errors that a user can cause, each with the way out; any other one is a bug of ours."""
+"""A user can cause these OS errors, so each has a remedy; any other OS error is a bug in WolfScale."""
 
 
 def expected_errors(error: BaseException) -> list[WolfScaleError]:
-    """The errors that need no traceback in an error or a nursery's group; none when any of it is a bug."""
+    """Return the errors in an exception or group that need no traceback, or none if any is a bug."""
     if isinstance(error, BaseExceptionGroup):
         found: list[WolfScaleError] = []
         for inner in error.exceptions:
@@ -83,7 +83,7 @@ def expected_errors(error: BaseException) -> list[WolfScaleError]:
 
 
 def is_interrupt(error: BaseException) -> bool:
-    """Whether it is Ctrl-C; the errors of a nursery that it ended come in a group."""
+    """Return whether an exception is a Ctrl-C, or a nursery's exception group that contains one."""
     if isinstance(error, BaseExceptionGroup):
         return error.subgroup(KeyboardInterrupt) is not None
     return isinstance(error, KeyboardInterrupt)

@@ -1,4 +1,4 @@
-"""`wolfscale info`: what this machine and this configuration give a node."""
+"""`wolfscale info` shows the versions, MariaDB programs and configuration that a node would use here."""
 
 import json
 import os
@@ -16,7 +16,7 @@ from wolfscale.config import Config, ConfigError, DatabaseMode, find_config, loa
 from wolfscale.config.shape import SECTIONS
 
 _PROGRAMS = ("mariadbd", "mariadb-backup", "mariadb-install-db", "mariadb")
-_TELLS_NO_VERSION = frozenset({"mariadb-install-db"})
+_REPORTS_NO_VERSION = frozenset({"mariadb-install-db"})
 _VERSION_SECONDS = 10
 
 
@@ -44,16 +44,16 @@ def _program(name: str) -> str:
     path = shutil.which(name, path=_search_path())
     if path is None:
         return "not found: install mariadb-server, mariadb-client and mariadb-backup"
-    if name in _TELLS_NO_VERSION:
+    if name in _REPORTS_NO_VERSION:
         return path
     try:
-        answer = subprocess.run(
+        result = subprocess.run(
             [path, "--version"], capture_output=True, text=True, timeout=_VERSION_SECONDS, check=False
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         return f"{path} (does not tell its version: {error})"
-    first_line = (answer.stdout or answer.stderr).strip().partition("\n")[0]
-    return path if answer.returncode or not first_line else f"{path} ({first_line})"
+    first_line = (result.stdout or result.stderr).strip().partition("\n")[0]
+    return path if result.returncode or not first_line else f"{path} ({first_line})"
 
 
 def _search_path() -> str:

@@ -1,4 +1,4 @@
-"""`wolfscale init`: a commented configuration, from answers or from options."""
+"""`wolfscale init` writes a commented configuration from interactive prompts or from options."""
 
 import secrets
 from pathlib import Path
@@ -212,7 +212,7 @@ def _wants_secret(path: Path) -> bool:
 
 
 def _is_found(path: Path) -> bool:
-    """Whether a command finds the file without being told its name."""
+    """Return whether commands find this configuration file without `--config`."""
     try:
         return find_config().absolute() == path.absolute()
     except ConfigError:

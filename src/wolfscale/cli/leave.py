@@ -1,4 +1,4 @@
-"""`wolfscale leave`: this machine's node leaves its cluster."""
+"""`wolfscale leave` removes this machine's node from its cluster."""
 
 import trio
 
@@ -15,7 +15,7 @@ def command(
     ca_file: AuthorityOption = None,
     config: ConfigOption = None,
 ) -> None:
-    """Have the node that is asked removed from its cluster, as `wolfscale remove` does."""
+    """Remove the node that gets this request from its cluster, as `wolfscale remove` does."""
     url, credentials = target(endpoint, config, token_file, ca_file, right="admin")
 
     async def ask() -> str:

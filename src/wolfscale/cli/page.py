@@ -1,4 +1,4 @@
-"""docs/command-line.md, written from the commands so that it cannot say anything else than `--help`."""
+"""This module generates docs/command-line.md from the commands, so that the page always matches `--help`."""
 
 import inspect
 import textwrap
@@ -68,7 +68,7 @@ This page is written by `make reference`; change `src/wolfscale/cli/` instead.
 
 
 def command_line_page() -> str:
-    """The page as Markdown: exit codes, variables, then each command with its options."""
+    """Return docs/command-line.md as Markdown: exit codes, variables, then each command with its options."""
     parts = [_HEAD]
     parts += [f"| {code.value} | {meaning} |\n" for code, meaning in _EXITS.items()]
     parts.append(_MORE)
@@ -81,7 +81,7 @@ def command_line_page() -> str:
 
 
 def _sections(path: str, command: Any, context: Any) -> Iterator[str]:
-    """A command's section; those of its commands where it has some."""
+    """Yield the Markdown section of a command, or the sections of its subcommands if it has any."""
     commands = getattr(command, "commands", {})
     for name, inner in commands.items():
         yield from _sections(f"{path} {name}", inner, context)
@@ -94,14 +94,14 @@ def _sections(path: str, command: Any, context: Any) -> Iterator[str]:
 
 
 def _wrapped(text: str) -> str:
-    """Paragraphs in lines as long as those of the other pages."""
+    """Wrap the paragraphs of a help text to the line width of the other documentation pages."""
     paragraphs = inspect.cleandoc(text).split("\n\n")
     return "\n\n".join(textwrap.fill(" ".join(one.split()), _WIDTH) for one in paragraphs)
 
 
 def _row(parameter: Any, context: Any) -> str:
     names, meaning = (" ".join(text.split()) for text in parameter.get_help_record(context))
-    # typer shows what an argument's type is beside its name.
+    # typer shows an argument's type beside its name.
     names = (
         names.removesuffix(" <path>")
         .removesuffix(" <str>")

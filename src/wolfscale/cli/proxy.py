@@ -1,4 +1,4 @@
-"""`wolfscale proxy`: MySQL clients on a machine that has no node."""
+"""`wolfscale proxy` serves MySQL clients on a machine that has no node."""
 
 from typing import Annotated
 

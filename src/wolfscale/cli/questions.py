@@ -1,4 +1,4 @@
-"""What `wolfscale init` asks: one question a key, asked again until the answer can be used."""
+"""`wolfscale init` prompts for one key at a time, and repeats a prompt until the input is valid."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -16,14 +16,14 @@ _MODES: Final = {"managed": "the node runs it itself", "external": "a service of
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Question:
-    """One key that is asked for.
+    """A question prompts the user for the value of one configuration key.
 
     Attributes:
-        key: section and key.
-        text: the question.
-        default: what Enter alone means; empty: the key is left out.
-        required: Enter alone will not do where there is no default.
-        value: makes the key's value of the answer.
+        key: the section and the key.
+        text: the prompt.
+        default: the value for empty input; if this is empty too, the key is omitted.
+        required: whether empty input is rejected when there is no default.
+        value: the function that converts the input to the key's value.
     """
 
     key: Key
@@ -90,14 +90,14 @@ _PROXY: Final = (
 
 
 def ask_all(draft: Draft, *, proxy: bool = False) -> None:
-    """Ask for what the draft has no value for yet.
+    """Prompt the user for each value that the draft configuration still lacks.
 
     Args:
-        draft: gets the answers.
-        proxy: whether this is for a proxy alone, which has no MariaDB and is no member.
+        draft: the draft that receives the values.
+        proxy: whether the configuration is for a standalone proxy, which has no MariaDB and is no member.
 
     Raises:
-        CommandError: the answers end before the questions.
+        CommandError: the input ended before the last prompt.
     """
     try:
         if proxy:
@@ -126,9 +126,9 @@ def ask_all(draft: Draft, *, proxy: bool = False) -> None:
 
 
 def found_server(port: object) -> dict[Key, object]:
-    """What the configuration says of the MariaDB server that listens at a port of this machine.
+    """Return the configuration values that describe the MariaDB server on a port of this machine.
 
-    Nothing where none does, or where the kernel tells it to root only.
+    The result is empty if no server listens on the port, or if the kernel shows the server only to root.
     """
     server = next((server for server in running_servers() if port in server.ports), None)
     if server is None:
@@ -167,7 +167,7 @@ def _ask(draft: Draft, question: Question) -> None:
                 return
             typer.echo("  an answer is needed here")
             continue
-        refers = answer.startswith("${")  # to a variable, in place of the value or of the file with it
+        refers = answer.startswith("${")  # a variable replaces the value, or the file that holds it
         key = _twin(question.key) if refers else question.key
         try:
             draft.values[key] = answer if refers else question.value(answer)
@@ -183,5 +183,5 @@ def _ask(draft: Draft, question: Question) -> None:
 
 
 def _twin(key: Key) -> Key:
-    """The key that holds the secret itself instead of naming its file, or the key as it is."""
+    """Return the key without its `_file` suffix, which is the key that holds the secret itself."""
     return (key[0], key[1].removesuffix("_file"))

@@ -1,4 +1,4 @@
-"""`wolfscale reference`: pages of docs/ that are made from the code (hidden: for developers)."""
+"""The hidden command `wolfscale reference` prints the pages of docs/ that are generated from the code."""
 
 from enum import StrEnum
 from typing import Annotated
@@ -12,7 +12,7 @@ from wolfscale.config import configuration_reference
 
 
 class Page(StrEnum):
-    """What can be printed."""
+    """`wolfscale reference` can print these documentation pages."""
 
     CONFIGURATION = "configuration"
     METRICS = "metrics"

@@ -1,4 +1,4 @@
-"""`wolfscale remove`: a smaller cluster."""
+"""`wolfscale remove` removes a member from the cluster."""
 
 from typing import Annotated
 
@@ -10,7 +10,7 @@ from wolfscale.cli.configuration import ConfigOption
 from wolfscale.cli.endpoint import AuthorityOption, EndpointOption, TokenFileOption, ask_for_change, target
 
 TIMEOUT_SECONDS = 180.0
-"""Longer than a switchover and two changes of the membership may take."""
+"""A removal request times out after this long, more than a switchover and two membership changes take."""
 
 
 def command(
@@ -30,10 +30,10 @@ def command(
 
 
 def ask_removal(url: str, member: str, credentials: Access) -> MemberRemoved:
-    """Have a member removed.
+    """Ask a node over HTTP to remove a member from the cluster.
 
     Raises:
-        CommandError: it still belongs to the cluster, or that is unknown.
+        CommandError: the member still belongs to the cluster, or the outcome is unknown.
     """
 
     async def ask() -> MemberRemoved:
@@ -43,8 +43,8 @@ def ask_removal(url: str, member: str, credentials: Access) -> MemberRemoved:
 
 
 def report(done: MemberRemoved) -> None:
-    """Say who is gone, who is left, and what the cluster can still lose."""
-    spare = (done.voters - 1) // 2
+    """Print the removed member, the remaining members, and how many voters must be up for writes."""
+    may_fail = (done.voters - 1) // 2
     typer.echo(f"{done.removed} is removed; left: {', '.join(done.members)}")
-    up = {1: "it is", 2: "both are"}.get(done.voters, f"{done.voters - spare} of them are")
+    up = {1: "it is", 2: "both are"}.get(done.voters, f"{done.voters - may_fail} of them are")
     typer.echo(f"{done.voters} can vote: writes go on while {up} up")

@@ -1,4 +1,4 @@
-"""`wolfscale restore`: a new cluster's first node from a backup."""
+"""`wolfscale restore` restores a backup as the first node of a new cluster."""
 
 import os
 import pwd
@@ -32,7 +32,7 @@ from wolfscale.replication.mariadb.settings import ServerOptions
 from wolfscale.replication.recovery.node_record import RECORD_FILE, DataState, RecordStore
 
 _HARMLESS: Final = frozenset({"lock", "lost+found", "server", UNFINISHED})
-"""What may be in a directory without any data: a mount point's own, and what an attempt leaves behind."""
+"""A data directory with only these entries, from a mount point or an earlier attempt, counts as empty."""
 
 
 def command(
@@ -78,7 +78,7 @@ def command(
     opened: AbstractContextManager[list[BinaryIO]] = nullcontext([])
     if archive is not None:
         opened = open_archive(archive)
-    # Both before the change of user, who may not be allowed to read them.
+    # Open the backup and the archive before switching to a user who may not be able to read them.
     with places.existing(backup) as file, opened as files:
         reader = BackupReader(file, places.shown(backup))
         _become_owner(settings.data_dir)
@@ -93,7 +93,7 @@ def command(
 
 
 def _become_owner(data_dir: Path) -> None:
-    """Go on as the user whose directory it is: a service's node could not use what belongs to root."""
+    """Switch from root to the data directory's owner, since the service could not use files owned by root."""
     if os.geteuid() != 0 or not data_dir.exists():
         return
     status = data_dir.stat()
@@ -119,10 +119,10 @@ def _check_empty(settings: Config, config: Path) -> None:
 
 
 def _stop(until: str | None, archive: Path | None) -> Until:
-    """Where a restore ends.
+    """Parse `--until` into the time or GTID at which a restore stops.
 
     Raises:
-        CommandError: it is neither a time nor a transaction, or there is nothing to stop in.
+        CommandError: the value is neither a time nor a GTID, or no archive is given.
     """
     if until is None:
         return Until()
@@ -146,12 +146,12 @@ def _stop(until: str | None, archive: Path | None) -> Until:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Restored:
-    """What came of it.
+    """A finished restore reports its last transaction and the location of the data.
 
     Attributes:
-        last: the last transaction in the data; empty: unknown.
-        directory: where it is.
-        aside: where the server's old data is; None: it had none.
+        last: the GTID of the last transaction in the data; empty if unknown.
+        directory: the directory that holds the restored data.
+        aside: the directory that the server's old data was moved to; None if the server had no data.
     """
 
     last: str
@@ -182,7 +182,7 @@ def _restore(reader: BackupReader, settings: Config, archive: Sequence[BinaryIO]
             return _Restored(last=last, directory=service.data_directory, aside=aside)
         server = ManagedServer(
             settings.data_dir,
-            # The node makes its account when it starts: the password comes from the new cluster's secret.
+            # The node creates its account at startup, with a password from the new cluster's secret.
             account=Account(user=settings.database.user, password=""),
             options=ServerOptions(extra=settings.database.options),
             program=settings.database.mariadbd,

@@ -1,4 +1,4 @@
-"""`wolfscale start`: run a node until it is told to stop."""
+"""`wolfscale start` runs a node until a signal stops it."""
 
 import errno
 from pathlib import Path
@@ -47,7 +47,7 @@ def command(
     except RemovedFromCluster as error:
         raise CommandError(
             str(error),
-            exit_code=Exit.USAGE,  # a service must not start it again
+            exit_code=Exit.USAGE,  # the service manager must not restart the node
             next_step=f"to let it join again as a new member, empty {settings.data_dir}",
         ) from error
     except OSError as error:
@@ -56,7 +56,7 @@ def command(
 
 
 def _in_directory(error: OSError, directory: Path) -> OSError:
-    """The same error; where the disk failed and no file is named, it was one of the node's."""
+    """Add the node's directory to a disk error that names no file; return other errors unchanged."""
     if error.errno in _OF_THE_DISK and error.filename is None:
         return OSError(error.errno, error.strerror, str(directory))
     return error

@@ -1,4 +1,4 @@
-"""`wolfscale status`: the cluster as one node sees it."""
+"""`wolfscale status` shows the cluster as one node sees it."""
 
 from contextlib import nullcontext
 from typing import Annotated
@@ -92,14 +92,14 @@ def _shown(diagnosis: Diagnosis) -> Group:
 
 
 def _summary(status: NodeStatus) -> str:
-    answer = health(status)
+    result = health(status)
     leader = f"leader {status.leader.name}" if status.leader else "no leader"
-    verdict = "can serve clients" if answer.healthy else f"cannot serve clients: {answer.reason}"
+    verdict = "can serve clients" if result.healthy else f"cannot serve clients: {result.reason}"
     return f"{status.name} answers: term {status.term}, {leader}; it {verdict}{_failover(status)}"
 
 
 def _failover(status: NodeStatus) -> str:
-    """A further line about the loss of the leader; none without one, or from a node of an older release."""
+    """Return the status line about failover, which is empty without a leader or from an older release."""
     failover = status.failover
     if failover is None:
         return ""
@@ -118,7 +118,7 @@ async def _watch(endpoint: str, credentials: Access) -> None:
                 shown = _shown(await _diagnose(endpoint, credentials))
             except ApiError as error:
                 shown = Group(Text(_unless_final(error), style="red"))
-            if live is None:  # In a pipe or a file nothing can be drawn over.
+            if live is None:  # Output to a pipe or a file cannot be redrawn.
                 console.print(shown)
             else:
                 live.update(shown, refresh=True)
@@ -135,7 +135,7 @@ async def _watch_json(endpoint: str, credentials: Access) -> None:
 
 
 def _unless_final(error: ApiError) -> str:
-    """What to show while a node does not answer: it may come back, a token does not get better."""
+    """Return the message to show while a node is unreachable; raise for a refused token, as retries fail."""
     ended = no_response(error)
     if ended.exit_code is Exit.REFUSED:
         raise ended from error

@@ -1,4 +1,4 @@
-"""`wolfscale switch-over`: a planned change of the leader."""
+"""`wolfscale switch-over` performs a planned change of the leader."""
 
 from typing import Annotated
 
@@ -10,7 +10,7 @@ from wolfscale.cli.configuration import ConfigOption
 from wolfscale.cli.endpoint import AuthorityOption, EndpointOption, TokenFileOption, ask_for_change, target
 
 TIMEOUT_SECONDS = 60.0
-"""Longer than any node takes to answer."""
+"""The switchover request times out after this long, which is more than any node takes to respond."""
 
 
 def command(

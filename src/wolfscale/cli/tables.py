@@ -1,4 +1,4 @@
-"""What nodes say of themselves as a table, for `status` and `demo`."""
+"""`wolfscale status` and `wolfscale demo` show the status of the nodes in these tables."""
 
 from collections.abc import Iterable
 
@@ -23,19 +23,19 @@ _STATE_STYLES = {
     DatabaseState.DEMOTING: "yellow",
 }
 _SERVING = frozenset({DatabaseState.REPLICA, DatabaseState.NONE})
-"""What a member is in that does its part without taking writes."""
+"""A member in one of these states is healthy, although it does not accept writes."""
 _MEBIBYTE = 2**20
 _PIPE_WIDTH = 160
 
 
 def wide_console() -> Console:
-    """Standard output; where that is no terminal, wide enough for a whole row a line."""
+    """Return a console for standard output, wide enough for one row per line if the output is no terminal."""
     console = Console(highlight=False)
     return console if console.is_terminal else Console(highlight=False, width=_PIPE_WIDTH)
 
 
 def _table(title: str | None = None) -> Table:
-    """The columns that both tables share; on a narrow terminal text is folded, and nothing is cut off."""
+    """Return an empty table with the common status columns, which wrap on a narrow terminal."""
     table = Table(
         title=title, title_justify="left", box=box.SIMPLE_HEAD, pad_edge=False, collapse_padding=True
     )
@@ -50,7 +50,7 @@ def _table(title: str | None = None) -> Table:
 
 
 def node_table(nodes: Iterable[tuple[str, NodeStatus | None]], *, title: str | None = None) -> Table:
-    """One row a node, from each node's own status; a node that does not answer has a row that says so."""
+    """Return a table with a row for each node from its own status, marking nodes that do not respond."""
     table = _table(title=title)
     for name, status in nodes:
         if status is None:
@@ -71,7 +71,7 @@ def node_table(nodes: Iterable[tuple[str, NodeStatus | None]], *, title: str | N
 
 
 def member_table(status: NodeStatus) -> Table:
-    """One row a member, as one node knows it."""
+    """Return a table with a row for each member, as one node sees the cluster."""
     table = _table()
     table.add_column("address", overflow="fold")
     for member in status.members:
@@ -94,7 +94,7 @@ def member_table(status: NodeStatus) -> Table:
 
 
 def _lag(applied: AppliedStatus) -> str:
-    """The lag in transactions, and in seconds where there is any."""
+    """Format a member's lag in transactions, and also as a duration if that is not zero."""
     age = f" ({duration(applied.lag_seconds)})" if applied.lag_seconds else ""
     return f"{applied.lag_groups}{age}"
 
@@ -112,7 +112,7 @@ def _member_state(member: MemberStatus) -> Text:
 
 
 def node_state(status: NodeStatus) -> Text:
-    """What a node is good for now, in a word or two."""
+    """Return a short, colored label that says whether a node accepts writes, is up, or cannot serve."""
     if status.writable:
         return Text("takes writes", style="bold green")
     if status.leader is None:
@@ -123,7 +123,10 @@ def node_state(status: NodeStatus) -> Text:
 
 
 def database_text(database: DatabaseStatus) -> Text:
-    """MariaDB's state with the progress of a clone or the reason of a failure; a finding has all of it."""
+    """Format MariaDB's state with the clone's progress or the first line of a failure's reason.
+
+    The finding (alert) about a failure has the full text.
+    """
     text = Text(database.state.value, style=_STATE_STYLES.get(database.state, ""))
     if database.clone is not None:
         received = database.clone.received_bytes / _MEBIBYTE

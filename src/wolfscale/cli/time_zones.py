@@ -1,4 +1,4 @@
-"""`wolfscale time-zones`: what MariaDB needs to know time zones by their names."""
+"""`wolfscale time-zones` loads the tables that MariaDB needs for named time zones."""
 
 from pathlib import Path
 from typing import Annotated

@@ -1,4 +1,4 @@
-"""How far a backup or its restoring has come, on standard error."""
+"""A backup or a restore reports its progress on standard error."""
 
 import sys
 import time
@@ -10,7 +10,7 @@ _UNITS: Final = ("KiB", "MiB", "GiB", "TiB")
 
 
 def shown_size(count: int) -> str:
-    """A number of bytes as people read it."""
+    """Format a number of bytes in KiB, MiB, GiB or TiB."""
     size, unit = count / 1024, _UNITS[0]
     for unit in _UNITS:
         if size < 1000 or unit == _UNITS[-1]:
@@ -20,25 +20,25 @@ def shown_size(count: int) -> str:
 
 
 class Progress:
-    """One line that is written anew on a terminal; elsewhere a line now and then.
+    """A progress line is redrawn in place on a terminal, and printed at longer intervals anywhere else.
 
     Args:
-        what: the line's beginning.
+        what: the words at the start of the line.
     """
 
     def __init__(self, what: str) -> None:
         self._what = what
         self._on_terminal = sys.stderr.isatty()
         self._pause = _SECONDS_ON_TERMINAL if self._on_terminal else _SECONDS_IN_LOG
-        self._began = self._told = time.monotonic()
+        self._began = self._reported_at = time.monotonic()
         self._open = False
 
     def tell(self, count: int) -> None:
-        """So many bytes are done."""
+        """Report that `count` bytes are done, unless the progress line was updated too recently."""
         now = time.monotonic()
-        if now - self._told < self._pause:
+        if now - self._reported_at < self._pause:
             return
-        self._told = now
+        self._reported_at = now
         line = f"{self._what} {shown_size(count)} in {now - self._began:.0f} s"
         if self._on_terminal:
             print(f"\r{line:<70}", end="", file=sys.stderr, flush=True)
@@ -47,7 +47,7 @@ class Progress:
             print(line, file=sys.stderr, flush=True)
 
     def end(self) -> None:
-        """Leave the line, so that the next one is a new one."""
+        """Finish the progress line, so that later output starts on a new line."""
         if self._open:
             print(file=sys.stderr, flush=True)
             self._open = False

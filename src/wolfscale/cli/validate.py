@@ -1,4 +1,4 @@
-"""`wolfscale validate`: check a configuration, and an external server that is to be taken over."""
+"""`wolfscale validate` checks a configuration, and any external MariaDB that the node is to take over."""
 
 import time
 from collections.abc import Sequence
@@ -43,10 +43,10 @@ def command(config: ConfigOption = None) -> None:
 
 
 def _check_certificates(settings: Config) -> None:
-    """Load those that the operator gave, as a node does, and warn of those that end soon.
+    """Load the operator's certificates as a node would, and warn about those that expire soon.
 
     Raises:
-        CommandError: some cannot be used.
+        CommandError: a certificate cannot be used.
     """
     try:
         if (files := certificate_files(settings)) is not None:
@@ -62,7 +62,7 @@ def _check_certificates(settings: Config) -> None:
 
 
 def _is_taken_over(record: Path) -> bool:
-    """Whether the server is the node's. It is not yet where a backup was restored, or a first copy failed."""
+    """Return whether the node has taken over its server; a restore or failed first clone does not count."""
     try:
         return record.exists() and RecordStore.open(record).current.data is DataState.PRESENT
     except (RecordDamaged, OSError):
@@ -70,7 +70,7 @@ def _is_taken_over(record: Path) -> bool:
 
 
 def _show_server(settings: Config) -> bool:
-    """Show what the server lacks; whether it can be taken over."""
+    """Print what an external server still lacks, and return whether the node can take the server over."""
     try:
         server = build_external_server(settings, node_account(settings, b""))
         obstacles = trio.run(lambda: server.obstacles(adopts=True))

@@ -1,4 +1,4 @@
-"""`wolfscale wal inspect`: what lies in a node's log; reads only, beside a running node too."""
+"""`wolfscale wal inspect` lists the entries of a node's log; it only reads, so the node may be running."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -31,7 +31,7 @@ def _wal() -> None:
 
 @dataclass(slots=True)
 class _Totals:
-    """What was counted over the whole log."""
+    """`wolfscale wal inspect` accumulates these totals over the whole log."""
 
     entries: int = 0
     overwritten: int = 0
@@ -42,7 +42,7 @@ class _Totals:
     indexes: tuple[int, int] | None = None
 
     def add(self, entry: InspectedEntry, *, ends_group: bool) -> None:
-        """Count one entry."""
+        """Add one log entry to the totals."""
         self.stored_bytes += entry.stored_bytes
         self.segments.add(entry.segment)
         if entry.overwritten:
@@ -54,7 +54,7 @@ class _Totals:
         self.indexes = (self.indexes[0] if self.indexes else entry.index, entry.index)
 
     def text(self) -> str:
-        """The totals in words."""
+        """Return the log's totals as one line of text."""
         if self.indexes is None:
             return "no entries"
         saved = f" ({self.stored_bytes / self.raw_bytes:.0%})" if self.raw_bytes else ""
@@ -102,10 +102,10 @@ def inspect(
 
 
 def log_directory(directory: Path) -> Path:
-    """The log in a directory: the directory itself, or one at most two levels below it.
+    """Return the log's directory, which is the given directory or one at most two levels below it.
 
     Raises:
-        CommandError: there is none.
+        CommandError: no log is found.
     """
     for pattern in ("", "*/", "*/*/"):
         if found := sorted(directory.glob(f"{pattern}{BASE_NAME}")):
@@ -117,7 +117,7 @@ def log_directory(directory: Path) -> Path:
 
 
 def described(log: Path) -> Iterator[tuple[InspectedEntry, str]]:
-    """Each entry of a log with its line."""
+    """Yield each entry of a log with its formatted output line."""
     for entry in iterate_entries(log):
         gtid, remark = _content(entry)
         remarks = [remark] if remark else []
@@ -147,7 +147,7 @@ def _kind(kind: int) -> str:
 
 
 def _content(entry: InspectedEntry) -> tuple[str, str]:
-    """GTID and remark of an entry; an entry that cannot be read says so instead of ending the listing."""
+    """Return a log entry's GTID and remark; an unreadable entry is marked and does not end the listing."""
     try:
         if entry.kind == EntryKind.MEMBERSHIP:
             members = decode_membership(entry.data).members
