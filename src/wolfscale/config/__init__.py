@@ -1,9 +1,8 @@
-"""wolfscale.toml: its keys, their defaults, what they must be to each other, and where they went wrong.
+"""This package defines the keys of wolfscale.toml and their defaults, and loads and validates the file.
 
-The package knows every key and every rule between keys, expands `${NAME}`, and names the line and the
-likely intended key of whatever it refuses. It knows nothing of how the values are used; it opens no
-socket but to learn an address of this machine, and reads no file but the configuration and the secrets
-it names.
+The package knows every key and every rule between keys, expands `${NAME}`, and reports the line and the
+likely intended key for each error. It does not know how the values are used. It opens a socket only to learn
+an address of this machine, and reads no files other than the configuration and the secrets that it names.
 """
 
 from wolfscale.config.addresses import (

@@ -1,4 +1,4 @@
-"""Addresses as they are written in the configuration: `host:port`, `[v6]:port`, `:port`."""
+"""The configuration writes addresses as `host:port`, `[v6]:port` or `:port`."""
 
 import ipaddress
 import re
@@ -10,14 +10,14 @@ from wolfscale.config.errors import ConfigError
 
 _HOST_NAME = re.compile(r"(?!-)[A-Za-z0-9_-]{1,63}(?<!-)(\.(?!-)[A-Za-z0-9_-]{1,63}(?<!-))*\.?")
 _WILDCARDS = frozenset({"0.0.0.0", "::"})
-# From the block kept for documentation (RFC 5737): never sent to, it only asks the routing table.
+# These documentation addresses (RFC 5737) only serve to query the routing table; nothing is sent.
 _ANYWHERE = "192.0.2.1"
 _ANYWHERE_V6 = "2001:db8::1"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Address:
-    """A host (name or literal address, without brackets) and a TCP port."""
+    """An address consists of a host (a name or an IP address, without brackets) and a TCP port."""
 
     host: str
     port: int
@@ -27,19 +27,19 @@ class Address:
 
     @property
     def is_wildcard(self) -> bool:
-        """Whether this stands for every address of the machine, so that nobody can connect to it."""
+        """Return whether the host is a wildcard, which a listener can bind to but no peer can connect to."""
         return self.host in _WILDCARDS
 
     def overlaps(self, other: "Address") -> bool:
-        """Whether two listeners on these addresses would collide."""
+        """Return whether listeners on this address and on `other` would collide."""
         return self.port == other.port and (self.host == other.host or self.is_wildcard or other.is_wildcard)
 
 
 def parse_address(text: str) -> Address:
-    """Split `host:port`; a missing host means every address of the machine.
+    """Parse `host:port` into an address; a missing host means every address of the machine.
 
     Raises:
-        ValueError: the text is no address; its message says what it should look like.
+        ValueError: the text is not an address; the message shows the expected form.
     """
     if "://" in text:
         raise ValueError("is a URL: write host and port alone, as in 'db1:7400'")
@@ -72,10 +72,11 @@ def _with_example_port(text: str) -> str:
 
 
 def is_this_machine(host: str) -> bool:
-    """Whether a literal address or name surely belongs to this machine; names are not looked up.
+    """Return whether an IP address or host name certainly belongs to this machine, without a DNS lookup.
 
-    A datagram socket "connected" to a local address gets that very address as its own; nothing is sent.
-    (Trying to bind would be misled by `net.ipv4.ip_nonlocal_bind`, set on machines with floating addresses.)
+    A datagram socket that is "connected" to a local address gets that same address as its own, and sends
+    nothing. Trying to bind would be misled by `net.ipv4.ip_nonlocal_bind`, which is set on machines with
+    floating addresses.
     """
     if host in {"localhost", socket.gethostname()}:
         return True
@@ -87,7 +88,7 @@ def is_this_machine(host: str) -> bool:
 
 
 def is_elsewhere(host: str) -> bool:
-    """Whether a literal address surely belongs to another machine; names are not looked up."""
+    """Return whether a host is an IP address that certainly belongs to another machine; names give False."""
     try:
         ipaddress.ip_address(host)
     except ValueError:
@@ -106,10 +107,10 @@ def _own_address_towards(host: str) -> str | None:
 
 
 def reachable_address(bind_address: str, advertised_address: str) -> str:
-    """A listener's `host:port` for those who reach this machine by its advertised address.
+    """Return a listener's `host:port` for clients that reach this machine at its advertised address.
 
-    Empty where the listener takes this machine's own clients only: on another machine the same address
-    would mean that one.
+    The result is empty if the listener accepts only local clients, because on another machine its loopback
+    address would mean that machine.
     """
     bound, advertised = parse_address(bind_address), parse_address(advertised_address)
     if bound.is_wildcard:
@@ -120,7 +121,7 @@ def reachable_address(bind_address: str, advertised_address: str) -> str:
 
 
 def is_loopback(host: str) -> bool:
-    """Whether an address means the machine that uses it, whichever that is."""
+    """Return whether a host is a loopback address or `localhost`."""
     try:
         return ipaddress.ip_address(host).is_loopback
     except ValueError:
@@ -128,26 +129,27 @@ def is_loopback(host: str) -> bool:
 
 
 def outward_addresses(bind_address: str) -> tuple[str, ...]:
-    """The addresses by which other machines probably reach a listener, as far as the routing table tells.
+    """Return the addresses at which other machines probably reach a listener, by the routing table.
 
-    The one that it is bound to, or for every address the ones that this machine uses towards others.
+    The result is the bound address or, for a wildcard listener, this machine's source addresses for outgoing
+    traffic.
     """
     bound = parse_address(bind_address)
     if not bound.is_wildcard:
         return (bound.host,)
-    # A listener on [::] takes both families.
+    # A listener on [::] accepts both IPv4 and IPv6.
     targets = (_ANYWHERE, _ANYWHERE_V6) if bound.host == "::" else (_ANYWHERE,)
     return tuple(address for target in targets if (address := _own_address_towards(target)) is not None)
 
 
 def advertised_address(bind_address: str, advertise_address: str | None, peers: Sequence[str]) -> str:
-    """The address under which the other nodes reach this one.
+    """Return the address at which the other nodes reach this node.
 
-    What is configured, else the address it binds to, else (bound to every address) the one this machine
-    uses towards its first peer.
+    The configured address comes first, then the bind address. If that is a wildcard, the result is this
+    machine's source address towards its first peer.
 
     Raises:
-        ConfigError: bound to every address, and there is no route to tell which one the peers can use.
+        ConfigError: the bind address is a wildcard, and no route shows which address the peers can use.
     """
     if advertise_address is not None:
         return advertise_address

@@ -1,4 +1,4 @@
-"""A wolfscale.toml written out: every key with its meaning, those that were chosen with their values."""
+"""This module writes a commented wolfscale.toml, with every key's meaning and the chosen values."""
 
 import json
 import textwrap
@@ -19,10 +19,10 @@ _HEAD = """\
 
 
 def commented_document(values: Mapping[Key, object]) -> str:
-    """Return a whole configuration as TOML, all keys in their order, each below its meaning.
+    """Return a whole configuration as TOML, with all keys in order and a comment above each.
 
     Args:
-        values: the keys that are written as chosen; all others are written as comments.
+        values: the chosen keys and their values; all other keys are commented out.
     """
     parts = [_HEAD]
     for section, model in SECTIONS.items():
@@ -38,10 +38,10 @@ def commented_document(values: Mapping[Key, object]) -> str:
 
 
 def toml_value(value: object) -> str:
-    """Return a value as TOML writes it.
+    """Return a value as a TOML literal.
 
     Raises:
-        TypeError: TOML has no such value, or no key here takes it.
+        TypeError: TOML cannot represent the value, or no configuration key has its type.
     """
     if isinstance(value, bool):
         return "true" if value else "false"
@@ -50,7 +50,7 @@ def toml_value(value: object) -> str:
     if isinstance(value, list | tuple):
         return "[" + ", ".join(toml_value(item) for item in value) + "]"
     if isinstance(value, str | Path):
-        # JSON's strings are TOML's, but for this one character.
+        # A JSON string is a valid TOML string, except that TOML requires DEL to be escaped.
         return json.dumps(str(value), ensure_ascii=False).replace("\x7f", "\\u007f")
     raise TypeError(f"a {type(value).__name__} is no value of a configuration")
 

@@ -1,4 +1,4 @@
-"""What can be wrong with a configuration: each problem has a key, a line and a reason."""
+"""Each configuration error has a key, a line number and a reason."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -7,12 +7,12 @@ from wolfscale.errors import WolfScaleError
 
 
 class ConfigError(WolfScaleError):
-    """One thing in the configuration that cannot be used.
+    """One setting in the configuration cannot be used.
 
     Attributes:
-        key: the key as the user would look for it, e.g. `cluster.peers`; empty for the file as a whole.
-        line: its line in the file, from 1; None when the key is not in the file.
-        reason: what is wrong and what would be right; never the value of a secret.
+        key: the key as the user would search for it, e.g. `cluster.peers`; empty for the file as a whole.
+        line: the key's line in the file, from 1; None if the key is not in the file.
+        reason: the problem and its fix, which never includes the value of a secret.
     """
 
     def __init__(self, key: str, line: int | None, reason: str) -> None:
@@ -22,17 +22,17 @@ class ConfigError(WolfScaleError):
         super().__init__(self.describe())
 
     def describe(self) -> str:
-        """The problem as one line: `line 7: cluster.peers: ...`."""
+        """Return the configuration problem as one line: `line 7: cluster.peers: ...`."""
         where = [f"line {self.line}"] if self.line is not None else []
         return ": ".join([*where, *([self.key] if self.key else []), self.reason])
 
 
 class InvalidConfigError(ConfigError):
-    """A configuration file with at least one problem; all of them are listed, in the file's order.
+    """A configuration file has at least one problem; the error lists all problems in the file's order.
 
     Attributes:
-        path: the file.
-        problems: every problem found; the first one's key, line and reason are this error's own.
+        path: the configuration file.
+        problems: all problems found; this error takes its key, line and reason from the first.
     """
 
     def __init__(self, path: Path, problems: Sequence[ConfigError]) -> None:
@@ -43,7 +43,7 @@ class InvalidConfigError(ConfigError):
         self.args = (self.describe(),)
 
     def describe(self) -> str:
-        """One line a problem, each beginning with `file:line`, as editors and terminals understand it."""
+        """Return one line per problem, starting with `file:line`, which editors and terminals recognize."""
         lines = []
         for problem in self.problems:
             where = str(self.path) if problem.line is None else f"{self.path}:{problem.line}"
@@ -52,4 +52,4 @@ class InvalidConfigError(ConfigError):
 
 
 class SecretMissingError(ConfigError):
-    """A node that joins a cluster has no secret to prove itself with; the reason says where to put it."""
+    """A joining node has no cluster secret to authenticate with; the reason says where to put the secret."""

@@ -9,10 +9,10 @@ _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
 def expand(text: str, environment: Mapping[str, str]) -> str:
-    """Replace each reference by its variable's value, once: a value is never expanded again.
+    """Replace each `${NAME}` with the environment variable's value, which is not expanded again.
 
     Raises:
-        ValueError: a variable is not set, or a reference is not well formed; the message names it.
+        ValueError: a variable is not set, or a reference is malformed; the message names the reference.
     """
 
     def value(match: re.Match[str]) -> str:
@@ -31,17 +31,17 @@ def expand(text: str, environment: Mapping[str, str]) -> str:
 
 
 def variable(value: str) -> str:
-    """An environment variable's value, without what a file of variables from Windows leaves at its end."""
+    """Return an environment variable's value without the carriage return that a Windows env file leaves."""
     return value.removesuffix("\r")
 
 
 def is_reference(text: str) -> bool:
-    """Whether the text is one reference and nothing else, so that its value may stand for a number."""
+    """Return whether a string is exactly one `${NAME}`, so that its value may stand for a number."""
     return _WHOLE.fullmatch(text) is not None
 
 
 def as_scalar(text: str) -> str | int | bool:
-    """A variable's value as TOML would read it where a number or a truth value is wanted."""
+    """Convert an environment variable's value to an integer or a boolean if it has that form."""
     if re.fullmatch(r"[+-]?[0-9]{1,18}", text):
         return int(text)
     return {"true": True, "false": False}.get(text, text)

@@ -1,6 +1,6 @@
-"""The sections of wolfscale.toml: each key with its type, bounds, default and meaning.
+"""These models define each key of wolfscale.toml with its type, limits, default and meaning.
 
-What keys must be to *each other* stands in `relations`. The descriptions become docs/configuration.md.
+The rules between keys are in `relations`. The descriptions become docs/configuration.md.
 """
 
 import os
@@ -70,14 +70,14 @@ Secret = Annotated[SecretStr, Field(strict=False)]
 
 
 class Durability(StrEnum):
-    """Whose fsync stands behind a commit on one machine."""
+    """The durability setting chooses whether only the node's log fsyncs a commit, or MariaDB does too."""
 
     WAL = "wal"
     FULL = "full"
 
 
 class Consistency(StrEnum):
-    """How much a read must have seen."""
+    """The consistency level determines which earlier writes a read must see."""
 
     NODE = "node"
     SESSION = "session"
@@ -87,7 +87,7 @@ class Consistency(StrEnum):
 
 
 class DatabaseMode(Enum):
-    """Who starts and stops the MariaDB server."""
+    """A node either manages its own MariaDB server, uses an external one, or has none."""
 
     MANAGED = "managed"
     EXTERNAL = "external"
@@ -95,13 +95,13 @@ class DatabaseMode(Enum):
 
 
 class Section(BaseModel):
-    """What all sections share: unknown keys and wrong types are refused, values never change."""
+    """Every configuration section is immutable, and rejects unknown keys and wrong types."""
 
     model_config = ConfigDict(frozen=True, extra="forbid", strict=True)
 
 
 class NodeConfig(Section):
-    """This node itself."""
+    """These keys set the node's name, addresses, data directory and role."""
 
     id: Annotated[str, AfterValidator(_node_name)] = Field(
         description="The node's name, different on each node. Required."
@@ -138,7 +138,7 @@ class NodeConfig(Section):
 
 
 class DatabaseConfig(Section):
-    """The MariaDB server beside this node."""
+    """These keys describe the MariaDB server beside this node."""
 
     host: Text | None = Field(
         default=None,
@@ -236,12 +236,12 @@ class DatabaseConfig(Section):
 
     @property
     def is_managed(self) -> bool:
-        """Whether the node runs the server itself."""
+        """Return whether the node runs the MariaDB server itself."""
         return self.host is None
 
 
 class ClusterConfig(Section):
-    """The other nodes, and how this one knows them."""
+    """These keys list the other nodes, and set the timing and authentication between nodes."""
 
     peers: Annotated[tuple[AddressText, ...], Field(strict=False)] = Field(
         default=(),
@@ -288,7 +288,7 @@ class ClusterConfig(Section):
 
 
 class WalConfig(Section):
-    """The node's log."""
+    """These keys control how the node stores its log."""
 
     compression: bool = Field(default=True, description="Compress the log with LZ4.")
     segment_size_mb: int = Field(
@@ -309,7 +309,7 @@ class WalConfig(Section):
 
 
 class ProxyConfig(Section):
-    """Where applications connect."""
+    """These keys configure the proxy that applications connect to."""
 
     enabled: bool = Field(default=True, description="Whether this node takes MySQL clients.")
     bind_address: AddressText = Field(default="0.0.0.0:3307", description="Where it takes them.")
@@ -388,7 +388,7 @@ class ProxyConfig(Section):
 
 
 class ApiConfig(Section):
-    """The HTTP side: status, health, reading and writing."""
+    """These keys configure the HTTP API for status, health, reads and writes."""
 
     enabled: bool = Field(default=True, description="Whether this node serves HTTP.")
     bind_address: AddressText = Field(
@@ -438,7 +438,7 @@ class ApiConfig(Section):
 
 
 class Config(Section):
-    """A whole wolfscale.toml, valid in itself."""
+    """A configuration holds all sections of one validated wolfscale.toml."""
 
     node: NodeConfig
     database: DatabaseConfig = Field(default_factory=DatabaseConfig)
@@ -449,7 +449,7 @@ class Config(Section):
 
     @property
     def data_dir(self) -> Path:
-        """The node's directory: as configured, else by the node's id under root's or the user's place."""
+        """Return the node's data directory: as configured, or by node id under /var/lib or ~/.local/share."""
         if self.node.data_dir is not None:
             return self.node.data_dir
         home = Path("/var/lib") if os.geteuid() == 0 else Path.home() / ".local" / "share"
@@ -457,39 +457,39 @@ class Config(Section):
 
     @property
     def database_mode(self) -> DatabaseMode:
-        """Who starts and stops MariaDB; nobody on a witness."""
+        """Return whether MariaDB is managed by the node, external, or absent as on a witness."""
         if self.node.witness:
             return DatabaseMode.NONE
         return DatabaseMode.MANAGED if self.database.is_managed else DatabaseMode.EXTERNAL
 
     @property
     def database_address(self) -> Address | None:
-        """The external server's address; None for a managed one."""
+        """Return the external MariaDB server's address, or None for a managed server."""
         if self.database.host is None:
             return None
         return Address(host=self.database.host, port=self.database.port or 3306)
 
     @property
     def systemd_unit(self) -> str | None:
-        """The external server's unit; None where commands are given instead, and for a managed server."""
+        """Return the external server's systemd unit; None for a managed server or with shell commands."""
         if self.database.is_managed or self.database.start_command is not None:
             return None
         return self.database.systemd_unit or "mariadb"
 
     def advertised_address(self) -> str:
-        """The `host:port` that the other nodes use; see `addresses.advertised_address`."""
+        """Return the `host:port` at which other nodes reach this node; see `addresses.advertised_address`."""
         return advertised_address(self.node.bind_address, self.node.advertise_address, self.cluster.peers)
 
     @property
     def follows_machine(self) -> bool:
-        """Whether the advertised address is one that the machine has at the moment."""
+        """Return whether the advertised address is detected from the machine's current addresses."""
         return self.node.advertise_address is None and parse_address(self.node.bind_address).is_wildcard
 
     def api_url(self, advertised: str | None = None) -> str:
-        """Where the other machines reach this node's HTTP side; empty when they cannot.
+        """Return the URL at which other machines reach this node's HTTP API; empty if they cannot.
 
         Args:
-            advertised: the node's address for them, if it is known.
+            advertised: the node's advertised address, if the caller already knows it.
         """
         if not self.api.enabled:
             return ""
@@ -497,10 +497,10 @@ class Config(Section):
         return f"http{'s' if self.api.tls else ''}://{address}" if address else ""
 
     def mysql_address(self, advertised: str | None = None) -> str:
-        """Where applications on other machines reach this node's proxy; empty when they cannot.
+        """Return the address at which remote applications reach this node's proxy; empty if they cannot.
 
         Args:
-            advertised: as for `api_url`.
+            advertised: the node's advertised address, if the caller already knows it.
         """
         if not self.proxy.enabled or self.node.witness:
             return ""

@@ -1,9 +1,8 @@
-"""From a file to a `Config`, or to the list of everything that is wrong with it.
+"""This module reads a file into a `Config`, or reports every problem in the file with its line number.
 
-On which line of a TOML document a key stands; `tomllib` gives values only.
-
-The scanner is fed documents that `tomllib` has already accepted, so it need not judge them: it follows
-table headers and the first key of each line, and steps over multi-line strings and arrays.
+`tomllib` returns only values, so a small scanner finds the line of each key. The scanner sees only documents
+that `tomllib` has accepted, and need not validate them: it follows table headers and the first key of each
+line, and skips multi-line strings and arrays.
 """
 
 import os
@@ -32,7 +31,7 @@ _HINTS = (
     ("Cannot overwrite a value", "the key stands twice"),
     ("Cannot declare", "the section stands twice: make it one"),
 )
-"""What most likely led to a complaint of Python's reader of TOML."""
+"""Each of these `tomllib` error messages gets a hint about its most likely cause."""
 _SECRET_FILES = (("database", "password"), ("database", "application_password"), ("cluster", "secret"))
 _HEADER = re.compile(r"^\s*\[\[?\s*(?P<name>[^\[\]]+?)\s*\]\]?\s*(#.*)?$")
 _PART = r"""(?:[A-Za-z0-9_-]+|"(?:[^"\\]|\\.)*"|'[^']*')"""
@@ -44,7 +43,7 @@ KeyPath = tuple[str, ...]
 
 
 class Positions:
-    """Lines (from 1) of the tables and keys of one document."""
+    """This index maps the tables and keys of one TOML document to their line numbers, counted from 1."""
 
     __slots__ = ("_lines", "_positions")
 
@@ -53,16 +52,16 @@ class Positions:
         self._positions = _scan(self._lines)
 
     def line(self, path: Sequence[str]) -> int | None:
-        """The line of the key, else that of its table, else None."""
+        """Return the line number of a key, or else of its table, or else None."""
         key = tuple(path)
         return self._positions.get(key) or (self._positions.get(key[:1]) if key else None)
 
     def exact_line(self, path: Sequence[str]) -> int | None:
-        """The line of the key itself; None where it is not in the document."""
+        """Return the line number of a key, or None if the key is not in the document."""
         return self._positions.get(tuple(path))
 
     def element_line(self, path: Sequence[str], text: str) -> int | None:
-        """The line on which an element of the array at `path` is written, else the array's own."""
+        """Return the line number of an element of the array at `path`, or else of the array itself."""
         start = self.line(path)
         if start is None:
             return None
@@ -82,7 +81,7 @@ def _scan(lines: Sequence[str]) -> dict[KeyPath, int]:
     found: dict[KeyPath, int] = {}
     table: KeyPath = ()
     depth = 0
-    closing: str | None = None  # of the multi-line string that is open
+    closing: str | None = None  # the delimiter of the open multi-line string
     for number, line in enumerate(lines, start=1):
         if depth == 0 and closing is None:
             if header := _HEADER.match(line):
@@ -100,7 +99,7 @@ def _scan(lines: Sequence[str]) -> dict[KeyPath, int]:
 
 
 def _after(line: str, depth: int, closing: str | None) -> tuple[int, str | None]:
-    """The nesting of arrays and the open multi-line string at the end of a line."""
+    """Return the bracket depth and the delimiter of any open multi-line string at the end of a TOML line."""
     position = 0
     while position < len(line):
         if closing is not None:
@@ -123,10 +122,10 @@ def _after(line: str, depth: int, closing: str | None) -> tuple[int, str | None]
 
 
 def find_config() -> Path:
-    """The configuration that counts: `WOLFSCALE_CONFIG`, ./wolfscale.toml, /etc/wolfscale/wolfscale.toml.
+    """Return the configuration file: `WOLFSCALE_CONFIG`, ./wolfscale.toml or /etc/wolfscale/wolfscale.toml.
 
     Raises:
-        ConfigError: there is none; the reason lists where it was looked for.
+        ConfigError: no file exists; the reason lists the places that were searched.
     """
     named = os.environ.get(CONFIG_VARIABLE)
     if named:
@@ -145,14 +144,14 @@ def find_config() -> Path:
 
 
 def load(path: Path, environment: Mapping[str, str] | None = None) -> Config:
-    """Read, expand and check a configuration file; passwords and secrets in files are read too.
+    """Read, expand and validate a configuration file, and read the password and secret files that it names.
 
     Args:
-        path: the file.
-        environment: what `${NAME}` refers to; the process's own unless given.
+        path: the configuration file.
+        environment: the variables for `${NAME}`; by default the environment of the process.
 
     Raises:
-        InvalidConfigError: with every problem found, each with key, line and reason.
+        InvalidConfigError: the file has problems; each is listed with its key, line and reason.
     """
     try:
         document = read_typed(path)
@@ -166,7 +165,7 @@ def load(path: Path, environment: Mapping[str, str] | None = None) -> Config:
 
 
 def parse(document: str, *, path: Path, environment: Mapping[str, str]) -> Config:
-    """The same for a document that was read already; `path` is only named in errors."""
+    """Parse, expand and validate a configuration from a string; `path` is used only in error messages."""
     try:
         tables = tomllib.loads(document)
     except tomllib.TOMLDecodeError as error:
@@ -188,7 +187,7 @@ def _syntax_error(error: tomllib.TOMLDecodeError, document: str) -> ConfigError:
     line, column = int(at[1]), int(at[2])
     there = document.split("\n")[line - 1][column - 1 : column]
     if there and not there.isascii():
-        # Word processors and web pages have quotation marks and blanks that only look like the right ones.
+        # Word processors and web pages use quotation marks and spaces that only look like ASCII ones.
         reason += f"; there stands the character {unicodedata.name(there, ascii(there))}"
     else:
         reason += next((f"; {hint}" for complaint, hint in _HINTS if complaint in reason), "")
@@ -196,12 +195,12 @@ def _syntax_error(error: tomllib.TOMLDecodeError, document: str) -> ConfigError:
 
 
 def _wants_scalar(annotation: Any) -> bool:
-    """Whether a key's type is a number or a truth value, be it optional or bounded."""
+    """Return whether a key's type is an integer or a boolean, including optional and constrained ones."""
     return annotation in (int, bool) or any(_wants_scalar(part) for part in get_args(annotation))
 
 
 class _Reading:
-    """One pass over one document; collects problems instead of stopping at the first."""
+    """One validation pass over a document collects all problems instead of stopping at the first."""
 
     def __init__(self, positions: Positions, environment: Mapping[str, str]) -> None:
         self._positions = positions
@@ -210,7 +209,7 @@ class _Reading:
         self.problems: list[ConfigError] = []
 
     def read(self, tables: dict[str, Any]) -> Config | None:
-        """The configuration, or None when there are problems."""
+        """Validate the parsed TOML tables and return the configuration, or None if there are problems."""
         values = {name: self._section(name, SECTIONS[name], table) for name, table in self._known(tables)}
         config = self._validated(values)
         for conflict in conflicts(config):
@@ -266,7 +265,7 @@ class _Reading:
         return expanded
 
     def _validated(self, values: dict[str, dict[str, Any]]) -> Config:
-        """The configuration with whatever cannot be used left out, so that the rest can be checked too."""
+        """Return the configuration without its invalid values, so that the other keys can be checked too."""
         try:
             return Config.model_validate(self._with_placeholder(values))
         except ValidationError as error:

@@ -1,4 +1,4 @@
-"""docs/configuration.md, written from the models so that it cannot say anything else than the code."""
+"""This module generates docs/configuration.md from the models, so that the page always matches the code."""
 
 import re
 
@@ -54,7 +54,7 @@ This page is written by `make reference`; change `src/wolfscale/config/models.py
 
 
 def configuration_reference() -> str:
-    """The page as Markdown: an example, then a table for each section."""
+    """Return docs/configuration.md as Markdown: an example, then a table for each section."""
     parts = [_HEAD, "```toml\n", EXAMPLE, "```\n"]
     for name, model in SECTIONS.items():
         summary = (model.__doc__ or "").strip().splitlines()[0]

@@ -1,4 +1,4 @@
-"""What keys must be to each other: rules over a configuration whose values are each fine by themselves."""
+"""These rules check the configuration keys against each other, once each value is valid by itself."""
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
@@ -27,13 +27,13 @@ _SERVER_TLS_FILES = ("tls_cert", "tls_key")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Conflict:
-    """A rule between keys that is broken.
+    """A conflict is a violation of a rule between configuration keys.
 
     Attributes:
         key: the key to blame, as (section, key).
-        reason: what is wrong and what would be right.
-        involves: other keys that the rule read; when one of them is itself unusable, the rule says nothing.
-        element: the text of the list element meant, to find its line.
+        reason: the problem and its fix.
+        involves: the other keys that the rule read; the conflict is not reported if one of them is invalid.
+        element: the text of the offending list element, which is used to find its line.
     """
 
     key: Key
@@ -43,7 +43,7 @@ class Conflict:
 
 
 def conflicts(config: Config) -> Iterator[Conflict]:
-    """Every broken rule between keys, each once."""
+    """Yield each violation of a rule between configuration keys once."""
     for rule in _RULES:
         yield from rule(config)
 
@@ -108,9 +108,10 @@ def _advertised(config: Config) -> Iterator[Conflict]:
 
 
 def misleading_address(config: Config) -> tuple[str, str] | None:
-    """This node's address and a peer that would look for it on its own machine; None: there is no such peer.
+    """Return this node's loopback address and a remote peer that could not reach it, or else None.
 
-    No conflict between keys: the file may be a proxy's, to which nobody connects.
+    This case is not reported as a conflict between keys, because the file may belong to a standalone proxy,
+    to which no peer connects.
     """
     address = config.node.advertise_address or config.node.bind_address
     if not is_loopback(parse_address(address).host):
@@ -317,7 +318,7 @@ def _tls(config: Config) -> Iterator[Conflict]:
 
 
 def _together(config: Config, section: str, keys: Sequence[str]) -> Iterator[Conflict]:
-    """Files that make sense only all of them, and must be there."""
+    """Yield a conflict unless the given file keys are all unset, or are all set and name existing files."""
     values = getattr(config, section)
     given = [key for key in keys if getattr(values, key) is not None]
     if given and len(given) < len(keys):

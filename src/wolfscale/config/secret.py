@@ -1,4 +1,4 @@
-"""Where a node has the cluster's secret from, and how the first node makes it."""
+"""A node finds the cluster secret in its configuration, environment or data directory, or creates it."""
 
 import contextlib
 import os
@@ -16,15 +16,15 @@ SECRET_VARIABLE = "WOLFSCALE_SECRET"
 
 
 def secret_path(config: Config) -> Path:
-    """The file in the node's data directory that holds the secret when the configuration does not."""
+    """Return the file in the data directory that holds the cluster secret if none is configured."""
     return config.data_dir / "cluster-secret"
 
 
 def find_secret(config: Config, environment: Mapping[str, str] | None = None) -> bytes:
-    """The cluster's secret: configured, else `WOLFSCALE_SECRET`, else the file in the data directory.
+    """Return the cluster secret from the configuration, `WOLFSCALE_SECRET` or the data directory, in order.
 
     Raises:
-        SecretMissingError: there is none, or it is too short; the reason says what to copy or to set.
+        SecretMissingError: the secret is missing or too short; the reason says what to copy or set.
     """
     if config.cluster.secret is not None:
         return config.cluster.secret.get_secret_value().encode()
@@ -60,10 +60,12 @@ def find_secret(config: Config, environment: Mapping[str, str] | None = None) ->
 
 
 def make_secret(config: Config) -> bytes:
-    """The cluster's secret for a bootstrapping node: found, or made now (0600, synced, never overwritten).
+    """Return the cluster secret for a bootstrapping node, and create the secret file if none exists.
+
+    A new file has mode 0600 and is synced. An existing file is never overwritten.
 
     Raises:
-        SecretMissingError: what is there cannot be used.
+        SecretMissingError: the existing secret cannot be used.
         OSError: the file cannot be written.
     """
     with contextlib.suppress(SecretMissingError):

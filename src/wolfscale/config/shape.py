@@ -1,4 +1,4 @@
-"""What each section may hold, and how to say that something else was found in it."""
+"""This module lists the configuration's sections, and words the errors for unknown keys and bad values."""
 
 import difflib
 from collections.abc import Iterable, Mapping
@@ -23,7 +23,7 @@ SECTIONS: Final[Mapping[str, type[Section]]] = {
     "api": ApiConfig,
 }
 
-# Names that other systems use for the same thing, which no spelling distance would find.
+# Other systems use these names for the same keys, and no spelling distance would find them.
 _SYNONYMS: Final = {
     "listen": "bind_address",
     "bind": "bind_address",
@@ -47,7 +47,7 @@ _SIMILARITY = 0.6
 
 
 def unknown_section(name: str, *, is_table: bool) -> str:
-    """Why a name at the top of the file is refused, with the likely intended one."""
+    """Return the error message for an unknown top-level name, with the likely intended section."""
     if not is_table:
         homes = [section for section, model in SECTIONS.items() if name in model.model_fields]
         if homes:
@@ -58,7 +58,7 @@ def unknown_section(name: str, *, is_table: bool) -> str:
 
 
 def unknown_key(section: str, key: str) -> str:
-    """Why a key is refused, with the likely intended one, be it in another section."""
+    """Return the error message for an unknown key, with the likely intended key from any section."""
     known = SECTIONS[section].model_fields
     folded = key.lower().replace("-", "_")
     if folded in known:
@@ -81,7 +81,7 @@ def _closest(name: str, candidates: Iterable[str]) -> str | None:
 
 
 def describe(section: str, key: str, detail: Mapping[str, Any]) -> str:
-    """A pydantic complaint in the words of the file's reader; the value is shown unless it is secret."""
+    """Reword a pydantic validation error for the file's author, showing the value unless it is a secret."""
     kind, context = str(detail["type"]), detail.get("ctx", {})
     if kind == "missing":
         return f"is missing: write {_EXAMPLES.get((section, key), f'{key} = ...')} in [{section}]"
