@@ -1,7 +1,7 @@
-"""Finds binlog files and positions in the committed log.
+"""This module finds binlog files and positions in the committed log.
 
-The last fragment of each group has the file and the position at which it ends, and so has each checkpoint
-(see `fragments`). They rise along the log, so a binary search finds one by reading a few dozen entries.
+The last fragment of each group records the file and position at which the group ends, and so does each
+checkpoint (see `fragments`). Positions rise along the log, so a binary search reads only a few dozen entries.
 """
 
 from bisect import bisect_left
@@ -15,7 +15,7 @@ from wolfscale.replication.log.interface import EVENTS, ReplicatedLog
 
 
 class FilePosition(NamedTuple):
-    """A place in the cluster's binary log; two of them compare as they follow each other.
+    """A file position is a place in the cluster's binlog; positions compare in binlog order.
 
     Attributes:
         file: the file's number; see `file_names`.
@@ -27,13 +27,13 @@ class FilePosition(NamedTuple):
 
 
 class Boundary(msgspec.Struct, frozen=True, kw_only=True):
-    """The end of a group or of a checkpoint.
+    """A boundary is the end of an event group or of a binlog checkpoint.
 
     Attributes:
-        position: where it is in the binary log.
-        index: the log entry that has it.
-        ends_group: a group ends there.
-        is_unique: the file has a name of the cluster's, so the position means no other place.
+        position: the boundary's file and offset in the binlog.
+        index: the index of the log entry that records the boundary.
+        ends_group: true if a group ends at the boundary.
+        is_unique: true if the file name is unique in the cluster, so that the position is unambiguous.
     """
 
     position: FilePosition
@@ -43,7 +43,7 @@ class Boundary(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def newest_boundary(log: ReplicatedLog, index: int) -> Boundary | None:
-    """Return the newest boundary up to a committed index; None when the log keeps none."""
+    """Return the newest group or checkpoint end up to a committed index, or None if the log has none."""
     while index >= log.first_index:
         [entry] = log.read(index, index, 1)
         if entry.kind == EVENTS:
@@ -57,18 +57,21 @@ def newest_boundary(log: ReplicatedLog, index: int) -> Boundary | None:
                     ends_group=fragment.is_last,
                     is_unique=file_number(fragment.file) is not None,
                 )
-            index -= fragment.number  # the group's earlier fragments have none either
+            index -= fragment.number  # the group's earlier fragments have no file name either
         index -= 1
     return None
 
 
 def newest_position(log: ReplicatedLog, index: int) -> FilePosition:
-    """Return the position of the newest boundary up to a committed index; 0 and 0 when there is none."""
+    """Return the binlog position that the log has reached at a committed index, or (0, 0) if it has none."""
     boundary = newest_boundary(log, index)
     return boundary.position if boundary is not None else FilePosition(0, 0)
 
 
 def first_index_at(log: ReplicatedLog, position: FilePosition) -> int:
-    """Return the index of the first boundary at or after a position; above the commit index if none is."""
+    """Return the log index of the first group or checkpoint that ends at or after a binlog position.
+
+    The result is above the commit index if there is no such entry.
+    """
     indexes = range(log.first_index, log.commit_index + 1)
     return indexes.start + bisect_left(indexes, position, key=lambda index: newest_position(log, index))

@@ -1,28 +1,28 @@
-"""Fragments: what the log's entries hold of event groups.
+"""A fragment is the part of a binlog event group that one log entry holds.
 
-A group's events, joined, are cut into slices of at most 1 MiB, and each slice becomes one entry with a small
-header. A group is there when its last fragment is; one whose end never came is skipped by readers, which
-notice because the next fragment has number 0.
+A group's events are concatenated and cut into slices of at most 1 MiB. Each slice becomes one entry with a
+small header. A group is complete when its last fragment is in the log. Readers skip a group whose end never
+came; they notice it because the next fragment has number 0.
 
 A checkpoint is a position between two groups that the primary may have reported to a client. It is logged as
-a first fragment without events that has a file and an end position, and the GTID of the group before it. To
-whatever reads groups, release 0.1.0 included, it is a group whose end never came.
+a first fragment without events that has a file, an end position, and the GTID of the group before it. Every
+reader of groups, release 0.1.0 included, skips it as a group whose end never came.
 
-Layout, little-endian:
+The layout is little-endian:
 
     version       u8   = 1
-    flags         u8   LAST 1, PLAIN 2 (last fragment only), see `_Flag`
-    flags2        u8   of the group's Gtid event
+    flags         u8   LAST 1, PLAIN 2 (a transactional group; last fragment only), see `_Flag`
+    flags2        u8   the flags of the group's Gtid event
     file length   u8   bytes of the binlog file's name; 0 unless LAST, or a checkpoint
     domain        u32
     server id     u32
     sequence      u64
     number        u32  0 for the first fragment of the group
-    end position   u64  where the group ends in the primary's binlog file; 0 unless LAST, or a checkpoint
+    end position  u64  where the group ends in the primary's binlog file; 0 unless LAST, or a checkpoint
     file          the binlog file's name
     -- in the first fragment only, so that every group can be read by itself:
-    version length u8, server version: what the Format Description event of the primary said
-    lengths length u8, post-header lengths; none where they are the usual ones
+    version length u8, the server version from the primary's Format Description event
+    lengths length u8, the post-header lengths; empty if they are the usual ones
     -- then the slice
 """
 
@@ -43,10 +43,10 @@ MAX_SLICE_BYTES = SLICE_BYTES
 _HEAD = struct.Struct("<BBBBIIQIQ")
 _HEAD_BYTES = _HEAD.size
 _read_key = struct.Struct("<BB10xQ").unpack_from
-"""Of a head: version, flags, and the GTID's sequence."""
+"""This function unpacks only the version, the flags and the GTID sequence from a fragment's header."""
 _MAX_NAME = 255
 _COPIED_BYTES = 4096
-"""A view of a shorter body would cost more than its copy."""
+"""A fragment below this size has its body copied, because a memoryview would cost more than the copy."""
 
 
 class _Flag(IntFlag):
@@ -59,18 +59,18 @@ _PLAIN = int(_Flag.PLAIN)
 
 
 class Fragment(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """One entry's part of an event group.
+    """A fragment is the part of an event group that one log entry holds.
 
     Attributes:
-        gtid: the group's id.
-        flags2: the bits of its Gtid event.
-        number: 0 for the group's first fragment, and so on.
-        is_last: the group is complete with this one.
-        plain: the group is a plain transaction; known, and set, in the last fragment only.
-        file: the primary's binlog file; in the last fragment only, and in a checkpoint.
-        end_position: where the group ends there; likewise.
-        format: the format of the events; in the first fragment only.
-        body: the slice; where it was decoded and is long, a view of the entry's data.
+        gtid: the group's GTID.
+        flags2: the flags of the group's Gtid event.
+        number: the fragment's place in the group, from 0.
+        is_last: true if this fragment completes the group.
+        plain: true if the group is transactional; known and set in the last fragment only.
+        file: the primary's binlog file; set in the last fragment and in a checkpoint only.
+        end_position: the group's end offset in that file; set only where `file` is set.
+        format: the binlog format of the events; set in the first fragment only.
+        body: the slice of events; a long decoded slice is a view of the entry's data.
     """
 
     gtid: Gtid
@@ -85,7 +85,7 @@ class Fragment(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 def fragment_of(piece: GroupSlice, binlog_format: BinlogFormat) -> Fragment:
-    """The fragment for a slice of a group whose events have this format."""
+    """Return the fragment for a slice of a group whose events have the given binlog format."""
     end = piece.end
     return Fragment(
         gtid=piece.gtid,
@@ -101,7 +101,7 @@ def fragment_of(piece: GroupSlice, binlog_format: BinlogFormat) -> Fragment:
 
 
 def checkpoint_fragment(checkpoint: Checkpoint, after: Gtid, binlog_format: BinlogFormat) -> Fragment:
-    """Return the fragment for a checkpoint that follows a group."""
+    """Return the fragment that records a binlog checkpoint after the group `after`."""
     return Fragment(
         gtid=after,
         flags2=0,
@@ -115,7 +115,7 @@ def checkpoint_fragment(checkpoint: Checkpoint, after: Gtid, binlog_format: Binl
 
 
 def encode_fragment(fragment: Fragment) -> bytes:
-    """The fragment as an entry's data.
+    """Encode a fragment as the data of a log entry.
 
     Raises:
         ValueError: a name is longer than 255 bytes, or a first fragment has no format.
@@ -161,10 +161,10 @@ def _encode_format(binlog_format: BinlogFormat) -> bytes:
 
 
 def decode_fragment(data: bytes) -> Fragment:
-    """Read an entry's data; a long body is a view of it, not a copy.
+    """Decode a log entry's data into a fragment; a long body is a view of the data, not a copy.
 
     Raises:
-        FragmentDamaged: it is no fragment, or one of a version that is not known.
+        FragmentDamaged: the data is not a fragment, or has an unknown version.
     """
     size = len(data)
     if size < _HEAD_BYTES:
@@ -202,7 +202,7 @@ def decode_fragment(data: bytes) -> Fragment:
 
 @functools.lru_cache(maxsize=16)
 def _decode_origin(raw: bytes, file_length: int) -> tuple[str, BinlogFormat | None]:
-    """The file's name and the format behind it, if there is one: most groups have those of the last."""
+    """Decode a fragment's file name and optional binlog format, which rarely change between groups."""
     file, rest = raw[:file_length].decode(errors="surrogateescape"), raw[file_length:]
     return file, _decode_format(rest) if rest else None
 
@@ -217,9 +217,9 @@ def _decode_format(raw: bytes) -> BinlogFormat:
 
 
 def sequence_of(data: bytes) -> int:
-    """The GTID sequence of the group that an entry completes; 0 when it completes none.
+    """Return the GTID sequence of the group that an entry completes, or 0 if it completes none.
 
-    It is the entry's key in the log on disk. Only entries of events may be asked about.
+    The sequence is the entry's key in the log on disk. The entry must be of the kind `EVENTS`.
     """
     if len(data) < _HEAD_BYTES:
         return 0

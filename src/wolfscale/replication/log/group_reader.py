@@ -1,4 +1,4 @@
-"""Reads event groups from the log: committed and complete ones only, in order, in bounded memory."""
+"""This module reads complete, committed event groups from the log, in order and in limited memory."""
 
 from collections.abc import Iterator
 from typing import Protocol
@@ -17,17 +17,17 @@ KEPT_BYTES = 4 << 20
 
 
 class LoggedGroup(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """A complete, committed group.
+    """A logged group is an event group that is complete and committed in the log.
 
     Attributes:
-        gtid: its id.
-        plain: it is a plain transaction.
-        format: the format of its events.
-        first_index: the log index of its first fragment.
-        index: the log index of its last fragment.
-        bodies: its slices; None where it is too large to be kept, see `GroupReader.bodies`.
-        file: the primary's binlog file; empty where it is not known.
-        end_position: where it ends there.
+        gtid: the group's GTID.
+        plain: true if the group is transactional.
+        format: the binlog format of the group's events.
+        first_index: the log index of the group's first fragment.
+        index: the log index of the group's last fragment.
+        bodies: the group's slices; None if the group is too large to keep, see `GroupReader.bodies`.
+        file: the primary's binlog file; empty if unknown.
+        end_position: the group's end offset in that file.
     """
 
     gtid: Gtid
@@ -41,17 +41,17 @@ class LoggedGroup(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class GroupSource(Protocol):
-    """Where a dump gets groups from; see `GroupReader`."""
+    """A group source supplies the event groups of a binlog dump; see `GroupReader`."""
 
     @property
     def has_more(self) -> bool:
-        """Whether `read` may find more."""
+        """Return whether `read` may find more groups."""
 
     def read(self) -> list[LoggedGroup]:
-        """The next groups; empty: none, or not yet."""
+        """Return the next groups, or an empty list if no further group is complete yet."""
 
     def bodies(self, group: LoggedGroup) -> Iterator[bytes | memoryview]:
-        """The events of a group that was read last, in slices."""
+        """Yield the events of a group from the latest `read`, in slices."""
 
 
 class _Open(msgspec.Struct, kw_only=True, gc=False):
@@ -64,14 +64,14 @@ class _Open(msgspec.Struct, kw_only=True, gc=False):
 
 
 class GroupReader:
-    """Walks along the log. One task uses it.
+    """A group reader reads the log sequentially and assembles event groups. Only one task may use it.
 
     Attributes:
-        next_index: the first entry that was not looked at.
+        next_index: the index of the first entry that has not been read.
     """
 
     def __init__(self, log: ReplicatedLog, next_index: int) -> None:
-        """Begin at the end of a complete group, or at the beginning of everything."""
+        """Start reading at `next_index`, which must follow a complete group or be the start of the log."""
         self.next_index = next_index
         self._log = log
         self._open: _Open | None = None
@@ -79,17 +79,17 @@ class GroupReader:
 
     @property
     def has_more(self) -> bool:
-        """Whether there are committed entries that were not looked at."""
+        """Return whether the log has committed entries that have not been read."""
         return self._log.commit_index >= self.next_index
 
     def read(self) -> list[LoggedGroup]:
-        """Look at about 1 MiB of further committed entries; the groups that they complete.
+        """Read about 1 MiB of further committed entries, and return the groups that they complete.
 
-        Empty when there is nothing more, or only parts of groups; see `has_more`.
+        The list is empty if there are no more entries, or only parts of groups; see `has_more`.
 
         Raises:
-            FragmentDamaged: an entry is no fragment.
-            InvariantError: the fragments do not follow each other.
+            FragmentDamaged: an entry is not a fragment.
+            InvariantError: the fragments are out of order.
         """
         last = self._log.commit_index
         if last < self.next_index:
@@ -104,7 +104,7 @@ class GroupReader:
         return groups
 
     def bodies(self, group: LoggedGroup) -> Iterator[bytes | memoryview]:
-        """The slices of a group, from memory or read again one after the other."""
+        """Yield the slices of a group, from memory or by reading them from the log again."""
         if group.bodies is not None:
             yield from group.bodies
             return
@@ -143,9 +143,9 @@ class GroupReader:
         )
 
     def _add(self, index: int, fragment: Fragment) -> _Open:
-        """Take one of a group's several fragments."""
+        """Add a fragment to a group that consists of several fragments, and return the open group."""
         if fragment.number == 0:
-            # What was open before never got its end: it is a checkpoint, or its capture was lost.
+            # Any group that is still open has no end: it is a checkpoint, or its capture was lost.
             assert fragment.format is not None
             self._open = _Open(gtid=fragment.gtid, format=fragment.format, first_index=index)
         opened = self._open

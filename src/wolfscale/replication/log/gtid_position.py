@@ -1,14 +1,14 @@
-"""A server's GTID position as one GTID: the log is one sequence, so there is one domain."""
+"""A server's GTID position is a single GTID, because the log is one sequence in one domain."""
 
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid_position
 from wolfscale.replication.errors import ReplicationError
 
 
 class ForeignDomain(ReplicationError):
-    """A server has GTIDs that the log cannot hold.
+    """A server has GTIDs of a domain that the log cannot hold.
 
     Attributes:
-        text: the server's position.
+        text: the server's GTID position.
     """
 
     def __init__(self, text: str) -> None:
@@ -21,10 +21,10 @@ class ForeignDomain(ReplicationError):
 
 
 def parse_position(text: str | None) -> Gtid | None:
-    """Return the GTID that a position variable shows; None for an empty position.
+    """Return the GTID in the value of a GTID position variable, or None if the value is empty.
 
     Raises:
-        ForeignDomain: it names another domain than 0, or several.
+        ForeignDomain: the position names a domain other than 0, or several domains.
     """
     position = parse_gtid_position(text or "")
     if not position:

@@ -1,4 +1,4 @@
-"""The replicated log as replication sees it: what the node's log must offer, structurally."""
+"""These protocols define what replication needs from the node's replicated log."""
 
 from collections.abc import Sequence
 from typing import Protocol
@@ -6,66 +6,69 @@ from typing import Protocol
 from wolfscale.changes import Changes
 
 EVENTS = 2
-"""The kind of the entries that carry event groups; others are Raft's own."""
+"""Log entries of this kind carry event groups; all other kinds are internal to Raft."""
 
 
 class LogEntry(Protocol):
-    """One entry of the log."""
+    """A log entry has an index, a term, a kind and its data."""
 
     @property
     def index(self) -> int:
-        """Its place, from 1."""
+        """Return the entry's log index, counted from 1."""
 
     @property
     def term(self) -> int:
-        """The Raft term in which it was proposed."""
+        """Return the Raft term in which the entry was proposed."""
 
     @property
     def kind(self) -> int:
-        """`EVENTS`, or a kind of Raft's own."""
+        """Return the entry's kind: `EVENTS`, or a kind that is internal to Raft."""
 
     @property
     def data(self) -> bytes:
-        """Its content; for `EVENTS` a fragment, see `wolfscale.replication.log.fragments`."""
+        """Return the entry's data; for `EVENTS` this is an encoded fragment (see `fragments`)."""
 
 
 class ReplicatedLog(Protocol):
-    """The log of this node. All of it is used from one event loop."""
+    """Replication reads and appends to this node's Raft log through this protocol, from one event loop."""
 
     @property
     def changes(self) -> Changes:
-        """Notified when the commit index has moved."""
+        """Return the notifier that fires when the commit index has advanced."""
 
     @property
     def first_index(self) -> int:
-        """The first entry that is still there."""
+        """Return the index of the oldest entry that the log still holds."""
 
     @property
     def commit_index(self) -> int:
-        """Everything up to it is committed, and durable on this node."""
+        """Return the index up to which all entries are committed and durable on this node."""
 
     @property
     def unpersisted_bytes(self) -> int:
-        """Bytes of entries that wait for this node's disk."""
+        """Return the size in bytes of the entries that are not yet durable on this node's disk."""
 
     def propose(self, datas: Sequence[bytes], *, term: int) -> int:
-        """Append `EVENTS` entries in this order and return the last one's index; they get successive ones.
+        """Append `EVENTS` entries in order at consecutive indexes, and return the last entry's index.
 
         Raises:
             WolfScaleError: this node does not (or no longer) lead `term`; nothing was appended.
         """
 
     def read(self, first: int, last: int, max_bytes: int) -> Sequence[LogEntry]:
-        """Committed entries from `first` to `last`: at least one, further ones while their data fits."""
+        """Return the committed entries from `first` to `last` that fit into `max_bytes`, at least one."""
 
     def term_at(self, index: int) -> int:
-        """The term of the entry at an index, committed or not."""
+        """Return the term of the entry at an index, whether or not the entry is committed."""
 
     def recent_sequence(self, index: int) -> int:
-        """The GTID sequence of the newest complete group up to an index; 0: entries must be read for it."""
+        """Return the GTID sequence of the newest complete group up to an index.
+
+        A result of 0 means that the caller must read entries to find the sequence.
+        """
 
     def find_sequence(self, sequence: int) -> int | None:
-        """The index of the last fragment of the group of that GTID sequence, if it is complete.
+        """Return the index of the last fragment of the group with a GTID sequence, if it is complete.
 
-        It may be an entry that is not committed (yet).
+        The entry at that index may not be committed yet.
         """

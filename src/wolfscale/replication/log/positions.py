@@ -1,4 +1,4 @@
-"""Finds event groups in the log by where they stand, not by their GTID."""
+"""This module looks up the newest event group in the log, its writer's version, and DDL run times."""
 
 from wolfscale.mysql.binlog.events import seconds_of_ddl
 from wolfscale.mysql.binlog.gtid import Gtid
@@ -6,22 +6,22 @@ from wolfscale.replication.log.fragments import decode_fragment, sequence_of
 from wolfscale.replication.log.interface import EVENTS, LogEntry, ReplicatedLog
 
 SCAN_ENTRIES = 16
-"""Entries read at a time while walking backwards; a fragment is at most 1 MiB."""
+"""A backward scan reads this many entries at a time; a fragment is at most 1 MiB."""
 MAX_DDL_SECONDS = 7 * 24 * 3600
-"""A longer execution time comes from a session that has set its `timestamp`."""
+"""A DDL run time above this limit is ignored: it comes from a session that has set its `timestamp`."""
 
 
 def newest_group(log: ReplicatedLog, index: int) -> tuple[Gtid, int] | None:
-    """Return GTID and index of the newest complete group up to an index; None when there is none."""
+    """Return the GTID and index of the newest complete group up to an index, or None if there is none."""
     entry = _newest_end(log, index)
     return (decode_fragment(entry.data).gtid, entry.index) if entry is not None else None
 
 
 def _newest_end(log: ReplicatedLog, index: int, above: int = 0) -> LogEntry | None:
-    """The last fragment of the newest complete group in `above + 1 .. index`.
+    """Return the last fragment of the newest complete group in `above + 1 .. index`.
 
-    Only committed entries are looked at. The first read mostly finds it: what else can stand at the end
-    are entries of Raft's own and the fragments of a group whose end has not come.
+    Only committed entries are searched. The first read usually finds the fragment, because only Raft's
+    internal entries and the fragments of an unfinished group can follow it.
     """
     last = min(index, log.commit_index)
     lowest = max(log.first_index, above + 1)
@@ -43,9 +43,9 @@ def _newest_end(log: ReplicatedLog, index: int, above: int = 0) -> LogEntry | No
 
 
 def newest_writer(log: ReplicatedLog) -> str:
-    """Return the version of the MariaDB that wrote the newest complete group; empty when that is not known.
+    """Return the version of the MariaDB that wrote the newest complete group, or "" if it is unknown.
 
-    It stands in the group's first fragment, which other entries may separate from the rest.
+    The version is in the group's first fragment, which other entries may separate from the rest.
     """
     found = newest_group(log, log.commit_index)
     index = found[1] if found is not None else 0
@@ -68,13 +68,13 @@ def seconds_on_leader(log: ReplicatedLog, sequence: int) -> float:
         return 0.0
     [entry] = log.read(index, index, 1)
     fragment = decode_fragment(entry.data)
-    # A group of several fragments has rows, and is judged by its size.
+    # A group of several fragments contains rows, so its cost is estimated from its size.
     seconds = 0 if fragment.number else seconds_of_ddl(fragment.body)
     return seconds if seconds <= MAX_DDL_SECONDS else 0.0
 
 
 class CommittedSequence:
-    """The GTID sequence of the newest committed group, looked up when asked and remembered."""
+    """This cache looks up the GTID sequence of the newest committed group on demand."""
 
     def __init__(self, log: ReplicatedLog) -> None:
         self._log = log
@@ -83,7 +83,7 @@ class CommittedSequence:
 
     @property
     def value(self) -> int:
-        """The sequence; 0 while no group is committed."""
+        """Return the GTID sequence of the newest committed group, or 0 while no group is committed."""
         commit_index = self._log.commit_index
         if commit_index != self._seen_index:
             if recent := self._log.recent_sequence(commit_index):

@@ -1,4 +1,4 @@
-"""Where in the log a replica's position is."""
+"""This module maps a replica's GTID position to the log index at which its binlog dump starts."""
 
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.error_numbers import Errno
@@ -7,7 +7,7 @@ from wolfscale.replication.log.fragments import decode_fragment, sequence_of
 from wolfscale.replication.log.interface import EVENTS, ReplicatedLog
 
 POSITION_ERRNO = Errno.MASTER_FATAL_ERROR_READING_BINLOG
-"""ER_MASTER_FATAL_ERROR_READING_BINLOG: a replica that gets it stops and reports it."""
+"""A replica that receives ER_MASTER_FATAL_ERROR_READING_BINLOG stops and reports the error."""
 
 
 _SCAN_BYTES = 1 << 20
@@ -19,16 +19,16 @@ async def find_start(
     *,
     advice: str = "the node replaces this server's data by a clone",
 ) -> int:
-    """The log index that follows a position.
+    """Return the log index that follows a replica's GTID position.
 
-    A position that the log has but does not know to be committed yet is waited for: after a start, a node
-    learns from its leader what is committed. Continuing behind an entry that another leader then replaces
-    would be a divergence that nobody notices.
+    If the log has the position but does not know it to be committed, wait until it does: after a start, a
+    node learns the commit index from its leader. Continuing after an entry that another leader then replaces
+    would make the replica diverge unnoticed.
 
     Args:
-        log: the log.
-        position: GTIDs of the domains that the replica knows; empty: it has nothing.
-        advice: what comes next where the log does not have it.
+        log: the replicated log.
+        position: one GTID for each domain that the replica knows; empty if the replica has applied nothing.
+        advice: the remedy that the error message gives if the log does not have the position.
 
     Raises:
         ServerError: 1236, the log does not have the position.
@@ -49,14 +49,14 @@ async def find_start(
     if index is None:
         raise unknown(f"the log does not have {gtid}")
     await log.changes.wait_until(lambda: log.commit_index >= index)
-    # It may have been replaced while it was waited for.
+    # Another leader may have replaced the entry during the wait.
     if log.find_sequence(gtid.sequence) != index or _gtid_at(log, index) != gtid:
         raise unknown(f"the log has another transaction in the place of {gtid}")
     return index + 1
 
 
 def oldest_start(log: ReplicatedLog) -> tuple[tuple[Gtid, ...], int]:
-    """The position from which the log has everything, and the log index that follows it."""
+    """Return the oldest GTID position from which the log is complete, and the log index that follows it."""
     if log.first_index == 1:
         return (), 1
     index = log.first_index

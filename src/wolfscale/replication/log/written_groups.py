@@ -1,4 +1,4 @@
-"""Finds what one connection to a former primary has committed, for a client that never got its answer."""
+"""This module finds what a connection to a former primary committed, for a client that got no response."""
 
 import trio
 
@@ -8,16 +8,16 @@ from wolfscale.replication.log.group_reader import GroupReader
 from wolfscale.replication.log.interface import ReplicatedLog
 
 MAX_EVENTS = 256 * 1024
-"""Rows of a longer group are not looked at: that takes a moment each."""
+"""The events of a group larger than this many bytes are not returned, because examining each row is slow."""
 
 
 async def is_written(log: ReplicatedLog, *, term: int, sequence: int) -> bool:
-    """Wait until nothing more of a term can be committed, and say whether a group of it is.
+    """Wait until no more entries of a term can commit, then return whether a group of that term did.
 
     Args:
-        log: of any member.
-        term: the primary's that wrote it.
-        sequence: of its GTID; a later primary may have given the same number to another group.
+        log: the replicated log of any member.
+        term: the term of the primary that wrote the group.
+        sequence: the group's GTID sequence; a later primary may have given the same number to another group.
     """
     await _until_over(log, term)
     index = log.find_sequence(sequence)
@@ -27,18 +27,20 @@ async def is_written(log: ReplicatedLog, *, term: int, sequence: int) -> bool:
 async def groups_written(
     log: ReplicatedLog, *, term: int, thread_id: int, after: int, definition: bool = False
 ) -> list[WrittenGroup] | None:
-    """Wait until nothing more of a term can be committed, and find what a connection has written in it.
+    """Wait until no more entries of a term can commit, then return the groups that a connection wrote in it.
 
     Args:
-        log: of any member.
-        term: the primary's, which is the server id in its GTIDs.
-        thread_id: the connection's id there; 0: it is not known, so any group may be its own.
-        after: a committed GTID sequence; only what follows it counts.
-        definition: it can only have written a definition (DDL), which names its connection in any version.
+        log: the replicated log of any member.
+        term: the primary's term, which is the server id in its GTIDs.
+        thread_id: the connection's id on the primary; 0 if unknown, so that any group may be the
+            connection's.
+        after: a committed GTID sequence; only later groups count.
+        definition: true if the connection can only have written DDL, which names its connection in any
+            version.
 
     Returns:
-        Its groups in order; None where the log does not tell: MariaDB names the connections of plain
-        transactions from 11.5 on, and old entries are dropped.
+        The connection's groups in order, or None if the log cannot show them: MariaDB names the connection of
+            a transactional group only from 11.5 on, and old entries are dropped.
     """
     await _until_over(log, term)
     index = log.find_sequence(after)
@@ -68,5 +70,5 @@ async def groups_written(
 
 
 async def _until_over(log: ReplicatedLog, term: int) -> None:
-    """What the next leader has not got by its first committed entry, no leader will ever have."""
+    """Wait until an entry of a later term is committed; after that, no more entries of `term` can commit."""
     await log.changes.wait_until(lambda: log.commit_index > 0 and log.term_at(log.commit_index) > term)
