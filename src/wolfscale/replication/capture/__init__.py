@@ -1,1 +1,1 @@
-"""From the primary to the log, and the acknowledgements back."""
+"""This package copies the primary's binlog into the replicated log and acknowledges committed groups."""

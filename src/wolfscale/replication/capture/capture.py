@@ -1,14 +1,15 @@
-"""Capture: what the primary commits goes into the log, and the log's promise goes back to the primary.
+"""The capture appends the primary's binlog to the replicated log, and acknowledges what the log commits.
 
-The node is the primary's semi-synchronous replica (wait point AFTER_SYNC): a commit stands in the primary's
-binlog, invisible and unanswered, until the ACK for its position arrives. Groups are read and proposed
-to the log fragment by fragment. When the log has committed a group's last fragment, the group is
-acknowledged, the newest such group for all before it: from within the log's own notice, since a client waits.
+The node is the primary's semi-synchronous replica (wait point AFTER_SYNC). A commit is in the primary's
+binlog but stays invisible, and its client gets no response, until the ACK for its position arrives. Groups
+are read and proposed to the log fragment by fragment. When the log has committed a group's last fragment, the
+capture acknowledges the group; one ACK for the newest group covers all earlier ones. The ACK is sent directly
+from the log's change callback, since a client is waiting.
 
-Flow control may keep a group waiting before it is proposed. Nothing more is read meanwhile.
+Flow control may delay a group before it is proposed. Nothing more is read meanwhile.
 
-A connection that breaks is opened again from the last acknowledged GTID. The primary then sends what waits a
-second time, with the request for an ACK; groups that the log holds already are not proposed again.
+A broken connection is opened again from the last acknowledged GTID. The primary then resends the waiting
+groups with their requests for an ACK. Groups that the log already holds are not proposed again.
 """
 
 import time
@@ -40,15 +41,15 @@ from wolfscale.replication.log.interface import ReplicatedLog
 log = logs.logger("wolfscale.replication.capture")
 
 CAPTURE_SERVER_ID = 0x7FFFFFFE
-"""The server id under which a capture registers. A new dump of the same id ends the old one's thread."""
+"""A capture registers under this server id. A new dump with the same id ends the old dump's thread."""
 
 UNPERSISTED_LIMIT_BYTES = 16 << 20
-"""While more than this waits for the node's disk, nothing more is read from the primary."""
+"""The capture stops reading from the primary while more than this many bytes wait for the node's disk."""
 
 FIRST_RETRY_SECONDS = 0.02
 LAST_RETRY_SECONDS = 1.0
 
-_PASSING_ERRNOS = frozenset(
+_TRANSIENT_ERRNOS = frozenset(
     {
         Errno.CON_COUNT_ERROR,
         Errno.SERVER_SHUTDOWN,
@@ -62,24 +63,24 @@ _PASSING_ERRNOS = frozenset(
         Errno.CONNECTION_KILLED,
     }
 )
-"""Too many connections, shutdown, aborted or killed connections: they say nothing about the binlog."""
+"""The capture reconnects after these errors, which concern the connection and not the binlog."""
 
 Connect = Callable[[], Awaitable[Connection]]
-"""Opens a connection of its own, as an account that may replicate.
+"""A function of this type opens a new connection to the primary, as an account that may replicate.
 
-Raises `ConnectionLost` or `ServerError`.
+It raises `ConnectionLost` or `ServerError` on failure.
 """
 AfterNotPlain = Callable[[Gtid, Statement | None], Awaitable[None]]
 
 
 class Capture:
-    """Carries one primary's groups into the log for one term.
+    """A capture appends one primary's event groups to the log for one term.
 
     One task runs `run`; everything else may be read or awaited from any task.
 
     Attributes:
-        changes: notified when any of the properties has moved.
-        statistics: counters.
+        changes: notified when any of the properties has changed.
+        statistics: the capture's counters.
     """
 
     def __init__(
@@ -95,20 +96,20 @@ class Capture:
         statistics: CaptureStatistics | None = None,
         flow_control: FlowControl | None = None,
     ) -> None:
-        """Prepare; nothing is connected.
+        """Set up the capture without connecting to the primary.
 
         Args:
             connect: opens a connection to the primary.
-            log: where groups go.
-            term: the term that this node leads; the primary's server id must be the same.
-            start: the last group that the log holds and the primary has; None: the log holds none, and the
+            log: the log to which groups are proposed.
+            term: the term that this node leads; the primary's server id must equal it.
+            start: the last group that both the log and the primary have; None if the log has no group and the
                 primary's binlog has everything.
-            on_not_plain: called at the ACK of each group that is no plain transaction, with its log index.
-            after_not_plain: awaited after the ACK of each group that is no plain transaction, in order, one
-                at a time; later groups are captured and acknowledged meanwhile.
-            unpersisted_limit_bytes: how much may wait for the node's disk.
-            statistics: counted on, where captures before this one have counted.
-            flow_control: says when a group may be proposed; None: at once.
+            on_not_plain: called with the log index of each non-transactional group when it is acknowledged.
+            after_not_plain: awaited after the ACK of each non-transactional group, in order and one at a
+                time; later groups are captured and acknowledged meanwhile.
+            unpersisted_limit_bytes: the number of bytes that may wait for the node's disk.
+            statistics: the counters of earlier captures, which this capture continues.
+            flow_control: decides when a group may be proposed; with None, groups are proposed at once.
         """
         self.changes = Changes()
         self.statistics = statistics or CaptureStatistics()
@@ -125,7 +126,7 @@ class Capture:
         self._acknowledged_group: CapturedGroup | None = None
         self._connection_id: int | None = None
         self._registered = False
-        # Groups proposed here and not acknowledged: where their last fragments are.
+        # This maps the GTID sequence of each unacknowledged group to the index of its last fragment.
         self._indexes: dict[int, int] = {}
         self._log_may_hold_more = True
         self._not_plain: deque[CapturedGroup] = deque()
@@ -133,44 +134,44 @@ class Capture:
 
     @property
     def captured(self) -> Gtid | None:
-        """The newest group that was proposed to the log whole; at first the start position."""
+        """Return the GTID of the newest group that was proposed completely; at first the start position."""
         return self._captured
 
     @property
     def acknowledged(self) -> Gtid | None:
-        """The newest group that is committed in the log and acknowledged; at first the start position."""
+        """Return the GTID of the newest committed and acknowledged group; at first the start position."""
         return self._acknowledged
 
     @property
     def acknowledged_group(self) -> CapturedGroup | None:
-        """The newest acknowledged group, with its places in log and binlog; None before the first."""
+        """Return the newest acknowledged group with its log index and binlog position, or None."""
         return self._acknowledged_group
 
     @property
     def registered(self) -> bool:
-        """Whether the primary is sending its dump on the present connection."""
+        """Return whether the primary is sending its binlog dump on the current connection."""
         return self._registered
 
     @property
     def connection_id(self) -> int | None:
-        """The primary's id of the newest dump connection: its dump thread's, in the process list."""
+        """Return the id of the newest dump connection, as the primary's process list shows it."""
         return self._connection_id
 
     async def wait_registered(self) -> int:
-        """Wait until the primary sends its dump; returns the dump thread's connection id."""
+        """Wait until the primary sends its binlog dump, and return the dump thread's connection id."""
         await self.changes.wait_until(lambda: self._registered)
         assert self._connection_id is not None
         return self._connection_id
 
     async def run(self) -> None:
-        """Capture until cancelled, and connect again as often as needed.
+        """Capture the primary's binlog until cancelled, and reconnect as often as needed.
 
         Raises:
-            LeadershipLost: the log takes nothing from this term any more.
+            LeadershipLost: the log accepts no more entries from this term.
             Diverged: the primary writes under another server id or domain.
-            BinlogGap: its binlog does not hold what follows `start`.
-            BinlogError: what it sends makes no sense, or is damaged.
-            ServerError: it refuses the connection for a reason that does not pass by itself.
+            BinlogGap: the primary's binlog does not hold the groups that follow `start`.
+            BinlogError: the primary sent invalid or damaged events.
+            ServerError: the primary refuses the connection for a reason that is not transient.
         """
         try:
             async with trio.open_nursery() as nursery:
@@ -199,7 +200,7 @@ class Capture:
                 log.info("the capture's connection is lost", error=str(_first_error(group)))
             except* ServerError as group:
                 error = _first_error(group)
-                if not isinstance(error, ServerError) or error.errno not in _PASSING_ERRNOS:
+                if not isinstance(error, ServerError) or error.errno not in _TRANSIENT_ERRNOS:
                     raise
                 log.info("the capture's connection was refused", error=str(error))
             self.changes.notify()
@@ -207,7 +208,7 @@ class Capture:
             delay = min(LAST_RETRY_SECONDS, delay * 2)
 
     async def _capture_from(self, connection: Connection) -> None:
-        """Capture on one connection until it breaks."""
+        """Capture the binlog over one connection until the connection breaks."""
         start = self._acknowledged
         await start_dump(connection, start, server_id=CAPTURE_SERVER_ID)
         self._connection_id = connection.connection_id
@@ -227,7 +228,7 @@ class Capture:
         def propose() -> None:
             if slices := gate.take():
                 self._take(slices, assembler, dump, gate.read_at)
-                # What the log holds already, or has committed at once, it gives no notice of.
+                # The log sends no notification for groups that it already holds or commits at once.
                 self._acknowledge(dump)
 
         def take(data: bytes) -> None:
@@ -240,8 +241,8 @@ class Capture:
             if decoder.ended:
                 raise ConnectionLost("the primary ended its dump")
             if not self._registered:
-                # The last ACK may have been lost with the connection before this one: nobody would be told
-                # of it again, and the client of that very group would wait for the next group's.
+                # The last ACK may have been lost with the previous connection. Unless it is sent again, the
+                # client of that group waits for the next group's ACK.
                 acknowledged = self._acknowledged_group
                 if acknowledged is not None:
                     dump.acknowledge(acknowledged)
@@ -265,7 +266,7 @@ class Capture:
                 await self._log.changes.wait_until(lambda: not is_full())
 
     def _take(self, slices: list[Piece], assembler: GroupAssembler, dump: Dump, read_at: float) -> None:
-        """Propose the slices that the log does not hold, and queue the groups that end with them."""
+        """Propose the slices that the log does not hold, and queue each completed group for its ACK."""
         if assembler.format is None:
             raise BinlogError("the primary's dump has groups before its Format Description event")
         datas: list[bytes] = []
@@ -309,17 +310,20 @@ class Capture:
             self.changes.notify()
 
     def _is_new(self, checkpoint: Checkpoint) -> bool:
-        """Whether a checkpoint follows all that was proposed; no client sees one before the first group."""
+        """Return whether a checkpoint follows everything that was proposed.
+
+        Checkpoints before the first group do not count, because no client sees them.
+        """
         end = self._proposed_end
         return end is not None and (checkpoint.file, checkpoint.end_position) > (end.file, end.end_position)
 
     def _log_holds(self, gtid: Gtid) -> bool:
-        """Whether a group that begins is one that the log was given already."""
+        """Return whether the group that begins with this GTID has already been proposed to the log."""
         if gtid.domain != 0 or gtid.server_id != self._term:
             raise Diverged(gtid, f"in term {self._term} the primary writes as 0-{self._term}")
         if self._captured is not None and gtid.sequence <= self._captured.sequence:
             return True
-        # An earlier capture of the same term may have proposed groups that nobody acknowledged.
+        # An earlier capture of the same term may have proposed groups that were never acknowledged.
         if self._log_may_hold_more:
             index = self._log.find_sequence(gtid.sequence)
             if index is not None:
@@ -340,7 +344,7 @@ class Capture:
         return index
 
     def _acknowledge(self, dump: Dump) -> None:
-        """Acknowledge the groups of a connection that the log has committed."""
+        """Acknowledge the dump's waiting groups that the log has committed."""
         waiting, commit_index = dump.waiting, self._log.commit_index
         if not waiting or waiting[0][0].index > commit_index or dump.failure is not None:
             return
@@ -348,14 +352,14 @@ class Capture:
         not_plain: list[CapturedGroup] = []
         read_at: dict[float, int] = {}
         while waiting and waiting[0][0].index <= commit_index:
-            newest, wants_answer, at = waiting.popleft()
+            newest, wants_ack, at = waiting.popleft()
             read_at[at] = read_at.get(at, 0) + 1
-            flagged = newest if wants_answer else flagged
+            flagged = newest if wants_ack else flagged
             if not newest.plain:
                 not_plain.append(newest)
         assert newest is not None
         try:
-            # The entry at that index could be another leader's, which has replaced ours.
+            # Another leader may have replaced the entry at that index.
             term = self._log.term_at(newest.index)
         except WolfScaleError as error:
             dump.fail(error)
@@ -375,7 +379,7 @@ class Capture:
         sequence = newest.gtid.sequence
         if self._acknowledged is not None and sequence <= self._acknowledged.sequence:
             return
-        for known in list(self._indexes):  # in the order of the log
+        for known in list(self._indexes):  # in log order
             if known > sequence:
                 break
             del self._indexes[known]
@@ -398,7 +402,7 @@ class Capture:
 
 
 def _first_error(group: BaseException) -> BaseException:
-    """The error that a nursery ended with: one of ours rather than a cancellation beside it."""
+    """Return the first error of an exception group, preferring a `WolfScaleError` to any other."""
     while isinstance(group, BaseExceptionGroup):
         ours, _ = group.split(WolfScaleError)
         group = (ours or group).exceptions[0]

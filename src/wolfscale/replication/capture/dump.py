@@ -1,4 +1,4 @@
-"""One connection on which the primary sends its binlog."""
+"""This module holds the state of one connection on which the primary sends its binlog."""
 
 from collections import deque
 from collections.abc import Callable
@@ -15,16 +15,16 @@ from wolfscale.replication.capture.groups import CapturedGroup
 
 
 class Dump:
-    """One connection's dump: its groups that are in the log and wait to be acknowledged.
+    """A dump receives the binlog on one connection and tracks the proposed groups that await their ACK.
 
     Attributes:
-        skips: the log holds the group that is being received.
-        failure: why nothing more may be acknowledged.
+        skips: true if the log already holds the group that is being received.
+        failure: the error that forbids further ACKs, if any.
     """
 
     def __init__(self, connection: Connection) -> None:
         self.connection = connection
-        # With each group whether it wants an answer, and when its end came.
+        # Each item is a group, whether the primary requested an ACK for it, and when its end arrived.
         self.waiting: deque[tuple[CapturedGroup, bool, float]] = deque()
         self.skips = False
         self.failure: WolfScaleError | None = None
@@ -32,14 +32,14 @@ class Dump:
         self._unsent = b""
 
     async def receive(self, take: Callable[[bytes], None], *, until: Callable[[], bool]) -> None:
-        """Have what the primary sends taken as it comes, by no task: its clients wait for that.
+        """Pass the primary's bytes to a callback as they arrive, without a task switch, since clients wait.
 
         Args:
-            take: gets the bytes; what it raises is raised here.
-            until: asked after each time whether to return.
+            take: receives the bytes; its exceptions are raised here.
+            until: called after each delivery; this method returns when the result is true.
 
         Raises:
-            ConnectionLost: it is gone.
+            ConnectionLost: the connection to the primary is lost.
         """
         packets = self.connection.packets
         stream = packets.stream
@@ -54,26 +54,29 @@ class Dump:
             raise ConnectionLost(f"the dump has ended: {error}") from error
 
     def queue(self, group: CapturedGroup, end: GroupEnd, read_at: float) -> None:
-        """Have a group acknowledged once it is committed."""
+        """Queue a group to be acknowledged once it is committed."""
         self.waiting.append((group, end.acknowledge, read_at))
 
     def acknowledge(self, group: CapturedGroup) -> None:
-        """Tell the primary that everything up to the end of a group is committed."""
+        """Send the primary an ACK for everything up to the end of a group."""
         self._unsent += acknowledgement(group.file, group.end_position)
         self.send()
 
     def send(self) -> None:
-        """Send what there was no room for; the primary's next event, a heartbeat perhaps, calls again."""
+        """Send the ACK bytes that did not fit into the socket buffer.
+
+        The capture calls this again at the primary's next event, which may be a heartbeat.
+        """
         if self._unsent:
             self._unsent = self._unsent[self.connection.packets.send_now(self._unsent) :]
 
     def fail(self, error: WolfScaleError) -> None:
-        """End the capture with an error that came up outside its tasks."""
+        """End the capture with an error that occurred outside its tasks."""
         self.failure = error
         self._failed.set()
 
     async def wait_failed(self) -> None:
-        """Raise that error."""
+        """Wait until `fail` is called, and raise the error that it was given."""
         await self._failed.wait()
         assert self.failure is not None
         raise self.failure

@@ -1,4 +1,4 @@
-"""What a replica says to its primary: how a dump is asked for, from both sides."""
+"""This module builds and parses the commands with which a replica requests and acknowledges a binlog dump."""
 
 import struct
 from dataclasses import dataclass
@@ -11,7 +11,7 @@ from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import ERROR_HEADER, parse_error
 
 HEARTBEAT_NANOSECONDS = 1_000_000_000
-"""A primary notices a replica that is gone at its next heartbeat."""
+"""The primary sends a heartbeat this often, and notices a lost replica at the next heartbeat."""
 
 MARIADB_CAPABILITY_GTID = 4
 FIRST_POSITION = 4
@@ -22,16 +22,16 @@ _DUMP = struct.Struct("<IHI")
 
 
 async def start_dump(connection: Connection, start: Gtid | None, *, server_id: int) -> None:
-    """Ask a primary for its binlog as a semi-synchronous replica; packets of the dump follow.
+    """Request a primary's binlog as a semi-synchronous replica; the packets of the dump follow.
 
     Args:
-        connection: unused for anything else from here on.
-        start: the last group that is not wanted; None: from the beginning of its binlog.
+        connection: the connection to the primary, which can be used for nothing else afterwards.
+        start: the GTID after which the dump starts; None for the beginning of the binlog.
         server_id: the replica's server id.
 
     Raises:
-        ServerError: the primary refused.
-        ConnectionLost: it is gone.
+        ServerError: the primary refused the request.
+        ConnectionLost: the connection to the primary is lost.
     """
     for statement in (
         "SET @master_binlog_checksum='CRC32'",
@@ -43,17 +43,17 @@ async def start_dump(connection: Connection, start: Gtid | None, *, server_id: i
     ):
         await connection.query(statement)
     packets = connection.packets
-    # Empty host, user and password, port 0, rank 0, primary id 0.
+    # Host, user and password are empty; port, rank and primary id are 0.
     await packets.command(bytes((Command.REGISTER_SLAVE,)) + struct.pack("<IBBBHII", server_id, *[0] * 6))
-    answer = await packets.read()
-    if answer[:1] == bytes((ERROR_HEADER,)):
-        raise parse_error(answer)
+    response = await packets.read()
+    if response[:1] == bytes((ERROR_HEADER,)):
+        raise parse_error(response)
     request = _DUMP.pack(FIRST_POSITION, _SEND_ANNOTATE_ROWS, server_id)
     await packets.command(bytes((Command.BINLOG_DUMP,)) + request)
 
 
 def acknowledgement(file: str, position: int) -> bytes:
-    """The packet with which a replica acknowledges everything up to a position.
+    """Return the packet with which a replica acknowledges everything up to a binlog position.
 
     Source: MariaDB sql/semisync_slave.cc, slave_reply.
     """
@@ -63,13 +63,13 @@ def acknowledgement(file: str, position: int) -> bytes:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DumpRequest:
-    """A COM_BINLOG_DUMP command.
+    """A dump request holds the fields of a COM_BINLOG_DUMP command.
 
     Attributes:
-        position: offset in the file; without meaning for replicas that use GTIDs.
-        flags: `NON_BLOCKING`: end the dump where the log ends.
-        server_id: the replica's.
-        file: binlog file; without meaning for replicas that use GTIDs.
+        position: the offset in the binlog file; ignored for replicas that use GTIDs.
+        flags: the command's flags; `NON_BLOCKING` ends the dump at the end of the log.
+        server_id: the replica's server id.
+        file: the binlog file's name; ignored for replicas that use GTIDs.
     """
 
     position: int
@@ -79,10 +79,10 @@ class DumpRequest:
 
 
 def parse_dump_request(payload: bytes) -> DumpRequest:
-    """Read a COM_BINLOG_DUMP command.
+    """Parse a COM_BINLOG_DUMP command.
 
     Raises:
-        RemoteProtocolError: it is cut short.
+        RemoteProtocolError: the payload is truncated.
     """
     buffer = PacketBuffer(payload, 1)
     return DumpRequest(

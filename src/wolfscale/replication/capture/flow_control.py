@@ -1,12 +1,14 @@
-"""Flow control: limits the rate at which groups enter the log while no follower keeps up. Pure.
+"""Flow control limits the rate at which groups enter the log while no follower keeps up.
 
-A failover lasts as long as the successor needs for its backlog. When the best follower's is longer than the
-limit, the leader's rate is brought down to that follower's own, and to half of it at most. So writers never
-stop, and a follower that is stuck on one statement, whose speed is unknown, slows nobody.
+A failover lasts as long as the successor needs to apply its backlog. When the best follower's backlog exceeds
+the limit, the leader's rate is reduced to that follower's rate or below, but never below half of it. So
+writers never stop. A follower that is stuck on one statement has no known speed, and throttles nobody.
 
 Groups wait before they are proposed, not before their ACK. MariaDB releases all commits of a group commit
-together, so late ACKs would let one transaction of each writer into the log at once, however many they are.
-Followers would also show rows for seconds that the leader does not show yet.
+together, so late ACKs would let one transaction of each writer into the log at once, however many writers
+there are. Followers would also show rows for seconds before the leader shows them.
+
+This module does no I/O.
 """
 
 import math
@@ -21,22 +23,25 @@ from wolfscale.replication.capture.follower_speed import GROUP_WORK, Follower, F
 from wolfscale.replication.capture.groups import CaptureStatistics
 
 POLL_SECONDS = 0.1
-"""The follower's position is read so often while groups come, and never otherwise."""
+"""Flow control polls the follower's position this often while groups arrive, and never otherwise."""
 AIM = 0.8
-"""The share of the limit at which the leader goes exactly as fast as the follower."""
+"""When the backlog is this share of its limit, the leader goes exactly as fast as the follower."""
 MIN_SHARE = 0.5
-"""The leader's rate is never less than this share of the follower's."""
+"""The leader's rate is never less than this share of the follower's rate."""
 MIN_RATE = 16 * GROUP_WORK
-"""Nor is it less than this, whatever was measured."""
+"""The leader's rate is never less than this much work per second, whatever was measured."""
 SLOWER_PER_SECOND, FASTER_PER_SECOND = 4.0, 2.0
-"""The rate changes by these factors at most."""
+"""The leader's rate falls and rises by at most these factors per second."""
 UNUSED_SECONDS = 3.0
-"""A rate that has kept nobody waiting for so long is lifted, unless the follower is still behind."""
+"""A rate limit that has delayed no group for this long is lifted, unless the follower is still behind."""
 BURST_SECONDS = 0.05
-"""Unused time is saved up to this much, so that timers need not be exact."""
+"""Flow control saves up at most this much unused time, so that timers need not be exact."""
 LONG_WAIT_SECONDS = 1.0
-"""One large group makes the next wait for so long at most. That doubles with each such group that the
-follower has yet to apply: a single one stops nobody, and a stream of them is limited all the same."""
+"""One large group delays the next group for at most this long.
+
+The limit doubles with each large group that the follower has yet to apply. So a single large group stops no
+writer, and a stream of them is still throttled.
+"""
 Piece = GroupSlice | Checkpoint
 
 MIN_WAIT_SECONDS = 0.005
@@ -44,16 +49,16 @@ MIN_WAIT_SECONDS = 0.005
 
 
 class FlowControl:
-    """Tells one tenure's capture how long the next group must wait.
+    """Flow control decides how long the capture's next group must wait, during one term as primary.
 
     Args:
-        limit_seconds: the backlog that the best follower may have; infinite: commits are never slowed.
-        best_follower: returns it; None when no voter is a replica.
-        now: the time, on the clock of all later calls.
+        limit_seconds: the backlog that the best follower may have; if infinite, commits are never throttled.
+        best_follower: returns the follower that has applied the most, or None if no voter is a replica.
+        now: the current time, on the clock that all later calls use.
         sequence: the GTID sequence of the log's newest group.
 
     Attributes:
-        rate: the work that may enter the log in a second; infinite while commits are not slowed.
+        rate: the work that may enter the log per second; infinite while commits are not throttled.
     """
 
     def __init__(
@@ -64,12 +69,12 @@ class FlowControl:
         self._best_follower = best_follower
         self._history = WorkHistory(now, sequence)
         self._speed = FollowerSpeed(self._history)
-        self._looked_at = self._waited_at = self._free_at = now
+        self._polled_at = self._waited_at = self._free_at = now
         self._large: list[int] = []  # the sequences of groups whose wait was cut short
 
     def wait_seconds(self, now: float) -> float:
-        """How long the next group must wait before this is asked again; 0: it may enter the log."""
-        if now - self._looked_at >= POLL_SECONDS:
+        """Return how long the next group must wait before the next check, or 0 if it may enter the log."""
+        if now - self._polled_at >= POLL_SECONDS:
             self._look(now)
         if now >= self._free_at:
             return 0.0
@@ -77,9 +82,9 @@ class FlowControl:
         return min(self._free_at - now, POLL_SECONDS)
 
     def count(self, now: float, sequence: int, size: int, *, plain: bool) -> None:
-        """Count a group of so many bytes that has entered the log."""
+        """Count a group of `size` bytes that has entered the log."""
         if sequence <= self._history.sequence:
-            return  # sent again after a reconnect
+            return  # the primary resent the group after a reconnect
         work = size + GROUP_WORK
         self._history.add(now, sequence, work, plain=plain)
         if self.rate == math.inf:
@@ -90,11 +95,11 @@ class FlowControl:
         self._free_at = max(self._free_at, now - BURST_SECONDS) + min(seconds, longest)
 
     def end(self) -> None:
-        """Let no group wait from now on: the tenure ends as planned, and writers wait for that."""
+        """Stop throttling for good, because writers are waiting for a planned leadership transfer."""
         self.rate, self._limit_seconds, self._free_at = math.inf, math.inf, -math.inf
 
     def _look(self, now: float) -> None:
-        elapsed, self._looked_at = now - self._looked_at, now
+        elapsed, self._polled_at = now - self._polled_at, now
         history, speed, follower = self._history, self._speed, self._best_follower()
         history.mark(now)
         speed.observe(now, follower)
@@ -124,10 +129,12 @@ class FlowControl:
 
 
 class Gate:
-    """Belongs to one dump. A group waits before its first slice only: followers apply whole groups.
+    """A gate holds back one dump's slices until flow control lets them into the log.
+
+    A group waits only before its first slice, because followers apply whole groups.
 
     Attributes:
-        read_at: when the pieces were read, by `time.perf_counter`.
+        read_at: the time at which the pieces were read, by `time.perf_counter`.
     """
 
     def __init__(self, flow_control: FlowControl | None, statistics: CaptureStatistics) -> None:
@@ -140,11 +147,11 @@ class Gate:
 
     @property
     def holds(self) -> bool:
-        """Whether pieces wait."""
+        """Return whether the gate is holding back any pieces."""
         return bool(self._pieces)
 
     def put(self, pieces: list[Piece]) -> None:
-        """Add what was read just now."""
+        """Add the pieces that were just read from the primary."""
         self._pieces += pieces
         self.read_at = time.perf_counter()
 
@@ -155,13 +162,13 @@ class Gate:
         return pieces[:passed]
 
     async def wait(self) -> None:
-        """Return when `take` is worth another try."""
+        """Sleep until it is worth calling `take` again."""
         began = trio.current_time()
         await trio.sleep(max(self._wait_seconds, MIN_WAIT_SECONDS))
         self._statistics.held_seconds += trio.current_time() - began
 
     def _pass(self) -> int:
-        """Count the groups that may pass now, and return how many pieces do."""
+        """Count the groups that may pass the gate now, and return the number of pieces that pass."""
         flow_control = self._flow_control
         if flow_control is not None:
             now = trio.current_time()

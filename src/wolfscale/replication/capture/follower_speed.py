@@ -1,8 +1,8 @@
-"""How fast the best follower applies the log, and how long its backlog would take it. Pure.
+"""This module estimates how fast the best follower applies the log, and how long its backlog will take.
 
-Work is counted in bytes of events, with a fixed amount more for each group. A follower shows its speed only
-while it has a backlog, and only when its position moves: one sample reaches from such a move to the next,
-however long that takes.
+Work is counted in bytes of events, plus a fixed amount for each group. A follower shows its speed only while
+it has a backlog, and only when its position advances. One sample spans the time from one advance to the next,
+however long that is. The module does no I/O.
 """
 
 import math
@@ -13,28 +13,28 @@ from operator import attrgetter
 from typing import NamedTuple
 
 GROUP_WORK = 1024
-"""What a group costs a follower beside its bytes."""
+"""Each group costs a follower this much work in addition to its bytes."""
 LARGE_WORK = 1 << 18
-"""The place of a group of this size is known exactly; that of smaller ones is interpolated."""
+"""The work history records a group of at least this size exactly, and interpolates smaller groups."""
 MAX_MARKS = 4096
 
 KEEPS_UP_SECONDS = 1.0
-"""A follower that has applied all that is older than this may have been idle: notices come once a second."""
+"""A follower that has applied all groups older than this may have been idle, as it reports once a second."""
 MIN_SAMPLE_SECONDS = 0.75
 MAX_SAMPLES = 5
 STANDSTILL_SECONDS = 2.5
-"""A position that has not moved for so long, beyond what the next group explains, is stuck."""
+"""A follower is stuck if its position stands still this much longer than the next group's size explains."""
 SLOWER_THAN_EXPECTED = 3
-"""A large group may take so many times as long as its size suggests."""
+"""A large group may take this many times as long to apply as its size suggests."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Follower:
-    """The voting replica that has applied the most, by its last notice.
+    """The best follower is the voting replica that has applied the most, according to its last notice.
 
     Attributes:
-        applied_sequence: the GTID sequence of the newest group that it has applied.
-        blocked: a session's lock keeps it from applying.
+        applied_sequence: the GTID sequence of the newest group that the follower has applied.
+        blocked: true if a session's lock keeps the follower from applying.
     """
 
     applied_sequence: int
@@ -42,7 +42,7 @@ class Follower:
 
 
 class _Mark(NamedTuple):
-    """The totals up to and including one group."""
+    """A mark records the work history's totals up to and including one group."""
 
     time: float
     sequence: int
@@ -51,7 +51,7 @@ class _Mark(NamedTuple):
 
 
 class _Sample(NamedTuple):
-    """What the follower applied between two moves of its position, and in what time."""
+    """A sample is the work that the follower applied between two advances of its position, and the time."""
 
     work: float
     seconds: float
@@ -65,11 +65,13 @@ _time_of, _sequence_of = attrgetter("time"), attrgetter("sequence")
 
 
 class WorkHistory:
-    """The work that one leader has given to the log, by GTID sequence and by time, in bounded memory.
+    """A work history records, in limited memory, the work that one leader has added to the log.
+
+    The work can be looked up by GTID sequence and by time.
 
     Attributes:
-        sequence: that of the newest group.
-        work: that of all groups.
+        sequence: the GTID sequence of the newest group.
+        work: the total work of all groups.
     """
 
     def __init__(self, now: float, sequence: int) -> None:
@@ -78,7 +80,7 @@ class WorkHistory:
         self._marks = [_Mark(now, sequence, 0, 0)]
 
     def add(self, now: float, sequence: int, work: int, *, plain: bool) -> None:
-        """Count the next group."""
+        """Add the next group's work to the history."""
         exact = work >= LARGE_WORK or not plain
         if exact:
             self.mark(now)
@@ -89,7 +91,7 @@ class WorkHistory:
             self.mark(now)
 
     def mark(self, now: float) -> None:
-        """Remember the totals as they are now; the older half of a full history loses every other mark."""
+        """Record the current totals; a full history drops every other mark of its older half."""
         marks = self._marks
         if marks[-1].sequence != self.sequence:
             marks.append(_Mark(now, self.sequence, self.work, self._not_plain))
@@ -97,7 +99,10 @@ class WorkHistory:
                 del marks[1 : MAX_MARKS // 2 : 2]
 
     def work_up_to(self, sequence: int) -> float:
-        """The work up to a group; negative for one of an earlier leader, whose groups count as average."""
+        """Return the total work up to a group.
+
+        The result is negative for a group of an earlier leader, whose groups count as average in size.
+        """
         before, after = self._around(sequence)
         if before is after:
             return before.work
@@ -105,12 +110,12 @@ class WorkHistory:
         return before.work + share * (after.work - before.work)
 
     def is_plain(self, sequence: int) -> bool:
-        """Whether a group is known to be a plain transaction."""
+        """Return whether a group is known to be transactional."""
         before, after = self._around(sequence)
         return before.not_plain == after.not_plain
 
     def sequence_at(self, time: float) -> int:
-        """The newest group that was marked by then."""
+        """Return the GTID sequence of the newest group that had been marked at the given time."""
         return self._marks[max(0, bisect_right(self._marks, time, key=_time_of) - 1)].sequence
 
     def _around(self, sequence: int) -> tuple[_Mark, _Mark]:
@@ -122,12 +127,13 @@ class WorkHistory:
 
 
 class FollowerSpeed:
-    """The best follower's speed, estimated from its positions.
+    """This class estimates the best follower's speed from the positions that the follower reports.
 
     Attributes:
-        apply_rate: the work that it applies in a second; infinite while it keeps up or is stuck, and until
-            that is measured.
-        backlog_seconds: how long it would take to apply the rest, when its position last moved; 0 likewise.
+        apply_rate: the work that the follower applies per second; infinite while it keeps up or is stuck, and
+            until the rate is measured.
+        backlog_seconds: the time that the follower needed for its backlog when its position last advanced; 0
+            while `apply_rate` is infinite.
     """
 
     def __init__(self, history: WorkHistory) -> None:
@@ -135,12 +141,15 @@ class FollowerSpeed:
         self.backlog_seconds = 0.0
         self._history = history
         self._samples: deque[_Sample] = deque(maxlen=MAX_SAMPLES)
-        # Where and when the current sample began.
+        # The current sample began at this position and time.
         self._applied, self._since = 0, -math.inf
         self._counts = False
 
     def observe(self, now: float, follower: Follower | None) -> None:
-        """Take in the newest position; None: there is no follower. The history must be marked up to now."""
+        """Update the estimate from the follower's newest position, or from None if there is no follower.
+
+        The history must be marked up to `now`.
+        """
         applied = follower.applied_sequence if follower is not None else 0
         if follower is None or follower.blocked or not 0 < self._applied <= applied:
             self._forget()
@@ -153,7 +162,7 @@ class FollowerSpeed:
             self._forget()
             self._begin(now, applied)
         elif now - self._since > STANDSTILL_SECONDS:
-            self._judge_standstill(now)
+            self._check_standstill(now)
 
     def _begin(self, now: float, applied: int) -> None:
         self._applied, self._since, self._counts = applied, now, True
@@ -162,8 +171,8 @@ class FollowerSpeed:
         self._samples.clear()
         self.apply_rate, self.backlog_seconds = math.inf, 0.0
 
-    def _judge_standstill(self, now: float) -> None:
-        """Forget the speed of a follower that is stuck on one statement: slower commits would not help it."""
+    def _check_standstill(self, now: float) -> None:
+        """Forget the speed of a follower that is stuck on one statement, since throttling would not help."""
         history, following = self._history, self._applied + 1
         if not history.is_plain(following):
             # The time that DDL takes has nothing to do with its size, or with the transactions around it.
@@ -185,7 +194,7 @@ class FollowerSpeed:
             return
         if self._counts and (work := done - history.work_up_to(self._applied)) > 0:
             samples.append(_Sample(work, now - self._since))
-        # Without the slowest, so that one long statement says nothing about the follower's speed.
+        # The slowest sample is left out, so that one long statement does not distort the follower's speed.
         if usual := sorted(samples, key=_rate_of)[1:]:
             self.apply_rate = sum(work for work, _ in usual) / sum(seconds for _, seconds in usual)
             self.backlog_seconds = (history.work - done) / self.apply_rate

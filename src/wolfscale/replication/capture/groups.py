@@ -1,4 +1,4 @@
-"""What a capture has done: the groups that it gave to the log, and its counters."""
+"""These types describe the groups that a capture has proposed to the log, and the capture's counters."""
 
 from dataclasses import dataclass, field
 
@@ -11,15 +11,15 @@ from wolfscale.mysql.binlog.gtid import Gtid
 
 
 class CapturedGroup(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """A group that the log holds.
+    """A captured group is an event group from the primary that the log holds.
 
     Attributes:
-        gtid: its id.
-        index: the log index of its last fragment.
+        gtid: the group's GTID.
+        index: the log index of the group's last fragment.
         file: the primary's binlog file.
-        end_position: where it ends there.
-        plain: it is a plain transaction.
-        statement: its first statement; None when it has only rows.
+        end_position: the group's end offset in that file.
+        plain: true if the group is transactional.
+        statement: the group's first statement; None if the group has only rows.
     """
 
     gtid: Gtid
@@ -32,20 +32,20 @@ class CapturedGroup(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 @dataclass(slots=True, kw_only=True)
 class CaptureStatistics:
-    """What a capture has done since it was made.
+    """These counters record what a capture has done since it was created.
 
     Attributes:
-        connections: dumps begun.
-        groups: groups proposed to the log whole.
-        not_plain: those of them that are no plain transactions.
+        connections: binlog dumps begun.
+        groups: groups proposed to the log completely.
+        not_plain: non-transactional groups proposed.
         fragments: entries proposed.
-        bytes: bytes of events in them.
-        resent: groups that the primary sent again and the log had already.
+        bytes: bytes of events proposed.
+        resent: groups that the primary resent and the log already had.
         acknowledgements: ACKs sent.
-        ends_by_flag: groups whose end only the primary's flag told.
-        pauses: times that reading waited for the node's disk.
-        held_seconds: for how long flow control has kept groups waiting.
-        ack_seconds: from a group's end on the wire to its ACK, for each group.
+        ends_by_flag: groups whose end was recognised only by the primary's ACK request flag.
+        pauses: times that reading paused for the node's disk.
+        held_seconds: the total time for which flow control delayed groups.
+        ack_seconds: the time from the arrival of each group's end to its ACK.
     """
 
     connections: int = 0
@@ -62,7 +62,7 @@ class CaptureStatistics:
 
 
 def captured_group(piece: GroupSlice, end: GroupEnd, index: int) -> CapturedGroup:
-    """The group that ends with a slice, whose fragment is the log's entry `index`."""
+    """Return the captured group that ends with a slice whose fragment is the log entry `index`."""
     return CapturedGroup(
         gtid=piece.gtid,
         index=index,
