@@ -1,1 +1,1 @@
-"""From the log to the replica: a primary played for the MariaDB beside the node, and for outside readers."""
+"""The feed is the node's binlog server: it serves the log to the local MariaDB and to outside readers."""

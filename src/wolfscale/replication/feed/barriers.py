@@ -1,4 +1,4 @@
-"""What the feed waits for around a group that is no plain transaction: marked before, settled after."""
+"""The feed waits for a durable mark before a non-transactional group, and for a checkpoint after it."""
 
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -19,50 +19,53 @@ RETRY_SECONDS = 1.0
 
 
 class FeedBarriers:
-    """Has the settler of the role that the server is in take care of what the feed serves."""
+    """Feed barriers pass the feed's non-transactional groups to the settler of the server's current role."""
 
     def __init__(self, data_directory: Path) -> None:
         self._data_directory = data_directory
         self._settler: Settler | None = None
-        self._definitions_held = True
+        self._ddl_held = True
         self._changes = Changes()
 
     def settle_by(self, settler: Settler | None) -> None:
-        """The role has changed: from now on by this one; None: nothing is served until there is another."""
+        """Use the settler of the server's new role; with None, the barriers wait until there is one."""
         self._settler = settler
         self._changes.notify()
 
     def hold_ddl(self) -> None:
-        """Serve none from now on: the server has a definition of its own, which they might copy."""
-        self._definitions_held = True
+        """Hold back non-transactional groups, which might copy a definition that only this server has."""
+        self._ddl_held = True
 
     def release_ddl(self) -> None:
-        """The server's definitions are the cluster's. Nobody has looked yet when the process starts."""
-        self._definitions_held = False
+        """Serve non-transactional groups again, now that the server's definitions match the cluster's.
+
+        The groups are held back when the process starts, because the definitions have not been checked yet.
+        """
+        self._ddl_held = False
         self._changes.notify()
 
     async def before_not_plain(self, gtid: Gtid, index: int) -> None:
-        """The feed's word that it is about to serve a group that is no plain transaction.
+        """Make the mark durable before the feed serves a non-transactional group.
 
-        While the mark cannot be written, because the disk is full, the group is not served.
+        The group is not served while a full disk keeps the mark from being written.
         """
-        await self._changes.wait_until(lambda: not self._definitions_held)
+        await self._changes.wait_until(lambda: not self._ddl_held)
         await self._until_written(lambda settler: settler.before_not_plain(gtid, index))
 
     async def after_not_plain(self, gtid: Gtid, index: int) -> None:
-        """The feed's word that it has served it: returns when the group is applied and settled."""
+        """Wait until a non-transactional group that the feed has served is applied and settled."""
         try:
             await self._until_written(lambda settler: settler.after_not_plain(gtid, index))
         except (ServerError, ConnectionLost, WritebackLost):
-            # The server is gone, or about to be, and with it the connection that was served; nothing may
-            # follow on it. What the disk lost, the settler's own next round finds too.
+            # The server is gone or about to go, and so is its connection to the feed; nothing more may be
+            # sent on it. The settler's next round also detects any writes that the disk lost.
             await trio.sleep_forever()
 
     async def _until_written(self, write: Callable[[Settler], Awaitable[None]]) -> None:
         reported = False
         while True:
             try:
-                await write(await self._present_settler())
+                await write(await self._current_settler())
                 return
             except OSError as error:
                 if not reported:
@@ -71,7 +74,7 @@ class FeedBarriers:
                     reported = True
             await trio.sleep(RETRY_SECONDS)
 
-    async def _present_settler(self) -> Settler:
+    async def _current_settler(self) -> Settler:
         await self._changes.wait_until(lambda: self._settler is not None)
         settler = self._settler
         assert settler is not None

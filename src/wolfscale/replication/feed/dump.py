@@ -1,4 +1,4 @@
-"""One dump of the feed: groups from the log to a replica, until it leaves."""
+"""A feed dump sends event groups from the log to one replica until the replica disconnects."""
 
 import time
 from collections.abc import Awaitable, Callable, Iterator
@@ -25,29 +25,31 @@ from wolfscale.replication.log.group_reader import GroupSource, LoggedGroup
 from wolfscale.replication.mariadb.replica_threads import ReplicaThreads
 
 HEARTBEAT_SECONDS = 10.0
-"""How often an idle replica hears of the feed where it does not say how often it wants to."""
+"""The feed sends an idle replica a heartbeat this often, unless the replica sets its own period."""
 
 SEND_BYTES = 1 << 18
 AHEAD_BYTES = 64 << 20
-"""A replica is sent up to twice as much as this that it has not applied: whenever its worker threads start or
-end, all of that is sent again."""
+"""A replica is sent at most twice this many bytes that it has not applied.
+
+Whenever its worker threads start or stop, all unapplied events are sent again.
+"""
 
 NotPlainHook = Callable[[Gtid, int], Awaitable[None]]
-"""Takes a group's GTID and the log index of its last fragment."""
+"""A hook receives a non-transactional group's GTID and the log index of its last fragment."""
 
 
 @dataclass(slots=True, kw_only=True)
 class FeedStatistics:
-    """What a feed has done since it was made.
+    """These counters record what a feed has done since it was created.
 
     Attributes:
         connections: connections accepted.
-        dumps: dumps begun.
-        refused: dumps refused, mostly since the log does not have the replica's position.
+        dumps: binlog dumps begun.
+        refused: dumps refused, mostly because the log does not have the replica's position.
         groups: groups sent.
-        not_plain: those of them that are no plain transactions.
+        not_plain: non-transactional groups sent.
         bytes: bytes sent.
-        sends: times that something was sent.
+        sends: writes to the socket.
         heartbeats: heartbeats sent.
     """
 
@@ -62,13 +64,15 @@ class FeedStatistics:
 
 
 class Gate:
-    """Lets what is no plain transaction through in parts, one at a time, over all connections of a feed.
+    """A gate lets non-transactional groups through one batch at a time, across all connections of a feed.
 
     Attributes:
-        pending: the last group that was let through and is not known to be settled, and its log index.
-        threads: the replica's, if they may apply in parallel. Their worker threads get no such group.
-        waits_for_sql_thread: such a group is next, and the worker threads have applied all before it.
-        changes: notified when that becomes true.
+        pending: the GTID and log index of the last group that passed and is not known to be settled.
+        threads: the replica's threads, if they may apply in parallel. Worker threads are never given a
+            non-transactional group.
+        waits_for_sql_thread: true if a non-transactional group is next and the worker threads have applied
+            everything before it.
+        changes: notified when `waits_for_sql_thread` becomes true.
     """
 
     def __init__(self, before: NotPlainHook | None, after: NotPlainHook | None) -> None:
@@ -82,24 +86,27 @@ class Gate:
 
     @property
     def parallel(self) -> bool:
-        """Whether the replica may be applying in parallel."""
+        """Return whether the replica may be applying groups in parallel."""
         return self.threads is not None and self.threads.parallel
 
     @property
     def in_use(self) -> bool:
-        """Whether such a group is about to be sent, or is not settled: no worker threads may start."""
+        """Return whether a non-transactional group is about to be sent or is not yet settled.
+
+        No worker threads may start in that time.
+        """
         return self._entering or self.pending is not None
 
     async def enter(self, gtid: Gtid, index: int, sent: Gtid | None) -> None:
-        """Announce a group; it may be sent when this returns.
+        """Announce a non-transactional group, and wait until it may be sent.
 
         Args:
-            gtid: the group's.
-            index: of its last fragment in the log.
-            sent: the plain transaction that was sent before it, if that may not be applied yet.
+            gtid: the group's GTID.
+            index: the log index of the group's last fragment.
+            sent: the transactional group that was sent before it, if that may not be applied yet.
 
         Raises:
-            ReplicaGone: its server does not answer.
+            ReplicaGone: the replica's server does not respond.
         """
         # The gate stays free meanwhile, so that a backlog before the group can be applied in parallel.
         await self.wait_applied(sent)
@@ -114,7 +121,7 @@ class Gate:
             self._entering = False
 
     async def leave(self) -> None:
-        """Wait until the pending group is applied and settled. Cancelled, the group stays pending."""
+        """Wait until the pending group is applied and settled; on cancellation the group stays pending."""
         if self.pending is None:
             return
         pending = self.pending
@@ -126,7 +133,7 @@ class Gate:
         """Wait until a replica that may apply in parallel has applied a group.
 
         Raises:
-            ReplicaGone: its server does not answer.
+            ReplicaGone: the replica's server does not respond.
         """
         if self.threads is not None and gtid is not None:
             try:
@@ -135,7 +142,7 @@ class Gate:
                 raise ReplicaGone(str(error)) from error
 
     async def _wait_for_next_connection(self) -> None:
-        """The worker threads end only when all threads stop, and with those this connection."""
+        """Block until the connection ends: worker threads stop only together with all replica threads."""
         self.waits_for_sql_thread = True
         self.changes.notify()
         try:
@@ -145,7 +152,7 @@ class Gate:
 
 
 class FeedDump:
-    """Sends groups to one replica. One task runs `run`."""
+    """A feed dump sends event groups to one replica. One task runs `run`."""
 
     def __init__(
         self,
@@ -164,22 +171,23 @@ class FeedDump:
         select: Callable[[LoggedGroup], Iterator[bytes | memoryview]] | None = None,
         joined_bytes: Callable[[], int] = lambda: 0,
     ) -> None:
-        """Begin behind the replica's request.
+        """Set up the dump that responds to a replica's COM_BINLOG_DUMP.
 
         Args:
-            packets: the connection.
-            reader: where the groups come from.
-            position: where the replica stands; None: it has named a file and position.
-            gate: the feed's.
-            statistics: the feed's.
-            wait_more: returns when the reader has more, and it is time to send that.
-            on_served: called with the newest group whenever some have been sent.
-            may_serve: asked with the version that wrote what comes next, whenever that is another one.
-            heartbeat_seconds: how long the replica may hear nothing; infinite: it is sent transactions only.
-            non_blocking: end the dump at the log's end instead of waiting.
-            files: the binlog files that the groups are said to be in; None: `FeedFiles`.
-            select: gives those events of a group that the replica wants; None: it gets all.
-            joined_bytes: up to what size transactions that are sent together become one; see `joining`.
+            packets: the connection to the replica.
+            reader: the source of the groups.
+            position: the replica's GTID position; None if the replica named a file and position.
+            gate: the feed's gate for non-transactional groups.
+            statistics: the feed's counters.
+            wait_more: returns when the reader has more groups and it is time to send them.
+            on_served: called with the newest GTID whenever groups have been sent.
+            may_serve: called with the MariaDB version that wrote the next group, whenever the format changes;
+                returns whether the group may be sent.
+            heartbeat_seconds: the heartbeat period; if infinite, the replica is sent transactions only.
+            non_blocking: true to end the dump at the end of the log instead of waiting.
+            files: the binlog files that the dump reports for the groups; None for `FeedFiles`.
+            select: yields the events of a group that the replica wants; with None, it gets all events.
+            joined_bytes: returns the size up to which transactions sent together are joined; see `joining`.
         """
         self._packets = packets
         self._reader = reader
@@ -195,32 +203,33 @@ class FeedDump:
         self._select = select or reader.bodies
         self._joined_bytes = joined_bytes
         self._last_plain: Gtid | None = None
-        """The newest group that was sent, unless it is known to be applied."""
+        """This is the newest transactional group that was sent, unless it is known to be applied."""
         self._encoder = DumpEncoder(sequence=packets.next_sequence)
         self._format: BinlogFormat | None = None
         self._out: list[bytes] = []
         self._out_bytes = 0
 
     async def run(self) -> None:
-        """Send until the replica leaves, or to the log's end where it wants no more.
+        """Send groups until the replica disconnects, or until the end of the log in a non-blocking dump.
 
         Raises:
-            ReplicaGone: it left.
-            InvariantError, FragmentDamaged: the log holds nonsense.
+            ReplicaGone: the replica disconnected.
+            InvariantError, FragmentDamaged: the log holds invalid entries.
         """
         pending = self._gate.pending
         if pending is not None and any(gtid.sequence >= pending[0].sequence for gtid in self._position or ()):
-            # An earlier connection sent it this group; what follows must wait for it here too.
-            await self._while_beating(self._gate.leave)
+            # An earlier connection sent the replica this group; later groups must wait for it here too.
+            await self._with_heartbeats(self._gate.leave)
         milestone, sent_bytes = None, self._statistics.bytes
         while True:
             groups = self._reader.read()
-            # Asked now: what is committed while definitions are applied has the next turn, and one sync.
+            # Check before sending, so that groups committed while DDL is applied form the next batch and
+            # share one sync.
             is_behind = self._reader.has_more
             if groups:
                 await self._send_groups(groups)
                 if self._statistics.bytes - sent_bytes >= AHEAD_BYTES:
-                    await self._while_beating(partial(self._gate.wait_applied, milestone))
+                    await self._with_heartbeats(partial(self._gate.wait_applied, milestone))
                     milestone, sent_bytes = groups[-1].gtid, self._statistics.bytes
             elif is_behind:
                 await trio.lowlevel.checkpoint()
@@ -245,8 +254,8 @@ class FeedDump:
             first, last = part[0], part[-1]
             if first.format != self._format and not self._may_serve(first.format.server_version):
                 await self._flush()
-                # A server of another version begins another dump.
-                await self._while_beating(trio.sleep_forever)
+                # After an upgrade, the server begins a new dump.
+                await self._with_heartbeats(trio.sleep_forever)
             if last.plain:
                 await self._send_group(last)
                 self._last_plain = last.gtid
@@ -255,13 +264,13 @@ class FeedDump:
             before, self._last_plain = self._last_plain, None
             if before is not None:
                 self._on_served(before)
-            await self._while_beating(partial(self._gate.enter, last.gtid, last.index, before))
+            await self._with_heartbeats(partial(self._gate.enter, last.gtid, last.index, before))
             for group in part:
                 await self._send_group(group)
             await self._flush()
             self._statistics.not_plain += sum(not group.plain for group in part)
             self._on_served(last.gtid)
-            await self._while_beating(self._gate.leave)
+            await self._with_heartbeats(self._gate.leave)
         self._statistics.groups += len(groups)
         await self._flush()
         self._on_served(groups[-1].gtid)
@@ -277,23 +286,23 @@ class FeedDump:
             self._queue(self._encoder.encode(body))
             if self._out_bytes >= SEND_BYTES or not body:
                 await self._flush()
-                # A send for which there is room is no checkpoint, and the leader waits for this process.
+                # A send that does not block is not a trio checkpoint, and the leader waits for this process.
                 await trio.lowlevel.checkpoint()
         self._files.advance(group, size)
         if self._encoder.in_event:
             raise InvariantError(f"the events of group {group.gtid} end in the middle of one")
 
     def _begin(self, group: LoggedGroup | None = None) -> None:
-        """Queue what must precede the first event, the first one of another format, and of another file."""
+        """Queue a file's opening events before the first event, and when the format or the file changes."""
         known = self._format
         if known is None or (group is not None and group.format != known) or self._files.ends_before(group):
             self._begin_file(group, group)
 
     def _begin_file(self, group: LoggedGroup | None, following: LoggedGroup | None) -> None:
-        """Queue the events that begin a group's file, or the present one, in the format of what follows."""
+        """Queue the events that open a group's file, or the current file, in the format of `following`."""
         first = self._format is None
-        # Debezium has no other clock until the first transaction is over, and mariadb-binlog ends at an event
-        # that is younger than its --stop-datetime: so the file is as old as what it begins with.
+        # Debezium has no other clock until the first transaction ends, and mariadb-binlog stops at an event
+        # later than its --stop-datetime. So the file takes the timestamp of its first group.
         if following is None:
             self._format = self._format or BinlogFormat(server_version=FEED_VERSION)
             timestamp = int(time.time())
@@ -308,8 +317,8 @@ class FeedDump:
         if first and self._position is not None:
             self._queue_event(build_gtid_list(self._position, server_id=FEED_SERVER_ID))
 
-    async def _while_beating(self, wait: Callable[[], Awaitable[None]]) -> None:
-        """Await something long; the replica hears of the feed meanwhile."""
+    async def _with_heartbeats(self, wait: Callable[[], Awaitable[None]]) -> None:
+        """Await a slow operation, and send the replica heartbeats meanwhile."""
         done = trio.Event()
 
         async def await_it() -> None:
@@ -322,7 +331,7 @@ class FeedDump:
                 with trio.move_on_after(self._heartbeat_seconds):
                     await done.wait()
                 if not done.is_set():
-                    # Not cancelled in the middle: half a packet on the wire would be the end of it.
+                    # The send is not cancelled midway, since half a packet would break the connection.
                     await self._send_heartbeat()
 
     async def _send_heartbeat(self) -> None:
@@ -332,10 +341,10 @@ class FeedDump:
         await self._flush()
 
     async def end_with(self, error: ServerError) -> None:
-        """End the dump between two groups: the replica stops, and shows the error.
+        """End the dump between two groups with an error, which stops the replica and shows in its status.
 
         Raises:
-            ReplicaGone: it left.
+            ReplicaGone: the replica disconnected.
         """
         await self._write_end(build_error(error.errno, error.sqlstate, error.message))
 
@@ -372,10 +381,10 @@ class FeedDump:
 
 
 def _parts(groups: list[LoggedGroup]) -> Iterator[list[LoggedGroup]]:
-    """Part groups into what is sent at a time: a plain one, or what is marked and settled together.
+    """Split groups into batches: one transactional group, or a run that is marked and settled together.
 
-    That is all from the first to the last that is not plain: the leader makes them faster than a replica can
-    sync its disk for each. Pure.
+    A run reaches from the first to the last non-transactional group of one format, because the leader
+    produces such groups faster than a replica can sync its disk for each.
     """
     start = 0
     while start < len(groups):

@@ -1,11 +1,12 @@
-"""Feed: the log as a primary that MariaDB's own replica threads can follow.
+"""The feed is a binlog server: it presents the log as a primary that MariaDB's replica threads can follow.
 
-It listens on loopback and serves one replica, the MariaDB beside the node: committed, complete groups only,
-from the position that the replica asks for. A new connection replaces the old one, which the replica has
-given up by then.
+It listens on loopback and serves one replica, the node's own MariaDB. It sends only complete, committed
+groups, from the position that the replica requests. A new connection replaces the old one, which the replica
+has abandoned by then.
 
-A group that is no plain transaction is served apart: its mark is made durable first, and nothing follows it
-until it is applied and settled. Those that are committed already share a mark, with what is between them.
+A non-transactional group is served separately: its mark is made durable first, and nothing follows the group
+until it is applied and settled. Non-transactional groups that are already committed share one mark, together
+with the transactions between them.
 """
 
 import socket
@@ -38,15 +39,16 @@ MAX_COMMAND_BYTES = 1 << 20
 
 
 class Feed:
-    """Serves the log to one replica. One task runs `run`; the rest may be read from any task.
+    """A feed serves the log to one replica. One task runs `run`; the rest may be read from any task.
 
     Attributes:
-        changes: notified when `address`, `connected` or `served` has moved.
-        demand: renewed by who waits for the replica; else it is served a little later, and more at a time.
-        applied_demand: by who waits until it has applied a certain group, which is not to be held up by a
-            later one: none are joined then.
-        gate: what is no plain transaction passes it.
-        statistics: counters.
+        changes: notified when `address`, `connected` or `served` has changed.
+        demand: renewed by callers that wait for the replica; without demand, the feed sends groups a little
+            later and in larger batches.
+        applied_demand: renewed by callers that wait until the replica has applied a certain group. No
+            transactions are joined then, so that a later group does not delay that one.
+        gate: the gate that non-transactional groups pass.
+        statistics: the feed's counters.
     """
 
     def __init__(
@@ -60,18 +62,18 @@ class Feed:
         after_not_plain: NotPlainHook | None = None,
         applies: Callable[[str], bool] = lambda _version: True,
     ) -> None:
-        """Prepare; nothing listens yet.
+        """Set up the feed without listening yet.
 
         Args:
-            log: what is served.
-            user: the account name that a replica must give.
-            password: its password.
-            port: the port; 0: any that is free.
-            before_not_plain: awaited before a group that is no plain transaction is sent.
-            after_not_plain: awaited after it; returns when it is applied and settled. Called again for the
-                same group after it was cancelled, or for a replica that was sent the group by an earlier
-                connection.
-            applies: whether the replica may be given what a MariaDB of a version wrote.
+            log: the log to serve.
+            user: the user name with which a replica must log in.
+            password: the password of that user.
+            port: the TCP port to listen on; 0 for any free port.
+            before_not_plain: awaited before a non-transactional group is sent.
+            after_not_plain: awaited after such a group is sent; returns when the group is applied and
+                settled. It is called again for the same group after a cancellation, or if an earlier
+                connection sent the group.
+            applies: returns whether the replica may be sent groups that a given MariaDB version wrote.
         """
         self.changes = Changes()
         self.demand = Demand()
@@ -87,7 +89,7 @@ class Feed:
         self._port = port
         self._address: tuple[str, int] | None = None
         self._connection = 0
-        # Whoever holds it serves; a newer connection cancels the scope and takes over.
+        # The connection that holds this lock is served; a newer one cancels the scope and takes over.
         self._serving = trio.Lock()
         self._scope: trio.CancelScope | None = None
         self._connected = False
@@ -95,27 +97,27 @@ class Feed:
 
     @property
     def address(self) -> tuple[str, int] | None:
-        """Host and port that it listens on; None while `run` has not started."""
+        """Return the host and port on which the feed listens, or None while `run` has not started."""
         return self._address
 
     @property
     def connected(self) -> bool:
-        """Whether a replica is being served."""
+        """Return whether the feed is serving a replica."""
         return self._connected
 
     @property
     def served(self) -> Gtid | None:
-        """The newest group sent on the present or last connection."""
+        """Return the GTID of the newest group that was sent on the current or last connection."""
         return self._served
 
     @property
     def held(self) -> str:
-        """The version that wrote what comes next and that the replica may not be given; empty: none."""
+        """Return the MariaDB version that wrote the next group if the replica may not apply it, else ""."""
         return "" if self._applies(self._held) else self._held
 
     @contextmanager
     def one_by_one(self) -> Iterator[None]:
-        """Join no transactions while this lasts: the replica's position is to tell which one has failed."""
+        """Join no transactions within this context, so that the replica's position shows which one fails."""
         self._joins = False
         try:
             yield
@@ -123,18 +125,18 @@ class Feed:
             self._joins = True
 
     async def wait_listening(self) -> tuple[str, int]:
-        """Wait until it listens; host and port."""
+        """Wait until the feed listens, and return its host and port."""
         await self.changes.wait_until(lambda: self._address is not None)
         assert self._address is not None
         return self._address
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Serve until cancelled; started when it listens.
+        """Serve the replica until cancelled; report the task as started once the feed listens.
 
         Raises:
-            OSError: the port cannot be listened on.
-            InvariantError, FragmentDamaged: the log holds nonsense.
-            WolfScaleError: what a hook raised.
+            OSError: the feed cannot listen on the port.
+            InvariantError, FragmentDamaged: the log holds invalid entries.
+            WolfScaleError: a hook raised an error.
         """
         (listener,) = await trio.open_tcp_listeners(self._port, host=HOST)
         try:
@@ -149,7 +151,7 @@ class Feed:
                 await trio.aclose_forcefully(listener)
 
     async def _handle(self, accepted: trio.SocketStream) -> None:
-        # Trio's own stream would take a turn of its loop for each send.
+        # Trio's own stream would cost one iteration of the event loop for each send.
         stream = NonblockingStream(socket.socket(fileno=accepted.socket.detach()))
         self.statistics.connections += 1
         session = FeedSession(
@@ -168,7 +170,7 @@ class Feed:
                 await trio.aclose_forcefully(stream)
 
     async def _replace(self, session: FeedSession, request: DumpRequest) -> None:
-        """Serve this connection instead of the one before."""
+        """Cancel the previous connection's dump, and serve this connection instead."""
         scope = trio.CancelScope()
         earlier, self._scope = self._scope, scope
         if earlier is not None:
@@ -186,18 +188,18 @@ class Feed:
     async def _serve(self, session: FeedSession, request: DumpRequest) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_watch, session.packets, nursery.cancel_scope)
-            questions = session.questions
+            queries = session.questions
             try:
-                if not questions.takes_checksums:
+                if not queries.takes_checksums:
                     raise ServerError(POSITION_ERRNO, "HY000", "the events of this feed have checksums")
-                position = parse_gtid_position(questions.position)
+                position = parse_gtid_position(queries.position)
                 next_index = await find_start(self._log, position)
             except (ServerError, BinlogError) as error:
                 await self._refuse(session, error)
                 nursery.cancel_scope.cancel()
                 return
             self.statistics.dumps += 1
-            log.info("a replica follows the feed", position=questions.position)
+            log.info("a replica follows the feed", position=queries.position)
             reader = GroupReader(self._log, next_index)
             pace = Pace(self.demand, lambda: self._log.commit_index)
 
@@ -215,7 +217,7 @@ class Feed:
                 wait_more=wait_more,
                 on_served=self._on_served,
                 may_serve=self._may_serve,
-                heartbeat_seconds=questions.heartbeat_seconds,
+                heartbeat_seconds=queries.heartbeat_seconds,
                 non_blocking=bool(request.flags & NON_BLOCKING),
                 joined_bytes=self._joined_bytes,
             )
@@ -245,7 +247,7 @@ class Feed:
 
 
 async def _watch(packets: PacketStream, scope: trio.CancelScope) -> None:
-    """Cancel the scope when the replica closes the connection or says anything more."""
+    """Cancel the scope when the replica closes the connection or sends another packet."""
     with suppress(ConnectionLost):
         await packets.read()
     scope.cancel()

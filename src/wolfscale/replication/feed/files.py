@@ -1,4 +1,4 @@
-"""The binlog files that a dump says its groups are in: where one begins, and what a heartbeat reports."""
+"""These classes track the binlog files that a dump reports in its Rotate and heartbeat events."""
 
 from typing import Protocol
 
@@ -11,84 +11,87 @@ from wolfscale.replication.log.file_positions import FilePosition
 from wolfscale.replication.log.group_reader import LoggedGroup
 
 FIRST_POSITION = 4
-"""Where the first event of a file begins."""
+"""The first event of a binlog file begins at this offset."""
 
 FEED_FILE = "wolfscale.000001"
-"""The binlog file that the feed says everything is in; replicas that use GTIDs only show it."""
+"""The feed reports this binlog file for every group; replicas that use GTIDs only display the name."""
 
 HEARTBEAT_POSITION = 0xFFFFFFFF
-"""The highest that fits into a heartbeat: one below what a replica was sent stops it (1623, 1595)."""
+"""The feed's heartbeats report the highest position that fits into the event.
+
+A position below what the replica has received stops the replica (errors 1623 and 1595).
+"""
 
 FILE_BYTES = 1 << 30
-"""After so many the feed says that another file begins: a replica counts beyond what a heartbeat can say."""
+"""The feed rotates after this many bytes, so that a replica's position never exceeds a heartbeat's."""
 
 _MAX_GAP_BYTES = 1 << 16
-"""Far more than the events between two groups take."""
+"""A gap is filled up to this size, which is far more than the events between two groups take."""
 
 
 class Files(Protocol):
-    """The files of one dump. Where a method takes a group, None means that the dump is idle."""
+    """This protocol tracks one dump's binlog files. A group argument of None means that the dump is idle."""
 
     def ends_before(self, group: LoggedGroup | None) -> bool:
-        """Whether the present file ends before this group."""
+        """Return whether the current binlog file ends before the group."""
 
     def begin(self, group: LoggedGroup | None, timestamp: int) -> list[bytes]:
         """Return the Rotate events that precede a Format Description event and this group."""
 
     def advance(self, group: LoggedGroup, size: int) -> None:
-        """Note that a group of so many bytes was sent."""
+        """Record that a group of `size` bytes was sent."""
 
     def heartbeat(self) -> bytes:
-        """Return a heartbeat event; empty when none can be sent now."""
+        """Return a heartbeat event, or empty bytes if none can be sent now."""
 
 
 class FeedFiles:
-    """Made-up files for a server of the node's own, which goes by GTIDs and gets transactions joined."""
+    """The node's own server is sent fictitious binlog files, since it uses GTIDs and joined transactions."""
 
     def __init__(self, start: int = FIRST_POSITION) -> None:
-        """Begin the first file at a position."""
+        """Begin the first binlog file at the offset `start`."""
         self._start = self._size = start
 
     def ends_before(self, group: LoggedGroup | None) -> bool:
-        """Whether the file is long enough."""
+        """Return whether the current binlog file has reached its maximum size."""
         del group
         return self._size >= FILE_BYTES
 
     def begin(self, group: LoggedGroup | None, timestamp: int) -> list[bytes]:
-        """Return a Rotate event; all files have one name."""
+        """Return the Rotate event that begins a new file; all files have the same name."""
         del group, timestamp
         self._size, self._start = self._start, FIRST_POSITION
         return [build_rotate(FEED_FILE, server_id=FEED_SERVER_ID, position=self._size)]
 
     def advance(self, group: LoggedGroup, size: int) -> None:
-        """Count the bytes of a group."""
+        """Add the size of a group that was sent to the current file's size."""
         del group
         self._size += size
 
     def heartbeat(self) -> bytes:
-        """Return a heartbeat whose position has no effect."""
+        """Return a heartbeat event whose position has no effect on the replica."""
         return build_heartbeat(FEED_FILE, server_id=FEED_SERVER_ID, end_position=HEARTBEAT_POSITION)
 
 
 class PrimaryFiles:
-    """The files that the primaries wrote, for outside readers: they can start again at any position here."""
+    """Outside readers are sent the primaries' real binlog files, so that they can resume at any position."""
 
     def __init__(self, start: FilePosition, *, alias: str = "", checksum: bool = True) -> None:
-        """Begin before the dump's first event.
+        """Set the position before the dump's first event.
 
         Args:
-            start: where the dump begins.
-            alias: another name for the first file; empty: none.
-            checksum: the first event has a CRC32, as all others have.
+            start: the file and offset at which the dump begins.
+            alias: another name for the first file; empty for its real name.
+            checksum: true if the first event has a CRC32, as all other events have.
         """
         self._position = start
         self._alias = alias
         self._checksum = checksum
         self._has_begun = False
-        self._source = ("", 0)  # file and server id of the last group: most groups have the same
+        self._source = ("", 0)  # the last group's file and server id, which rarely change
 
     def ends_before(self, group: LoggedGroup | None) -> bool:
-        """Whether the group is in another file, as every group of another term is."""
+        """Return whether the group is in another binlog file, as every group of another term is."""
         if group is None or (group.file, group.gtid.server_id) == self._source:
             return False
         return bool(self._source[0]) or _file_of(group) != self._position.file
@@ -100,27 +103,27 @@ class PrimaryFiles:
             self._position = FilePosition(_file_of(group), FIRST_POSITION)
             if self._has_begun:
                 self._alias = ""
-                # As MariaDB does, end the file with a Rotate event that has a time: python-mysql-replication
-                # forgets table ids at no other.
+                # As MariaDB does, end the file with a Rotate event that has a timestamp: only such an event
+                # makes python-mysql-replication forget its table ids.
                 events.append(self._rotate(timestamp))
         return [*events, self._rotate()]
 
     def advance(self, group: LoggedGroup, size: int) -> None:
-        """Move to the end of a group."""
+        """Advance the binlog position to the end of a group."""
         del size
         self._source = (group.file, group.gtid.server_id)
         self._position = FilePosition(self._position.file, group.end_position)
 
     def heartbeat(self) -> bytes:
-        """Return a heartbeat with the present position, which readers keep; none where that does not fit."""
+        """Return a heartbeat with the current position, which readers store; none if it exceeds 32 bits."""
         if self._position.offset >= HEADER_POSITIONS:
             return b""
         return build_heartbeat(self._name, server_id=FEED_SERVER_ID, end_position=self._position.offset)
 
     def fill_gap(self, group: LoggedGroup, first: EventHeader) -> bytes:
-        """Return one event as long as those that the log lacks before a group's first; empty: it lacks none.
+        """Return a filler event as long as the events that the log omits before a group, or empty bytes.
 
-        mariadb-binlog adds up the lengths of events, and would pass its --stop-position by every gap.
+        mariadb-binlog adds up the lengths of events, so every gap would make it overrun its --stop-position.
         """
         begin = first.end_position - first.length
         gap = begin - self._position.offset

@@ -1,9 +1,9 @@
-"""Joins small transactions that are sent together into one, under the GTID of the last.
+"""The feed joins small transactions that are sent together into one, under the GTID of the last.
 
-For each transaction a replica commits, writes a row of `mysql.gtid_slave_pos` and deletes it later: more work
-than changing a few rows. Joined, they change the same rows in the same order, and the server only passes over
-states between them, as for a reader that looks a moment later. The Gtid and Xid events between the
-transactions are left out. Pure.
+For each transaction a replica commits, writes a row of `mysql.gtid_slave_pos` and deletes that row later,
+which is more work than changing a few rows. A joined transaction changes the same rows in the same order. The
+server only skips the intermediate states, which a slightly later reader would not see either. The Gtid and
+Xid events between the transactions are left out. This module does no I/O.
 """
 
 import struct
@@ -17,31 +17,34 @@ from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, HEADER_BYTES, EventTyp
 from wolfscale.replication.log.group_reader import LoggedGroup
 
 JOINED_BYTES = 1 << 16
-"""Of one joined transaction: who waits for its first part waits for all of it."""
+"""A joined transaction is at most this large, since its first part commits only with all the others."""
 PARALLEL_JOINED_BYTES = 1 << 13
-"""Likewise for worker threads: the larger two transactions are, the more often they have a row in common."""
+"""Worker threads get smaller joined transactions, because large ones more often have a row in common."""
 
 _GTID_BODY = struct.Struct("<QIBQ")
-"""Of a transaction that was committed with others: sequence number, domain, flags, and their commit id."""
+"""In a group commit, a Gtid event's body has the sequence number, domain, flags and commit id."""
 _OWN_COMMIT_IDS = 1 << 63
-"""A primary's are query ids, which never get so far."""
+"""Joined transactions get commit ids from here up; a primary uses query ids, which never get this high."""
 
 _BEGINNING = struct.Struct("<4xB4xI12xH")
-"""An event's type and length; of one with rows, the flags behind the table's id."""
+"""This struct reads an event's type and length and, in a rows event, the flags after the table id."""
 _BEGINNING_BYTES = _BEGINNING.size
 _GTID, _XID = int(EventType.GTID), int(EventType.XID)
 _BEFORE_ROWS = frozenset(map(int, (EventType.ANNOTATE_ROWS, EventType.TABLE_MAP)))
 _ROWS = frozenset(map(int, (EventType.WRITE_ROWS, EventType.UPDATE_ROWS, EventType.DELETE_ROWS)))
 _STATEMENT_END = 1
-"""The only flag that rows may have. Others switch checks off, and then InnoDB may load an empty table in
-bulk, where the rest of the transaction does not find the rows."""
+"""A transaction is joined only if its rows events have no flag other than STMT_END_F.
+
+Other flags switch checks off. InnoDB may then load an empty table in bulk, and the rest of the transaction
+would not find the rows.
+"""
 
 _Part = tuple[LoggedGroup, bytes | memoryview, int, int]
-"""A group, its events, and where those between its Gtid and Xid events begin and end."""
+"""A part is a group, its events, and the start and end offsets of the events between Gtid and Xid."""
 
 
 def joined(groups: Sequence[LoggedGroup], max_bytes: int = JOINED_BYTES) -> Iterator[LoggedGroup]:
-    """The groups in their order; neighbours of one primary that are small and have only rows, as one."""
+    """Yield the groups in order, joining adjacent small, row-only transactions of one primary."""
     run: list[_Part] = []
     size = 0
     for group in groups:
@@ -63,7 +66,7 @@ def _is_alike(one: LoggedGroup, other: LoggedGroup) -> bool:
 
 
 def _part(group: LoggedGroup, max_bytes: int) -> _Part | None:
-    """None unless the group is a Gtid event, changes of rows, and an Xid event."""
+    """Return a group as a part to join, or None unless it is a Gtid event, row changes and an Xid event."""
     if not group.plain or group.bodies is None or len(group.bodies) != 1:
         return None
     [events] = group.bodies
@@ -94,10 +97,11 @@ def _join(run: Sequence[_Part]) -> LoggedGroup:
 
 
 def _with_own_commit_id(event: bytes | memoryview) -> bytes | memoryview:
-    """Return a Gtid event that shares its commit id with no other.
+    """Return the Gtid event with a commit id that no other transaction has.
 
-    Worker threads trust that transactions with one commit id do not depend on each other: they ignore each
-    other's gap locks, and an error is not retried. That holds for the last part of a joined one only.
+    Worker threads assume that transactions with the same commit id are independent: such transactions ignore
+    each other's gap locks, and an error is not retried. The assumption holds only for the last part of a
+    joined transaction.
     """
     if len(event) < HEADER_BYTES + _GTID_BODY.size + CHECKSUM_BYTES:
         return event

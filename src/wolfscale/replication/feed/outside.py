@@ -1,13 +1,14 @@
-"""The committed log for replicas outside the cluster, and for programs that read binary logs.
+"""This module serves the committed log to replicas outside the cluster and to programs that read binlogs.
 
-Unlike the feed for the MariaDB beside the node it serves any number, never waits until something is applied,
-and keeps no part of the log for anybody: who is away for longer than that is kept has to copy the data again.
+Unlike the feed for the node's own MariaDB, it serves any number of readers, never waits until a group is
+applied, and retains no log entries for them. A reader that is away for longer than the log is kept has to
+copy the data again.
 
-Tools that apply nothing, such as mariadb-binlog and what is made with go-mysql, are answered as MariaDB does:
-their first event has no checksum, and there are heartbeats only if they ask, since mariadb-binlog takes them
-for damaged events. It ends where an event names another file than it asked for, unless it was told to go on
-(--to-last-log), and it needs a file's name even to start at a GTID: if that is none of the cluster's, the
-first file is called as it says. Source: MariaDB client/mysqlbinlog.cc.
+Tools that apply nothing, such as mariadb-binlog and programs built on go-mysql, get the same response as from
+MariaDB. Their first event has no checksum, and they get heartbeats only on request, since mariadb-binlog
+takes heartbeats for damaged events. mariadb-binlog stops when an event names a file other than the requested
+one, unless it runs with --to-last-log, and it needs a file name even to start at a GTID. If that name is not
+one of the cluster's, the first file is sent under the requested name. Source: MariaDB client/mysqlbinlog.cc.
 """
 
 from collections.abc import Iterator
@@ -36,40 +37,40 @@ from wolfscale.replication.log.interface import ReplicatedLog
 log = logs.logger("wolfscale.replication.outside_replicas")
 
 TERMS_TO_COME = 1000
-"""So many elections are not to be expected while a replica stays connected."""
+"""Fewer elections than this are expected while an outside replica stays connected."""
 
 
 class OutsideReplicas:
-    """Serves them from a node's log."""
+    """This class serves replicas outside the cluster from a node's committed log."""
 
     def __init__(self, committed_log: ReplicatedLog) -> None:
         self._log = committed_log
 
     async def serve(self, stream: trio.abc.Stream, request: LogRequest, *, term: int) -> None:
-        """Send the log from the replica's position on, until it leaves.
+        """Send the log from the replica's position onwards, until the replica disconnects.
 
         Args:
-            stream: to the replica; what it gets is the answer to COM_BINLOG_DUMP.
-            request: what it wants.
-            term: the present one.
+            stream: the stream to the replica, which receives the response to COM_BINLOG_DUMP.
+            request: the replica's start position and options.
+            term: the current Raft term.
         """
         packets = PacketStream(stream)
         packets.next_sequence = request.sequence
         async with trio.open_nursery() as nursery:
 
-            async def notice_leaving() -> None:
-                # Reading it as packets would change the number of the next one that is sent.
+            async def watch_disconnect() -> None:
+                # Reading the stream as packets would change the sequence number of the next packet sent.
                 with suppress(trio.BrokenResourceError):
                     await stream.receive_some()
                 nursery.cancel_scope.cancel()
 
-            nursery.start_soon(notice_leaving)
+            nursery.start_soon(watch_disconnect)
             with suppress(ConnectionLost, ReplicaGone):
                 await self._serve(packets, request, term)
             nursery.cancel_scope.cancel()
 
     async def _serve(self, packets: PacketStream, request: LogRequest, term: int) -> None:
-        """Refuse the replica, or send until it has gone or is slower than the log is dropped."""
+        """Refuse the replica, or send groups until it disconnects or falls behind the log's first entry."""
         try:
             if request.tool_file is None:
                 _check_server_id(request.server_id, term)
@@ -127,10 +128,12 @@ class OutsideReplicas:
 
 
 def _check_server_id(server_id: int, term: int) -> None:
-    """A replica leaves out what has its own server id, and the cluster's groups have the term for theirs.
+    """Refuse a replica whose server id the cluster has used or may soon use.
+
+    A replica skips events that have its own server id, and the cluster's groups have the Raft term as theirs.
 
     Raises:
-        ServerError: it would miss transactions without a word.
+        ServerError: the replica would silently miss transactions.
     """
     if server_id <= term + TERMS_TO_COME:
         raise refusal(

@@ -1,7 +1,7 @@
-"""Finds where in the log an outside reader starts: after a GTID, at a file and position, or at the oldest.
+"""An outside reader starts after a GTID, at a binlog file and position, or at the log's oldest group.
 
-A position is accepted only if the committed log has exactly that place: the beginning of a file, or the
-beginning or end of an event.
+This module finds that place in the log. A position is accepted only if the committed log has exactly that
+place: the beginning of a file, or the beginning or end of an event.
 """
 
 from dataclasses import dataclass
@@ -29,19 +29,22 @@ from wolfscale.replication.log.start_position import POSITION_ERRNO, find_start,
 
 ADVICE = "copy the data again, and start at the copy's position"
 CHECKPOINT_SECONDS = 5.0
-"""How long a position beyond the log's end is waited for: the leader reports the end of a checkpoint before
-the log has committed it, and no GTID says that it is on its way."""
+"""The node waits this long for a requested position that is beyond the end of the log.
+
+The leader reports the end of a binlog checkpoint before the log has committed it, and no GTID shows that the
+checkpoint is on its way.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Start:
-    """Where a dump begins.
+    """A start describes where an outside reader's binlog dump begins.
 
     Attributes:
-        index: the first log entry that is read.
-        position: the same place as a file and position.
-        gtids: the same place as a GTID position; None when the reader named a file.
-        skip: the reader has so many events of the first group already.
+        index: the index of the first log entry to read.
+        position: the start as a binlog file and offset.
+        gtids: the start as a GTID position; None if the reader named a file.
+        skip: the number of events of the first group that the reader already has.
     """
 
     index: int
@@ -51,15 +54,15 @@ class Start:
 
 
 def refusal(why: str) -> ServerError:
-    """Return error 1236, at which a reader stops."""
+    """Return error 1236, which makes a binlog reader stop."""
     return ServerError(POSITION_ERRNO, "HY000", f"WolfScale: {why}")
 
 
 async def find_outside_start(log: ReplicatedLog, request: LogRequest) -> Start:
-    """Return where a request starts, once this node has all that the leader had written before it.
+    """Return where a dump starts, once this node has all that the leader had written before the request.
 
     Raises:
-        ServerError: 1236, the log does not have that place.
+        ServerError: 1236, the log does not have the requested position.
         BinlogError: a GTID position cannot be parsed.
     """
     for written in parse_gtid_position(request.leader_position):
@@ -76,7 +79,7 @@ async def find_outside_start(log: ReplicatedLog, request: LogRequest) -> Start:
 
 
 async def _wait_decided(log: ReplicatedLog, gtid: Gtid) -> None:
-    """Wait until a group of a primary is committed here, or never will be."""
+    """Wait until a primary's group is committed on this node, or can no longer be committed."""
     committed = CommittedSequence(log)
     await log.changes.wait_until(
         lambda: (
@@ -87,7 +90,7 @@ async def _wait_decided(log: ReplicatedLog, gtid: Gtid) -> None:
 
 
 def _newest_gtid(position: tuple[Gtid, ...]) -> tuple[Gtid, ...]:
-    """Reduce a position with one GTID for each server id to its newest, which implies the others."""
+    """Reduce a position with one GTID for each server id to its newest GTID, which implies the others."""
     if any(gtid.domain for gtid in position):
         return position
     ordered = sorted(position, key=lambda gtid: (gtid.server_id, gtid.sequence))
@@ -129,7 +132,7 @@ async def _at_file_position(log: ReplicatedLog, name: str, offset: int) -> Start
 
 
 async def _start_at(log: ReplicatedLog, position: FilePosition) -> Start | None:
-    """Return the start at exactly this position; None when the log has no such place."""
+    """Return the dump start at exactly this binlog position, or None if the log has no such place."""
     index = first_index_at(log, position)
     following = newest_boundary(log, index) if index <= log.commit_index else None
     if following is None or not following.is_unique or following.position.file != position.file:
@@ -151,12 +154,12 @@ async def _start_at(log: ReplicatedLog, position: FilePosition) -> Start | None:
 
 
 async def _events_before(reader: GroupReader, offset: int, *, after: int) -> int | None:
-    """Count the events of the reader's next group before the one that begins at an offset; None: none does.
+    """Count the events of the reader's next group before an offset; return None if no event begins there.
 
     Args:
-        reader: it has a committed group to read.
-        offset: in the group's file.
-        after: an offset shortly before the group, which gives the bits that event headers lack.
+        reader: a reader that has a committed group to read.
+        offset: the offset in the group's binlog file.
+        after: an offset shortly before the group, which supplies the high bits that event headers lack.
     """
     while not (groups := reader.read()):
         await trio.lowlevel.checkpoint()

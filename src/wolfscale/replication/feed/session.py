@@ -1,10 +1,8 @@
-"""The feed's side of a connection until the replica asks for its dump: login and questions.
+"""A feed session handles a replica's login and queries until the replica requests its binlog dump.
 
-What a MariaDB replica asks before it asks for the binlog, and what the feed answers. Pure.
-
-Seen on the wire from 10.11 (sql/slave.cc, get_master_version_and_clock): UNIX_TIMESTAMP(), the server id,
-the checksum and heartbeat handshakes, its GTID capability and domain, its position. mariadb-binlog asks for
-VERSION() and for events without checksums.
+MariaDB 10.11 was seen to send these queries first (sql/slave.cc, get_master_version_and_clock):
+UNIX_TIMESTAMP(), the server id, the checksum and heartbeat handshakes, its GTID capability and domain, and
+its position. mariadb-binlog asks for VERSION() and for events without checksums.
 """
 
 import re
@@ -29,10 +27,10 @@ from wolfscale.mysql.transport import PacketStream
 from wolfscale.replication.capture.dump_commands import DumpRequest, parse_dump_request
 
 FEED_SERVER_ID = 0x7FFFFFFF
-"""The server id under which the feed speaks; no MariaDB of the cluster ever has it."""
+"""The feed uses this server id, which no MariaDB of the cluster ever has."""
 
 FEED_VERSION = "10.6.0-MariaDB"
-"""What the feed claims to be: the oldest version that every replica of a cluster can follow."""
+"""The feed reports this version, the oldest that every replica of a cluster can follow."""
 
 LOGIN_SECONDS = 30.0
 ACCESS_DENIED_ERRNO = Errno.ACCESS_DENIED_ERROR
@@ -54,12 +52,12 @@ _SET_OTHER = re.compile(r"\s*SET\s", re.IGNORECASE)
 
 
 class ReplicaQueries:
-    """Answers one connection's statements and remembers what it set.
+    """This class responds to a replica's statements before the dump, and records the variables that it sets.
 
     Attributes:
-        position: the replica's `@slave_connect_state`; "" before it was set, and from the very beginning.
-        heartbeat_seconds: `@master_heartbeat_period`; None where it was not set or is 0.
-        takes_checksums: whether events may have their CRC32; tools that read binlogs say no.
+        position: the replica's `@slave_connect_state`; "" if unset, or to start from the very beginning.
+        heartbeat_seconds: the replica's `@master_heartbeat_period`; None if it is unset or 0.
+        takes_checksums: true if events may have their CRC32; tools that read binlogs decline checksums.
     """
 
     def __init__(self, *, server_id: int, version: str) -> None:
@@ -81,10 +79,10 @@ class ReplicaQueries:
         }
 
     def answer(self, statement: str, capabilities: int) -> list[bytes]:
-        """The payloads of the answer.
+        """Return the packet payloads of the response to a replica's statement.
 
         Raises:
-            ServerError: the statement is none that a replica asks; to be sent as the answer.
+            ServerError: replicas do not send this statement; the caller sends the error as the response.
         """
         text = " ".join(statement.split()).rstrip("; ")
         upper = text.upper()
@@ -131,25 +129,25 @@ def _variable(name: str, value: str | None, capabilities: int) -> list[bytes]:
 
 
 class ReplicaGone(WolfScaleError):
-    """The replica's connection ended, or it did not do what replicas do. The feed closes it and goes on."""
+    """The replica disconnected or broke the protocol. The feed closes the connection and keeps running."""
 
 
 class FeedSession:
-    """One replica's connection. One task uses it.
+    """A feed session is one replica's connection to the feed. Only one task may use it.
 
     Attributes:
-        packets: the connection; at the start of the dump its next sequence number is right.
-        questions: what the replica has set so far.
+        packets: the connection; its next sequence number is correct for the start of the dump.
+        questions: the handler of the replica's queries, with the variables set so far.
     """
 
     def __init__(self, packets: PacketStream, *, connection_id: int, user: str, double_hash: bytes) -> None:
-        """Prepare; nothing is sent yet.
+        """Set up the session without sending anything yet.
 
         Args:
-            packets: the connection.
-            connection_id: a number for the greeting.
-            user: the account name that is let in.
-            double_hash: the double SHA1 of its password.
+            packets: the connection to the replica.
+            connection_id: the connection id for the greeting.
+            user: the only user name that may log in.
+            double_hash: the double SHA1 of that user's password.
         """
         self.packets = packets
         self.questions = ReplicaQueries(server_id=FEED_SERVER_ID, version=FEED_VERSION)
@@ -159,15 +157,15 @@ class FeedSession:
         self._capabilities = int(_CAPABILITIES)
 
     async def wait_dump(self) -> DumpRequest:
-        """Let the replica log in, answer what it asks, and return its request for the dump.
+        """Authenticate the replica, respond to its queries, and return its COM_BINLOG_DUMP request.
 
         Raises:
-            ReplicaGone: it left, could not prove its password, took too long or asked for nonsense.
+            ReplicaGone: the replica disconnected, failed to authenticate, timed out or broke the protocol.
         """
         try:
             with trio.fail_after(LOGIN_SECONDS):
                 await self._log_in()
-                return await self._answer_until_dump()
+                return await self._respond_until_dump()
         except trio.TooSlowError:
             raise ReplicaGone(f"no dump was asked for within {LOGIN_SECONDS:g} s") from None
         except ConnectionLost as error:
@@ -176,10 +174,10 @@ class FeedSession:
             raise ReplicaGone(f"it sent nonsense: {error}") from error
 
     async def refuse(self, error: ServerError) -> None:
-        """Answer with an error.
+        """Send the replica an error response.
 
         Raises:
-            ReplicaGone: it left.
+            ReplicaGone: the replica disconnected.
         """
         try:
             await self.packets.write(build_error(error.errno, error.sqlstate, error.message))
@@ -198,13 +196,13 @@ class FeedSession:
         await packets.write(build_greeting(greeting), sequence=0)
         response = parse_handshake_response(await packets.read())
         self._capabilities &= response.capabilities
-        answer = response.answer
+        auth_response = response.answer
         if response.plugin not in (b"", NATIVE_PASSWORD.encode()):
             salt = new_salt()
             await packets.write(build_auth_switch(NATIVE_PASSWORD, salt))
-            answer = await packets.read()
-        proven = proof_from_answer(answer, salt, self._double_hash) is not None
-        if not proven or response.user != self._user.encode():
+            auth_response = await packets.read()
+        authenticated = proof_from_answer(auth_response, salt, self._double_hash) is not None
+        if not authenticated or response.user != self._user.encode():
             await self.refuse(
                 ServerError(
                     ACCESS_DENIED_ERRNO,
@@ -215,7 +213,7 @@ class FeedSession:
             raise ReplicaGone("it could not prove its password")
         await packets.write(build_ok(Ok(), self._capabilities))
 
-    async def _answer_until_dump(self) -> DumpRequest:
+    async def _respond_until_dump(self) -> DumpRequest:
         packets = self.packets
         while True:
             payload = await packets.read()
@@ -227,13 +225,13 @@ class FeedSession:
             if command == Command.QUERY:
                 try:
                     text = payload[1:].decode(errors="replace")
-                    answers = self.questions.answer(text, self._capabilities)
+                    responses = self.questions.answer(text, self._capabilities)
                 except ServerError as error:
-                    answers = [build_error(error.errno, error.sqlstate, error.message)]
+                    responses = [build_error(error.errno, error.sqlstate, error.message)]
             elif command in (Command.REGISTER_SLAVE, Command.PING):
-                answers = [build_ok(Ok(), self._capabilities)]
+                responses = [build_ok(Ok(), self._capabilities)]
             else:
-                answers = [build_error(UNKNOWN_COMMAND_ERRNO, "08S01", "the feed of a WolfScale node")]
-            for answer in answers:
-                packets.queue(answer)
+                responses = [build_error(UNKNOWN_COMMAND_ERRNO, "08S01", "the feed of a WolfScale node")]
+            for response in responses:
+                packets.queue(response)
             await packets.flush()
