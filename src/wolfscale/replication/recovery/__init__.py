@@ -1,1 +1,1 @@
-"""Whether a server's data is good after a stop, where it stands, and how it is replaced."""
+"""Recovery checks a stopped server's data, finds its position in the log, and clones it if necessary."""

@@ -1,4 +1,4 @@
-"""Runs `mariadb-backup`: a running server's files as one stream, and such a stream as a data directory."""
+"""This module streams a running server's files with `mariadb-backup`, and unpacks and prepares the stream."""
 
 import contextlib
 import fcntl
@@ -27,21 +27,25 @@ _LOG_ADVICE = (
     "\nMore was written meanwhile than InnoDB's log on this server holds. Try again while less is written, "
     'or enlarge that log: options = ["--innodb-log-file-size=1G"] in [database], and restart the node'
 )
-_DEFINITIONS_LOG = "ddl.log"
-"""In the data directory: the server begins it anew for each backup, and notes each definition in a line."""
+_DDL_LOG = "ddl.log"
+"""The server logs each DDL statement during a backup to this file in its data directory.
+
+It starts the file anew for each backup, and writes one line for each statement.
+"""
 _RENAMED = re.compile(rb"^[^\t\n]*\tRENAME\tAria\t[^\t]*\t([^\t]*)\t([^\t]*)\t.*\n", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunningServer:
-    """A server whose files are to be copied.
+    """These values describe a running server whose files `mariadb-backup` is to copy.
 
     Attributes:
-        socket_path: where it listens.
-        account: an account on it that may do everything.
-        data_directory: its files.
-        owner: the account that may read them; None: this process's own.
-        program: its mariadbd; the backup program is looked for beside it. None: only where programs are.
+        socket_path: the server's unix socket.
+        account: a MariaDB account that has all privileges.
+        data_directory: the server's data directory.
+        owner: the system user that may read the files; None for this process's own user.
+        program: the server's mariadbd, beside which the backup program is looked for; with None, only the
+            usual program directories are searched.
     """
 
     socket_path: str
@@ -51,19 +55,20 @@ class RunningServer:
     program: Path | None = None
 
 
-class _Definitions:
-    """What the server notes of definitions while it is copied. Blocks."""
+class _DdlLog:
+    """This class follows the server's `ddl.log` during a backup, with blocking reads."""
 
     def __init__(self, data_directory: Path) -> None:
-        self._path = data_directory / _DEFINITIONS_LOG
+        self._path = data_directory / _DDL_LOG
         self._read = 0
 
     def check(self) -> None:
-        """Look at what is new.
+        """Check the new lines of `ddl.log` for a renamed Aria table.
 
         Raises:
-            CloneFailed: the copy would lack rows. An Aria table that is renamed before mariadb-backup comes
-                to it is copied under neither name, and one that was altered too as it was before.
+            CloneFailed: the backup would lack rows. An Aria table that is renamed before mariadb-backup
+                reaches it is copied under neither name. If it was also altered, it is copied in its old
+                state.
         """
         try:
             with self._path.open("rb") as file:
@@ -83,23 +88,23 @@ class _Definitions:
 
 
 async def send_files(server: RunningServer, send: Callable[[bytes], Awaitable[None]]) -> str:
-    """Give away a consistent copy of a running server's files, piece by piece, as an xbstream archive.
+    """Stream a consistent backup of a running server's files as an xbstream archive.
 
-    The server goes on working. Its commits and DDL wait only while the program takes the position. Cancelling
-    ends the program.
+    The server keeps working. Its commits and DDL wait only while mariadb-backup reads the position.
+    Cancelling ends the program.
 
     Args:
-        server: the server.
-        send: takes the next piece; what it raises ends the copy.
+        server: the server to back up.
+        send: receives each chunk of the archive; an exception from it ends the backup.
 
     Returns:
-        The GTID of the last change in the copy as the server told it, on primaries and replicas; empty when
-        the program said nothing of it.
+        The GTID of the last change in the backup as the server reported it, on primaries and replicas alike;
+            empty if mariadb-backup recorded none.
 
     Raises:
-        CloneFailed: the program failed, or would have without saying so.
-        ServerUnsupported: it is not installed.
-        OSError: it cannot be started.
+        CloneFailed: mariadb-backup failed, or would have lost rows silently.
+        ServerUnsupported: mariadb-backup is not installed.
+        OSError: mariadb-backup cannot be started.
     """
     program = find_program("mariadb-backup", server.program)
     with (
@@ -125,7 +130,7 @@ async def send_files(server: RunningServer, send: Callable[[bytes], Awaitable[No
                 working_directory="/",
             )
         try:
-            await _forward(child, send, _Definitions(server.data_directory))
+            await _forward(child, send, _DdlLog(server.data_directory))
             code = await child.wait()
         finally:
             await child.end()
@@ -133,28 +138,28 @@ async def send_files(server: RunningServer, send: Callable[[bytes], Awaitable[No
             text = await trio.to_thread.run_sync(lambda: errors.read_text(errors="replace"))
             advice = _LOG_ADVICE if _LOG_OVERRUN in text else ""
             raise CloneFailed(f"mariadb-backup failed (exit code {code}):\n{excerpt(text)}{advice}")
-        return await trio.to_thread.run_sync(_position_told, options.parent)
+        return await trio.to_thread.run_sync(_reported_position, options.parent)
 
 
-async def _forward(child: Child, send: Callable[[bytes], Awaitable[None]], definitions: _Definitions) -> None:
+async def _forward(child: Child, send: Callable[[bytes], Awaitable[None]], ddl_log: _DdlLog) -> None:
     assert child.stdout is not None
     _enlarge(child.stdout)
     async with trio.lowlevel.FdStream(os.dup(child.stdout.fileno())) as source:
         while chunk := await source.receive_some(CHUNK_BYTES):
-            # Not once at the end: the next backup, which waits for this one, has begun another log by then.
-            await trio.to_thread.run_sync(definitions.check)
+            # One check at the end would be too late: a waiting backup has started a new log by then.
+            await trio.to_thread.run_sync(ddl_log.check)
             await send(bytes(chunk))
 
 
 def _enlarge(pipe: IO[bytes]) -> None:
-    """Let a program go on while this process does something else: 64 KiB are soon full."""
-    # With many pipes open, an unprivileged user may not.
+    """Enlarge a pipe, so that the child keeps working while this process is busy; 64 KiB fill quickly."""
+    # An unprivileged user with many open pipes may be refused.
     with contextlib.suppress(OSError):
         fcntl.fcntl(pipe, fcntl.F_SETPIPE_SZ, 4 * CHUNK_BYTES)
 
 
-def _position_told(directory: Path) -> str:
-    """What the program wrote about the copy: `xtrabackup_info`, `mariadb_backup_info` in later versions."""
+def _reported_position(directory: Path) -> str:
+    """Return the backup's GTID from `xtrabackup_info`, or `mariadb_backup_info` in later versions."""
     for path in directory.glob("*backup_info"):
         if found := _POSITION.search(path.read_text(errors="replace")):
             return found[1]
@@ -163,15 +168,16 @@ def _position_told(directory: Path) -> str:
 
 @asynccontextmanager
 async def unpacking(program: Path, target: Path) -> AsyncIterator[trio.abc.SendStream]:
-    """Give a stream that takes an xbstream archive; when the block has ended, its files are in a directory.
+    """Yield a stream that unpacks an xbstream archive; the files are complete when the block ends.
 
     Args:
-        program: mbstream.
-        target: the directory; it must exist.
+        program: the path of mbstream.
+        target: the existing directory into which the files are unpacked.
 
     Raises:
-        CloneFailed: they are not. Where sending breaks, since the program has ended, `cannot_unpack` says so.
-        OSError: the program cannot be started.
+        CloneFailed: mbstream failed. If a send fails because mbstream has ended, the caller should raise
+            `cannot_unpack`.
+        OSError: mbstream cannot be started.
     """
     child = spawn(
         [str(program), "-x", "-C", str(target)],
@@ -193,22 +199,22 @@ async def unpacking(program: Path, target: Path) -> AsyncIterator[trio.abc.SendS
 
 
 def cannot_unpack(target: Path) -> CloneFailed:
-    """Return the error for an mbstream that ended early: it says itself no more than that."""
+    """Return the error for an mbstream process that ended early, which itself gives no useful reason."""
     return CloneFailed(f"mbstream could not unpack the data into {target}: is the disk full?")
 
 
 async def prepare_copy(program: Path, target: Path) -> None:
-    """Make unpacked files consistent, so that a server can start on them.
+    """Make the unpacked files of a backup consistent, so that a server can start on them.
 
     Args:
-        program: mariadb-backup.
-        target: their directory.
+        program: the path of mariadb-backup.
+        target: the directory that holds the files.
 
     Raises:
-        CloneFailed: the program failed.
-        OSError: it cannot be started.
+        CloneFailed: mariadb-backup failed.
+        OSError: mariadb-backup cannot be started.
     """
-    # mariadb-backup finds this file itself, but loads the plugin that encrypts tables only when told of it.
+    # mariadb-backup finds this file itself, but loads the encryption plugin only if the file is named.
     options = f"--defaults-file={target / BACKUP_OPTIONS}"
     code, output = await run_to_end(
         [str(program), options, "--prepare", "--use-memory=128M", f"--target-dir={target}"]

@@ -1,9 +1,10 @@
-"""Stands between mariadb-backup and its server, so that no copy lacks rows of tables without transactions.
+"""A relay between mariadb-backup and its server keeps a backup from losing rows of non-transactional tables.
 
-After BACKUP STAGE FLUSH the program copies those of these tables that nobody uses. But that stage lets a
-statement end that has begun and not opened its table yet: its rows come after the copy, and before the
-position that the copy is said to have. BACKUP STAGE BLOCK_DDL waits for such statements. So the server is
-told both at once, and the program gets its answer when no such table changes any more.
+After BACKUP STAGE FLUSH, mariadb-backup copies the non-transactional tables that are not in use. But that
+stage lets a statement finish that has begun and has not opened its table yet. The statement's rows are then
+written after the table is copied, but before the position that the backup records. BACKUP STAGE BLOCK_DDL
+waits for such statements. So the relay sends the server both stages at once, and mariadb-backup gets its
+response when no non-transactional table can change any more.
 """
 
 import contextlib
@@ -24,7 +25,7 @@ from wolfscale.mysql.results import OK_HEADER
 from wolfscale.replication.mariadb.children import Owner
 
 CHUNK_BYTES = 1 << 16
-"""No command of the program is as long."""
+"""The relay reads this many bytes at a time, which is more than any command of mariadb-backup."""
 _FLUSH, _BLOCK_DDL = (
     packet(b"%cBACKUP STAGE %b" % (Command.QUERY, stage), 0) for stage in (b"FLUSH", b"BLOCK_DDL")
 )
@@ -32,15 +33,15 @@ _FLUSH, _BLOCK_DDL = (
 
 @contextlib.contextmanager
 def joined_stages(server: str, path: Path, owner: Owner | None) -> Iterator[None]:
-    """Listen on a unix socket for the program while the block runs.
+    """Relay mariadb-backup's connections from a unix socket to the server while the block runs.
 
     Args:
-        server: the server's own socket.
-        path: in a directory that is the program's alone.
-        owner: who runs the program; None: who runs this process.
+        server: the path of the server's own socket.
+        path: the socket to listen on, in a directory that only mariadb-backup uses.
+        owner: the system user that runs mariadb-backup; None for this process's own user.
 
     Raises:
-        OSError: the socket cannot be made.
+        OSError: the socket cannot be created.
     """
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(str(path))
@@ -67,7 +68,7 @@ def _serve(listener: socket.socket, server: str) -> None:
 
 
 def _relay(program: socket.socket, server: str) -> None:
-    """Pass on what both say until one of them has gone."""
+    """Relay packets between mariadb-backup and the server until either side disconnects."""
     with (
         program,
         socket.socket(socket.AF_UNIX) as database,
@@ -79,7 +80,7 @@ def _relay(program: socket.socket, server: str) -> None:
         selector.register(program, EVENT_READ)
         selector.register(database, EVENT_READ)
         joined = b""
-        """The answer to the program's BLOCK_DDL."""
+        """The server's response to the early BLOCK_DDL is kept for mariadb-backup's own BLOCK_DDL."""
         while True:
             for key, _ in selector.select():
                 data = key.fileobj.recv(CHUNK_BYTES)  # type: ignore[union-attr]
@@ -89,11 +90,11 @@ def _relay(program: socket.socket, server: str) -> None:
                     program.sendall(data)
                 elif data.upper() == _FLUSH:
                     database.sendall(data)
-                    answer = database.recv(CHUNK_BYTES)
-                    if answer[4:5] == bytes((OK_HEADER,)):
+                    response = database.recv(CHUNK_BYTES)
+                    if response[4:5] == bytes((OK_HEADER,)):
                         database.sendall(_BLOCK_DDL)
-                        answer = joined = database.recv(CHUNK_BYTES)
-                    program.sendall(answer)
+                        response = joined = database.recv(CHUNK_BYTES)
+                    program.sendall(response)
                 elif data.upper() == _BLOCK_DDL and joined:
                     program.sendall(joined)
                 else:
@@ -101,7 +102,7 @@ def _relay(program: socket.socket, server: str) -> None:
 
 
 def _without_tls(first: bytes) -> bytes:
-    """A server's greeting that offers no TLS, under which nobody could see the stages; a refusal as it is."""
+    """Remove TLS, which would hide the stages, from a server's greeting; return an error unchanged."""
     try:
         greeting = parse_greeting(first[4:])
     except ServerError:

@@ -1,18 +1,19 @@
-"""Boots a server whose last stop nobody vouches for, and finds out where InnoDB stands.
+"""This module boots a server that may have crashed, and finds the position of its InnoDB data.
 
-A server's own binlog cannot be believed: after a power cut InnoDB is mostly ahead of it, sometimes
-behind, and a boot that trusts it comes up at a wrong position without any error. So it is read for
-evidence, deleted, and the server is started once with `--tc-heuristic-recover=ROLLBACK`, which rolls back
-what waited for its acknowledgement, says where InnoDB's last committed group ended, and ends by itself.
+A server's own binlog cannot be trusted: after a power cut InnoDB is usually ahead of it and sometimes behind,
+and a boot that trusts it comes up at a wrong position without any error. So the binlog is scanned for
+evidence and deleted. The server is then started once with `--tc-heuristic-recover=ROLLBACK`, which rolls back
+the transactions that waited for their ACK, logs where InnoDB's last committed group ended, and exits.
 
-Everything may be killed at any point and is then started over; what must not get lost (the line that
-only the first boot prints) goes to the record at once.
+Recovery may be killed at any point and then starts over. InnoDB's position is logged by the first boot only,
+so it is written to the node record at once.
 
-Makes the binlog position that InnoDB names after a crash one of this server's own.
+`overwrite_names` ensures that the binlog position which InnoDB reports after a crash is this server's own.
+Each rollback segment stores the file and end offset of the last group committed in it, and InnoDB reports the
+greatest by file name. A clone brings its donor's positions, and an adopted server those that it wrote before.
+A greater name among them would hide for ever how far this server has committed.
 
-Each rollback segment keeps file and end of the last group that was committed in it, and InnoDB names the
-greatest of them by name. A copy brings its donor's, an adopted server those that it wrote before: a greater
-name among them would hide for ever how far this server has committed.
+The module also records promotions, demotions, clean stops and newly created or cloned data.
 """
 
 import re
@@ -69,28 +70,31 @@ _SYNC_INNODB_LOG = (
     "SET GLOBAL innodb_flush_log_at_trx_commit = 1; FLUSH LOCAL ENGINE LOGS; "
     "SET GLOBAL innodb_flush_log_at_trx_commit = configured; END"
 )
-"""FLUSH ENGINE LOGS syncs InnoDB's log only while that variable is 1; otherwise it just writes it."""
+"""FLUSH ENGINE LOGS syncs InnoDB's log only while `innodb_flush_log_at_trx_commit` is 1.
+
+With any other value it only writes the log.
+"""
 _SYNC_SECONDS = 0.01
 
 _LAST_BINLOG = re.compile(r"InnoDB: Last binlog file '([^']+)', position (\d+)")
 ROLLBACK_SEGMENTS = 128
-"""Transactions take them in turn (MariaDB storage/innobase, `TRX_SYS_N_RSEGS`)."""
+"""InnoDB assigns this many rollback segments round robin (MariaDB storage/innobase, `TRX_SYS_N_RSEGS`)."""
 
 
 async def recover(database: Database, store: RecordStore, *, number: int = 0) -> Recovery:
-    """Make sure that no server runs, bring the data to a consistent state and boot it as a replica.
+    """Kill any running server, bring its data to a consistent state, and boot it as a replica.
 
-    Afterwards the server runs, read only and with its replica threads stopped, unless `data` says that
-    there is nothing to run. `decide` then tells where it stands; `settle_recovery` makes that durable.
+    Afterwards the server runs read-only with its replica threads stopped, unless the result's `data` shows
+    that there is no data. `decide` then finds the server's position, and `settle_recovery` makes it durable.
 
     Args:
         database: the node's server.
-        store: the node's record.
-        number: the member's number, for the reserved server id; 0 while it has none.
+        store: the node record.
+        number: the member's number, for the reserved server id; 0 while the member has none.
 
     Raises:
-        ServerStartFailed: the server does not come up; its data may be damaged.
-        OSError: the data directory or the record cannot be written.
+        ServerStartFailed: the server does not start; its data may be damaged.
+        OSError: the data directory or the node record cannot be written.
     """
     if store.current.swap is not None:
         await database.kill()
@@ -111,7 +115,7 @@ async def _boot_after_clean_stop(
     database: Database, store: RecordStore, clean_stop: CleanStop, number: int
 ) -> Recovery:
     await trio.to_thread.run_sync(delete_files, database.data_directory, REPLICATION_FILES + BINLOG_FILES)
-    # Killed from here on, the server is recovered; the settled record then knows what the mark knew.
+    # A kill from here on leads to a recovery; the settled record has the same position as `clean_stop`.
     await store.update(clean_stop=None)
     await _boot(database, number)
     return Recovery(clean_stop=clean_stop, replicated=await database.position())
@@ -122,13 +126,13 @@ async def _recover_unclean(database: Database, store: RecordStore, number: int) 
     first_try = not store.current.recovering
     if first_try:
         tail = await trio.to_thread.run_sync(scan_tail, directory, store.current)
-        # What the binlog shows must outlive the binlog: a kill after its deletion starts over without it.
+        # The evidence must outlive the binlog: after a kill, recovery starts over without the binlog.
         await store.update(recovering=True, last_binlog=None, tail=tail)
     text = await _roll_back(database, number, keep_log=not first_try)
     last = last_binlog(text)
     if last is None and store.current.last_binlog is None and store.current.tenure is not None:
-        # InnoDB names the position only where it has something to recover, so not after a server that ended
-        # in good order, and not where one from 11.0 on takes over an older one's data.
+        # InnoDB logs the position only if it has something to recover. So it logs none after a clean
+        # shutdown, or when a server from 11.0 on takes over an older version's data.
         await _boot(database, number)
         async with await database.connect() as connection:
             for statement in _SOMETHING_TO_RECOVER:
@@ -152,7 +156,7 @@ async def _recover_unclean(database: Database, store: RecordStore, number: int) 
 
 
 async def _roll_back(database: Database, number: int, *, keep_log: bool) -> str:
-    """Undo what waits for its acknowledgement, whatever the own binlog says; return the server's log."""
+    """Roll back the transactions that wait for an ACK, ignoring the binlog; return the error log."""
     await trio.to_thread.run_sync(delete_files, database.data_directory, REPLICATION_FILES + BINLOG_FILES)
     boot = Boot(server_id=RESERVED_SERVER_ID + number)
     return await database.server.start_once(boot, ROLLBACK, keep_log=keep_log)
@@ -163,9 +167,9 @@ async def _boot(database: Database, number: int) -> None:
 
 
 async def settle_recovery(database: Database, store: RecordStore, position: Position) -> None:
-    """Make a recovered server stand at the decided position, durably; its evidence is then done with.
+    """Durably set a recovered server to the decided position, and discard the recovery's evidence.
 
-    Killed on the way, the next recovery finds the same position.
+    If the node is killed meanwhile, the next recovery finds the same position.
 
     Raises:
         ServerError, ConnectionLost: the server refused or is gone.
@@ -190,24 +194,24 @@ async def settle_recovery(database: Database, store: RecordStore, position: Posi
 
 
 async def place(database: Database, store: RecordStore, position: Gtid | None) -> None:
-    """Set a server's position so that it is known however the server ends meanwhile.
+    """Set a server's GTID position so that the position stays known even if the server crashes meanwhile.
 
-    The record's `placed` stays, for the caller to take away with its next change.
+    The node record's `placed` stays set; the caller clears it with its next update.
 
     Raises:
         ServerError, ConnectionLost: the server refused or is gone.
-        OSError: the record cannot be written.
+        OSError: the node record cannot be written.
     """
-    # A power cut must not take away what the record vouches for.
+    # The data must be durable before the node record claims this position.
     await database.flush_engine_logs()
     await sync_file_system(database.data_directory)
-    # Its binlog is not evidence any more: what stands in it from here on is this node's own work.
+    # The binlog is no longer evidence: from here on it holds only this node's own statements.
     await store.update(placed=Placed(gtid=str(position) if position else ""), recovering=True)
     await database.set_position(position)
 
 
 async def move(database: Database, store: RecordStore, position: Gtid) -> None:
-    """Set the position of a replica that goes on from there; its threads must be stopped.
+    """Set the GTID position from which a replica continues; its threads must be stopped.
 
     Raises:
         ServerError, ConnectionLost: the server refused or is gone.
@@ -220,14 +224,14 @@ async def move(database: Database, store: RecordStore, position: Gtid) -> None:
 async def begin_tenure(
     database: Database, store: RecordStore, term: int, committed_log: ReplicatedLog
 ) -> None:
-    """Record durably that the server is about to become the primary of a term: before anything else.
+    """Record durably that the server is about to become the primary of a term; call this first.
 
-    The own binlog begins anew, with a file that follows all that any primary has written; see `file_names`.
-    The log must have committed all that earlier primaries wrote.
+    The server's binlog is reset to a file that follows every file of every earlier primary; see `file_names`.
+    The log must have committed everything that earlier primaries wrote.
 
     Raises:
         ServerError, ConnectionLost: the server refused or is gone.
-        OSError: the record cannot be written.
+        OSError: the node record cannot be written.
     """
     newest = newest_position(committed_log, committed_log.commit_index)
     await _reset_binlog_now(database, first_file(term, newest.file))
@@ -241,9 +245,9 @@ async def begin_tenure(
 
 
 async def _reset_binlog_now(database: Database, number: int) -> None:
-    """Begin the binlog anew, and sync InnoDB's log meanwhile: RESET MASTER waits for that, up to a second.
+    """Reset the binlog while syncing InnoDB's log, for which RESET MASTER would wait up to a second.
 
-    One sync before it is not enough, since InnoDB's own threads go on writing.
+    One sync beforehand is not enough, since InnoDB's background threads keep writing.
     """
     done = trio.Event()
 
@@ -260,7 +264,7 @@ async def _reset_binlog_now(database: Database, number: int) -> None:
 
 
 async def end_tenure(database: Database, store: RecordStore, position: Position) -> None:
-    """Record that a primary was drained: nothing waits, nothing is open, it stands at a position.
+    """Record that a primary was drained at a position, with no waiting commit or open transaction.
 
     The server keeps running, as a replica from that position on.
 
@@ -272,19 +276,19 @@ async def end_tenure(database: Database, store: RecordStore, position: Position)
 
 
 async def stop_in_order(database: Database, store: RecordStore, position: Position) -> bool:
-    """Stop a replica, or a drained primary, so that the next start needs no recovery.
+    """Shut down a replica or a drained primary cleanly, so that the next start needs no recovery.
 
-    The replica threads must be stopped and the position be what they, or the drain, ended at.
+    The replica threads must be stopped, and `position` must be where they or the drain ended.
 
     Returns:
-        Whether it stopped in good order; if not, the next start recovers.
+        True if the server shut down cleanly; otherwise the next start runs a recovery.
 
     Raises:
         ServerError, ConnectionLost: the server refused or is gone.
         OSError: the disk failed.
     """
     if await database.position() != position.gtid:
-        # A primary's is that of the replica it was.
+        # A primary's `gtid_slave_pos` still dates from its time as a replica.
         await place(database, store, position.gtid)
     if not await database.stop():
         return False
@@ -305,11 +309,11 @@ async def stop_in_order(database: Database, store: RecordStore, position: Positi
 
 
 async def create_data(database: Database, store: RecordStore) -> None:
-    """Give the first node of a cluster its data: an empty server's, or what was restored from a backup.
+    """Create the data of a cluster's first node, either empty or from a restored backup.
 
     Raises:
-        DataDirectoryUnusable: it cannot be made.
-        OSError: the record cannot be written.
+        DataDirectoryUnusable: the data directory cannot be created.
+        OSError: the node record cannot be written.
     """
     restored = store.current.data is DataState.RESTORED
     if not restored:
@@ -319,10 +323,10 @@ async def create_data(database: Database, store: RecordStore) -> None:
 
 
 async def put_in_place(database: Database, store: RecordStore) -> None:
-    """Put a whole copy in the old data's place, from wherever that was broken off; no server may run.
+    """Replace the old data with a complete clone, resuming an interrupted swap; no server may be running.
 
     Raises:
-        OSError: the disk failed; the record says how far it had come.
+        OSError: the disk failed; the node record shows how far the swap got.
     """
     swap = store.current.swap
     assert swap is not None
@@ -337,13 +341,13 @@ async def put_in_place(database: Database, store: RecordStore) -> None:
 
 
 def fresh_data(settled: Settled | None = None) -> dict[str, object]:
-    """Return the record's changes for data that was just created or cloned and knows no past."""
+    """Return the node record's fields for data that was just created or cloned and has no history."""
     empty = NodeRecord(data=DataState.PRESENT, settled=settled or Settled())
     return {name: getattr(empty, name) for name in NodeRecord.__struct_fields__}
 
 
 def last_binlog(text: str) -> BinlogPosition | None:
-    """Return what an error log says of InnoDB's last binlog position: its first such line."""
+    """Return the first "Last binlog file" position that InnoDB wrote to an error log, if any."""
     found = _LAST_BINLOG.search(text)
     if found is None:
         return None
@@ -351,14 +355,14 @@ def last_binlog(text: str) -> BinlogPosition | None:
 
 
 async def overwrite_names(database: Database) -> None:
-    """Commit in each rollback segment, and leave data and binlog as they were.
+    """Commit in every rollback segment to overwrite its binlog position, leaving the data unchanged.
 
-    The server must be a replica whose threads do not run; its binlog's present file may be thrown away.
+    The server must be a replica with stopped threads. Its binlog is reset afterwards.
 
     Raises:
         ServerError, ConnectionLost: the server refused or is gone.
     """
-    # Twice in each, since the server's own transactions take segments meanwhile.
+    # Commit twice for each segment, since the server's own transactions take segments meanwhile.
     async with await database.connect() as connection:
         await connection.query(f"DELETE FROM {SCHEMA}.term WHERE id = 0")
         await connection.query(

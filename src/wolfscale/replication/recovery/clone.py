@@ -1,14 +1,15 @@
-"""Copies a whole server's data from a peer: `mariadb-backup` there, streamed, prepared and swapped in here.
+"""A clone replaces a server's data with a peer's, which the donor streams from `mariadb-backup`.
 
-On the stream, donor to recipient: frames of kind u8, length u32 (big-endian), body.
+The recipient unpacks and prepares the backup, and then swaps it in. The stream from donor to recipient
+consists of frames: kind u8, length u32 (big-endian), body.
 
-    1 header   JSON: the donor's role, versions
-    2 data     a piece of the xbstream archive
-    3 end      JSON: the donor's role when it was done
-    4 error    text, UTF-8; ends the stream
+    1 header   JSON: the donor's role, term and server version
+    2 data     a chunk of the xbstream archive
+    3 end      JSON: the donor's role and term at the end of the backup
+    4 error    a message in UTF-8; ends the stream
 
-The recipient's old data stays until the new data is complete on the disk. From the first deletion until
-the swap is done the record says that the data directory is not to be trusted, and what is left to do.
+The recipient keeps its old data until the new data is complete on disk. From the first deletion until the
+swap is done, the node record marks the data directory as untrusted and shows which steps remain.
 """
 
 import struct
@@ -51,22 +52,22 @@ log = logs.logger("wolfscale.replication.clone")
 
 _FRAME = struct.Struct(">BI")
 AFTER_CHECKPOINT = b"checkpoint"
-"""The header of a stream whose recipient needs one before the copy; older donors do not look at it."""
+"""With this stream header a recipient requests an InnoDB checkpoint first; older donors ignore it."""
 _SILENCE_SECONDS = 120.0
-"""mariadb-backup copies a log now and then even when it waits; a donor silent for longer is stuck."""
+"""A donor that is silent for this long is stuck: mariadb-backup copies log data even while it waits."""
 
 
 class Role(StrEnum):
-    """What the donor's server is; tells where the copy's position stands."""
+    """The donor's role determines where the recipient finds the clone's GTID position."""
 
     PRIMARY = "primary"
-    """In `xtrabackup_binlog_info`; the `gtid_slave_pos` that comes along is stale."""
+    """A primary's clone has its position in `xtrabackup_binlog_info`; its `gtid_slave_pos` is stale."""
     REPLICA = "replica"
-    """In the copied `mysql.gtid_slave_pos`."""
+    """A replica's clone has its position in the table `mysql.gtid_slave_pos`."""
 
 
 class Phase(StrEnum):
-    """What a recipient is doing."""
+    """The recipient of a clone goes through these phases in order."""
 
     RECEIVING = "receiving"
     PREPARING = "preparing"
@@ -93,10 +94,10 @@ class _End(msgspec.Struct, frozen=True, kw_only=True):
 
 @dataclass(slots=True, kw_only=True)
 class CloneState:
-    """How far a clone is; read by whoever shows it.
+    """The clone state shows a clone's progress, for status reports.
 
     Attributes:
-        phase: what is being done.
+        phase: the recipient's current phase.
         received_bytes: bytes of the archive received so far.
     """
 
@@ -107,24 +108,24 @@ class CloneState:
 async def serve_clone(
     database: Database, stream: trio.abc.Stream, *, tenure: Callable[[], int | None], checkpoint: bool = False
 ) -> int:
-    """Send a copy of the running server's data; the server goes on working meanwhile.
+    """Send a clone of the running server's data to a peer; the server keeps working meanwhile.
 
-    The copy blocks commits and DDL only while it takes its position. Errors go to the recipient, in the
-    stream. Cancelling ends the backup.
+    The backup blocks commits and DDL only while it reads its position. Errors are sent to the recipient in
+    the stream. Cancelling ends the backup.
 
     Args:
-        database: the server to copy.
-        stream: to the recipient; closed on return.
-        tenure: the term of which the server is the primary; None: it is a replica. A copy during which
-            this changes has no known position and fails.
-        checkpoint: have InnoDB make one before, which writes all changed pages to the disk.
+        database: the server to clone.
+        stream: the stream to the recipient; closed on return.
+        tenure: returns the term in which the server is primary, or None for a replica. If the value changes
+            meanwhile, the clone has no known position and fails.
+        checkpoint: true to force an InnoDB checkpoint first, which writes all dirty pages to disk.
 
     Returns:
-        The size of the copy in bytes.
+        The size of the clone in bytes.
 
     Raises:
-        CloneFailed: the backup failed; the recipient was told.
-        trio.BrokenResourceError: the recipient went away.
+        CloneFailed: the backup failed; the recipient was sent the error.
+        trio.BrokenResourceError: the recipient disconnected.
     """
     async with stream:
         try:
@@ -168,22 +169,22 @@ async def _send_backup(database: Database, stream: trio.abc.Stream, tenure: Call
 async def receive_clone(
     database: Database, store: RecordStore, stream: trio.abc.Stream, state: CloneState
 ) -> None:
-    """Replace the node's data by a peer's; afterwards `recover` boots it like after any unclean stop.
+    """Replace the node's data with a peer's clone, which `recover` then boots as after a crash.
 
-    The server is killed first. Killed before the copy is whole, this is done again from the beginning; after
-    that `recover` goes on with it, since its donor may be gone.
+    The server is killed first. If the node is killed before the clone is complete, cloning starts over. After
+    that point `recover` finishes the swap, since the donor may be gone.
 
     Args:
         database: the node's server.
-        store: the node's record.
-        stream: from the donor's `serve_clone`; closed on return.
-        state: kept up to date for whoever shows it.
+        store: the node record.
+        stream: the stream from the donor's `serve_clone`; closed on return.
+        state: the clone's progress, which this function keeps up to date.
 
     Raises:
-        CloneFailed: donor, network, programs or disk failed; the old data is untouched unless the swap had
-            begun.
+        CloneFailed: the donor, network, programs or disk failed; the old data is untouched unless the swap
+            had begun.
         ServerUnsupported: mariadb-backup or mbstream is not installed here.
-        OSError: the record cannot be written.
+        OSError: the node record cannot be written.
     """
     async with stream:
         server = database.server.program
@@ -239,7 +240,7 @@ async def _receive_archive(stream: trio.abc.Stream, unpack: Path, target: Path, 
             if (end.role, end.tenure) != (header.role, header.tenure):
                 raise CloneFailed("the donor's role changed while its data was copied")
     except trio.BrokenResourceError as error:
-        # trio has no words for a stream that was torn under TLS.
+        # trio's error has no message when the connection under a TLS stream breaks.
         raise CloneFailed(f"the connection to the donor broke: {str(error) or 'it ended'}") from error
     return header
 
@@ -253,7 +254,7 @@ async def _send(stream: trio.abc.Stream, kind: _Frame, body: bytes | bytearray) 
 
 
 class _FrameReader:
-    """Frames from a stream; an error frame and an early end become `CloneFailed`."""
+    """This reader parses the donor's frames, and raises `CloneFailed` on an error frame or an early end."""
 
     def __init__(self, stream: trio.abc.Stream) -> None:
         self._stream = stream

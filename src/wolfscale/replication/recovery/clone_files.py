@@ -1,4 +1,4 @@
-"""The files of a clone: where it is built, its position, and how it takes the old data's place."""
+"""These functions build a clone in its own directory, read its position, and swap it for the old data."""
 
 import os
 import shutil
@@ -16,25 +16,26 @@ from wolfscale.replication.mariadb.schema import SCHEMA
 from wolfscale.replication.server_errors import CloneFailed
 
 CLONE_DIRECTORY = "#wolfscale-clone"
-"""Inside the data directory, so that it is on the same file system even where that is a mount of its own."""
+"""A clone is built inside the data directory, which may be a mount point, to stay on its file system."""
 
 ASIDE = ".before-wolfscale"
-"""What the directory's name ends with that gets the data of a server that had some before it joined."""
+"""The data that a server had before it joined is moved to a directory with this suffix."""
 _SYSTEM_SCHEMAS = frozenset({"mysql", "performance_schema", "sys", "lost+found"})
 _EMPTY_SCHEMA = "test"
-"""An installation may make it. Nobody misses it as long as nothing is in it but its options."""
+"""An installation may create this database; it is ignored while it holds only its options file."""
 _SCHEMA_OPTIONS = "db.opt"
 BACKUP_OPTIONS = "backup-my.cnf"
-"""What mariadb-backup writes into a copy: the options that its server needs to read it."""
+"""mariadb-backup writes the options that a server needs to read a backup into this file."""
 _BACKUP_ONLY = (BACKUP_OPTIONS, "xtrabackup_*", "mariadb_backup_*")
 _BINLOG_INFO = ("xtrabackup_binlog_info", "mariadb_backup_binlog_info")
 
 
 @contextmanager
 def private_options_file(account: Account, owner: Owner | None) -> Iterator[tuple[Path, Path, Path]]:
-    """Give an options file for mariadb-backup, a file for its errors and a place for the socket that it uses.
+    """Yield the paths of an options file, an error file and a socket for mariadb-backup.
 
-    They are in a directory of their own. The password stands in the file, since other users see arguments.
+    All three are in a private directory. The password goes into the options file, since other users can see
+    command-line arguments.
 
     Raises:
         OSError: the files cannot be written.
@@ -46,7 +47,7 @@ def private_options_file(account: Account, owner: Owner | None) -> Iterator[tupl
         options.write_text(
             "[mariadb-backup]\n"
             f"user={_quoted(account.user)}\npassword={_quoted(account.password)}\n"
-            # `backup_stages` offers no TLS there, and newer programs would ask for it.
+            # `backup_stages` offers no TLS on that socket, and newer programs would ask for it.
             f"socket={_quoted(str(socket))}\nloose-skip-ssl\n"
         )
         errors.touch(mode=0o600)
@@ -64,20 +65,20 @@ def _quoted(value: str) -> str:
 
 
 def discard(target: Path) -> None:
-    """Remove what an attempt left behind: a server would take the directory for a schema. Blocks.
+    """Remove a leftover clone directory, which a server would take for a schema. This call blocks.
 
     Raises:
-        OSError: it cannot be removed.
+        OSError: the directory cannot be removed.
     """
     if target.exists():
         shutil.rmtree(target)
 
 
 def begin(target: Path) -> None:
-    """Make the empty directory that a clone is unpacked into, and the data directory around it. Blocks.
+    """Create the empty directory for a clone, and the data directory around it. This call blocks.
 
     Raises:
-        OSError: it cannot be made.
+        OSError: a directory cannot be created.
     """
     discard(target)
     target.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -85,10 +86,10 @@ def begin(target: Path) -> None:
 
 
 def position_in_backup(target: Path) -> str:
-    """Return the GTID at which a primary's data was copied: the third field of the binlog info.
+    """Return the GTID at which a primary was cloned, from the third field of the binlog info file.
 
     Raises:
-        CloneFailed: the file is missing or says nothing of the kind.
+        CloneFailed: the file is missing or has no GTID.
     """
     for name in _BINLOG_INFO:
         path = target / name
@@ -104,7 +105,7 @@ def position_in_backup(target: Path) -> str:
 
 
 def finish(target: Path, owner: Owner | None) -> None:
-    """Make an unpacked and prepared copy a data directory, on the disk."""
+    """Turn an unpacked and prepared clone into a data directory, and sync it to disk."""
     for pattern in _BACKUP_ONLY:
         for path in target.glob(pattern):
             remove_entry(path)
@@ -114,10 +115,10 @@ def finish(target: Path, owner: Owner | None) -> None:
 
 
 def databases_in(directory: Path) -> list[str]:
-    """Return the databases in a data directory that a new server does not have. Blocks.
+    """Return the databases in a data directory that a new server does not have. This call blocks.
 
     Raises:
-        OSError: it cannot be read.
+        OSError: the directory cannot be read.
     """
     names = {path.name for path in directory.iterdir() if path.is_dir() and path.name[0] not in "#."}
     if _EMPTY_SCHEMA in names and not set(os.listdir(directory / _EMPTY_SCHEMA)) - {_SCHEMA_OPTIONS}:
@@ -126,13 +127,13 @@ def databases_in(directory: Path) -> list[str]:
 
 
 def move_aside(directory: Path) -> Path:
-    """Give a data directory another name, and make an empty one of the same owner and rights. Blocks.
+    """Rename a data directory, and create an empty one with the same owner and mode. This call blocks.
 
     Returns:
-        Where the data is now.
+        The new path of the data.
 
     Raises:
-        OSError: it cannot be moved, as where it is a mount point, or something is at the other place.
+        OSError: the directory cannot be renamed, as when it is a mount point or the new name is taken.
     """
     aside = directory.with_name(f"{directory.name}{ASIDE}")
     status = directory.stat()
@@ -144,13 +145,13 @@ def move_aside(directory: Path) -> Path:
 
 
 def set_aside(directory: Path) -> Path | None:
-    """Move a data directory whose databases never were a cluster's out of a copy's way; return where to.
+    """Move a data directory aside if its databases never belonged to a cluster; return its new path.
 
-    A machine that joins with a server of its own may have the only copy of what is in it. A new directory
-    takes its place. Blocks.
+    A machine that joins with its own server may hold the only copy of those databases. An empty directory
+    takes the old one's place for the clone. This call blocks.
 
     Raises:
-        CloneFailed: it cannot be moved; nothing was changed.
+        CloneFailed: the directory cannot be moved; nothing was changed.
     """
     if not (directory / "mysql").is_dir() or (directory / SCHEMA).exists():
         return None
@@ -168,7 +169,7 @@ def set_aside(directory: Path) -> Path | None:
 
 
 def empty(directory: Path, target: Path) -> None:
-    """Remove the old data around a copy. Blocks.
+    """Remove everything in the data directory except the clone. This call blocks.
 
     The directory itself stays, since it may be a mount point.
     """
@@ -179,7 +180,7 @@ def empty(directory: Path, target: Path) -> None:
 
 
 def move_in(directory: Path, target: Path, owner: Owner | None) -> None:
-    """Move the copy, or what is left of it, to where the old data was. Blocks."""
+    """Move the clone's remaining files into the data directory. This call blocks."""
     if target.exists():
         for path in list(target.iterdir()):
             path.rename(directory / path.name)

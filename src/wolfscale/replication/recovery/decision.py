@@ -1,7 +1,7 @@
-"""Decides from what a recovery found where a server's data stands, or that only a clone helps. Pure.
+"""This module decides from a recovery's evidence where a server's data stands, or that it needs a clone.
 
-The rules are the design's ("The life of a node's MariaDB", steps 1 and 2). A wrong position is silent
-data loss, so every doubt ends in a clone.
+The rules follow `replication/DESIGN.md`. A wrong position means silent data loss, so every doubt ends in a
+clone. The module does no I/O.
 """
 
 from collections.abc import Sequence
@@ -15,27 +15,27 @@ from wolfscale.replication.recovery.node_record import CleanStop, DataState, Nod
 
 
 class CloneReason(StrEnum):
-    """Why a server's data must be replaced by a peer's."""
+    """A clone reason explains why a server's data must be replaced by a peer's."""
 
     NO_DATA = "no data"
-    """There is none, or a creation or clone did not come to its end."""
+    """The server has no data, or the creation or clone of its data did not finish."""
     DIVERGED = "diverged"
-    """It holds something that the log does not."""
+    """The server's data holds a change that the log does not have."""
     TOO_FAR_BEHIND = "too far behind"
-    """The log no longer holds what comes next."""
+    """The log no longer holds the next group that the server needs."""
     UNSETTLED = "unsettled"
-    """A statement that is no plain transaction may be half done in it."""
+    """A non-transactional statement may be half done in the server's data."""
     UNUSABLE = "unusable"
-    """The server does not start on it."""
+    """The server does not start on its data."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Position:
-    """Where the data stands: everything up to this group is in it, whole, and nothing else.
+    """A position is the last group in a server's data: all groups up to it are complete, and none follow.
 
     Attributes:
-        gtid: the last group; None: none.
-        index: log index of that group's last fragment; 0 when there is none.
+        gtid: the last group's GTID; None if the data has no group.
+        index: the log index of that group's last fragment; 0 if there is no group.
     """
 
     gtid: Gtid | None = None
@@ -44,14 +44,14 @@ class Position:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CloneNeeded:
-    """The data cannot be used.
+    """The server's data cannot be used and must be replaced by a clone.
 
     Attributes:
-        reason: which rule says so.
-        detail: what was found, for people.
-        position: the best guess of where it stands; only for the case that no member is any better.
-        gap: the log no longer holds all that comes after the position.
-        conflicts: a group of the log could not be applied to it.
+        reason: the rule that rejects the data.
+        detail: a description of the evidence, for operators.
+        position: the best guess of the data's position; used only if no member has better data.
+        gap: true if the log no longer holds all groups after that position.
+        conflicts: true if a group of the log could not be applied to the data.
     """
 
     reason: CloneReason
@@ -66,12 +66,12 @@ class CloneNeeded:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogBehind:
-    """The log of this node does not reach as far yet: ask again when more of it is committed.
+    """This node's log does not reach far enough yet; decide again when more of it is committed.
 
     Attributes:
-        detail: what is waited for.
-        committed: where the data stands, if all of it is known to be committed, so that it may be read
-            meanwhile; None: that is not known.
+        detail: a description of what the decision waits for.
+        committed: the data's position if all of the data is known to be committed, so that clients may read
+            it meanwhile; otherwise None.
     """
 
     detail: str
@@ -80,20 +80,20 @@ class LogBehind:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Recovery:
-    """What a recovery found.
+    """A recovery result holds the evidence from which the server's position is decided.
 
     Attributes:
-        data: what the data directory is worth.
+        data: the state of the data directory.
         last_binlog: InnoDB's "last binlog file ... position ..."; None when no boot has printed it.
-        replicated: gtid_slave_pos of the data; exact for everything that was replicated.
-        tail: what the server's own binlog had after the settled record; a torn or lost binlog shows fewer
-            groups than there were.
+        replicated: the data's `gtid_slave_pos`, which is exact for everything that was replicated.
+        tail: the contents of the server's own binlog after the settled position; a torn or lost binlog shows
+            fewer groups than there were.
         boot_group: a group that the server wrote by itself while it booted.
-        clean_stop: the server had been stopped in good order, and where.
-        marker_term: term of the marker row in the data, which is the first that a primary commits; None when
-            nobody asked.
-        own_tenure: the server was primary under this very process of the node, so no power cut has come
-            since.
+        clean_stop: the position at which the server was shut down cleanly, if it was.
+        marker_term: the term in the heartbeat row, which is the first row that a primary commits; None if the
+            row was not read.
+        own_tenure: true if the server was primary under this same node process, so that there has been no
+            power cut since.
     """
 
     data: DataState = DataState.PRESENT
@@ -108,13 +108,13 @@ class Recovery:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogGroup:
-    """One complete event group in the log.
+    """A log group describes one complete event group in the log.
 
     Attributes:
-        gtid: its GTID.
-        index: log index of its last fragment.
-        plain: whether it is a plain InnoDB transaction.
-        end: where it ends in the binlog of the primary that wrote it.
+        gtid: the group's GTID.
+        index: the log index of the group's last fragment.
+        plain: true if the group is an ordinary InnoDB transaction.
+        end: the group's end in the binlog of the primary that wrote it.
     """
 
     gtid: Gtid
@@ -124,24 +124,24 @@ class LogGroup:
 
 
 class LogEvidence(Protocol):
-    """What the decision asks of the log; of its committed part, but for `holds`."""
+    """The recovery decision queries the log through this protocol; only `holds` sees uncommitted entries."""
 
     @property
     def first_index(self) -> int:
-        """Index of the oldest entry that is kept; 1 when none was ever dropped."""
+        """Return the index of the oldest entry in the log, which is 1 if none was ever dropped."""
 
     @property
     def complete(self) -> bool:
-        """Whether everything that the cluster had committed when it was asked is committed here too."""
+        """Return whether this node has committed all that the cluster had committed when it was asked."""
 
     def find(self, gtid: Gtid) -> int | None:
         """Return the index of the committed group with exactly this GTID."""
 
     def holds(self, sequence: int) -> bool:
-        """Whether a group with this sequence number is here, committed or not."""
+        """Return whether this node's log has a group with this sequence number, committed or not."""
 
     def oldest_sequence(self) -> int | None:
-        """Return the sequence number of the first committed group that is kept."""
+        """Return the sequence number of the oldest committed group in the log."""
 
     def newest_sequence(self) -> int | None:
         """Return the sequence number of the last committed group."""
@@ -150,18 +150,18 @@ class LogEvidence(Protocol):
         """Return the groups that the primary of a term wrote, after an index, in order."""
 
     def last_plain(self, term: int, index: int) -> LogGroup | None:
-        """Return the newest plain group of that primary at or below an index."""
+        """Return the newest transactional group that the primary of a term wrote at or below an index."""
 
 
 Outcome = Position | CloneNeeded | LogBehind
 
 
 def decide(recovery: Recovery, record: NodeRecord, log: LogEvidence) -> Outcome:
-    """Return where the data stands, that it must be cloned, or that the log must be waited for.
+    """Return the data's position, or that the data needs a clone, or that the log must catch up first.
 
     Args:
-        recovery: what the recovery found.
-        record: the node's record after it.
+        recovery: the evidence that the recovery found.
+        record: the node record after the recovery.
         log: the committed log.
     """
     outcome = _decide(recovery, record, log)
@@ -171,7 +171,7 @@ def decide(recovery: Recovery, record: NodeRecord, log: LogEvidence) -> Outcome:
 
 
 def has_gap(position: Gtid | None, log: LogEvidence) -> bool:
-    """Whether the log no longer holds all that comes after a position."""
+    """Return whether the log has dropped any group that follows a position."""
     if log.first_index == 1:
         return False
     oldest = log.oldest_sequence()
@@ -216,9 +216,9 @@ def _decide(recovery: Recovery, record: NodeRecord, log: LogEvidence) -> Outcome
     if isinstance(committed, LogBehind):
         return committed
     if record.tenure is not None and not log.complete:
-        # A group that is no plain transaction may stand in the part that is not known to be committed yet.
-        # The binlog, which showed none, rules that out if it was whole. A power cut can take the same groups
-        # from the binlog and from this node's log, while other nodes have them.
+        # A non-transactional group may be in the part of the log that is not yet known to be committed. The
+        # binlog showed none, which rules that out only if the binlog was complete. A power cut can take the
+        # same groups from the binlog and from this node's log, while other nodes have them.
         shown = latest(guess, _parse(record.tenure.start))
         all_shown = not log.holds(max(recovery.tail.last_sequence, shown.sequence if shown else 0) + 1)
         if not (all_shown and recovery.own_tenure):
@@ -241,7 +241,7 @@ def _doubt(recovery: Recovery, record: NodeRecord, groups: Sequence[LogGroup], *
         return (
             f"a statement may have changed a part of {recovery.tail.half_changed}, which has no transactions"
         )
-    # Before what a primary committed last nothing can be missing.
+    # An exact position from InnoDB is enough: nothing before a primary's last commit can be missing.
     if recovery.replicated is None and _had_position(record) and not exact:
         return "its replication position is gone: it ended while that was being set"
     if recovery.boot_group is not None:
@@ -250,32 +250,35 @@ def _doubt(recovery: Recovery, record: NodeRecord, groups: Sequence[LogGroup], *
 
 
 def _had_position(record: NodeRecord) -> bool:
-    """Whether `gtid_slave_pos` cannot be empty by right.
+    """Return whether the node record shows that `gtid_slave_pos` should not be empty.
 
-    MariaDB sets it by emptying its table and filling it again; a server that ends in between has nothing.
-    What was settled may be older than the data then.
+    MariaDB sets the position by emptying its table and filling it again, so a crash in between leaves none.
+    The settled position may then be older than the data.
     """
     if record.tenure is not None:
         return bool(record.tenure.start)
-    # A copy of a primary's data knows its position from the backup; no place in the log is recorded yet.
+    # A clone of a primary takes its position from the backup, and has no log index recorded yet.
     return record.settled.index > 0
 
 
 def _engine_position(
     recovery: Recovery, record: NodeRecord, groups: Sequence[LogGroup], log: LogEvidence
 ) -> Gtid | CloneNeeded | LogBehind | None:
-    """The last group of its own tenure that InnoDB committed; None: none beyond the other positions."""
+    """Return the last group that InnoDB committed in the server's own term as primary.
+
+    None means that InnoDB has no such group beyond the other known positions.
+    """
     tenure, last = record.tenure, recovery.last_binlog
     if tenure is None:
         return None
     settled = record.settled
     settled_here = settled.binlog is not None and _term(settled.gtid) == tenure.term
-    # A later name than this tenure could write to came with a copy of another server's data.
-    untold = last is None or order(last.file)[0] > order(tenure.binlog.file)[0]
+    # A later file name than this primary could have written came with a clone of another server.
+    unreported = last is None or order(last.file)[0] > order(tenure.binlog.file)[0]
     unmarked = recovery.marker_term not in {None, tenure.term} and not settled_here
-    if unmarked and (untold or not record.own_names):
-        return None  # nothing was committed in this tenure, not even the marker row
-    if last is None or untold:
+    if unmarked and (unreported or not record.own_names):
+        return None  # the primary committed nothing in this term, not even the heartbeat row
+    if last is None or unreported:
         if groups or recovery.tail.groups:
             return CloneNeeded(
                 reason=CloneReason.UNSETTLED,
@@ -286,22 +289,22 @@ def _engine_position(
     if _key(last) <= _key(tenure.binlog):
         if settled_here:
             return _contradiction(last, record)
-        return None  # nothing was committed in this tenure, not even the marker row
+        return None  # the primary committed nothing in this term, not even the heartbeat row
     for group in groups:
         if group.end == last:
             return group.gtid
     if settled_here and settled.binlog is not None and _key(last) <= _key(settled.binlog):
-        # Groups that are not plain move no position in InnoDB, so it may rightly be behind the record.
+        # Non-transactional groups do not advance InnoDB's position, so it may be behind the record.
         plain = log.last_plain(tenure.term, settled.index)
         if plain is not None and _key(plain.end) > _key(last):
             return _contradiction(last, record)
         return None
     found = f"InnoDB committed a group that ends at {last.file}:{last.offset}"
     if not log.complete:
-        # Not to be read: KILL and a shutdown have InnoDB commit what no majority has stored.
+        # Clients must not read this data: KILL and shutdown make InnoDB commit what no majority has stored.
         return LogBehind(detail=f"{found}, which a majority has yet to confirm")
     detail = f"{found}, which the log does not hold"
-    # InnoDB commits in the binlog's order, so it has what the log holds of before.
+    # InnoDB commits in binlog order, so it has all earlier groups that the log holds.
     before = [group.gtid for group in groups if _key(group.end) < _key(last)]
     return CloneNeeded(reason=CloneReason.DIVERGED, detail=detail, position=before[-1] if before else None)
 
@@ -344,7 +347,7 @@ def _locate(gtid: Gtid | None, log: LogEvidence) -> Outcome:
 
 
 def latest(*positions: Gtid | None) -> Gtid | None:
-    """Return the last of some positions; None where none is known."""
+    """Return the GTID with the highest sequence number, or None if no position is known."""
     known = [position for position in positions if position is not None]
     return max(known, key=lambda gtid: gtid.sequence, default=None)
 

@@ -1,7 +1,7 @@
-"""The mark on the disk that a statement which is no plain transaction may be under way on this primary.
+"""The intent mark is a DDL-in-progress marker: a non-transactional statement may be running on the primary.
 
-A primary that is killed under DDL can have differences that nothing in the log or its binlog names. So
-before such a statement is sent, the mark is in the node's record; recovery that finds it there clones.
+A primary that is killed during DDL can have changes that neither the log nor its binlog shows. So the mark is
+written to the node record before such a statement is sent, and a recovery that finds the mark clones.
 """
 
 import trio
@@ -10,9 +10,10 @@ from wolfscale.replication.recovery.node_record import RecordStore
 
 
 class DurableIntentMark:
-    """Counts such statements; the mark stands from before the first until after the last is settled.
+    """This class counts running non-transactional statements, and keeps the intent mark on disk for them.
 
-    Any number of tasks of one event loop may use it.
+    The mark is set before the first statement and stays until the last is settled. Any number of tasks of one
+    event loop may use the class.
     """
 
     def __init__(self, store: RecordStore) -> None:
@@ -23,16 +24,16 @@ class DurableIntentMark:
 
     @property
     def active(self) -> int:
-        """How many such statements are under way."""
+        """Return the number of non-transactional statements that are running."""
         return self._active
 
     async def begin(self, reason: str) -> None:
-        """Make the mark durable before a statement is sent; returns then only.
+        """Make the intent mark durable before a non-transactional statement is sent.
 
-        Each call that returned is followed by one `end`. When cancelled, none is.
+        Each call that returns must be followed by one `end`. A cancelled call must not.
 
         Args:
-            reason: what is under way, for the report of a recovery: never a statement's text.
+            reason: a description of the work for a recovery's report; never the statement's SQL.
 
         Raises:
             OSError: the mark cannot be written; the statement must not be sent.
@@ -40,7 +41,7 @@ class DurableIntentMark:
         self._active += 1
         self._begun += 1
         try:
-            # The lock waits for a lifting under way, after which the mark must be set again.
+            # The lock waits for a `lift` in progress, after which the mark must be set again.
             async with self._lock:
                 if not self._store.current.intent:
                     await self._store.update(intent=reason or "a statement that is no plain transaction")
@@ -49,23 +50,23 @@ class DurableIntentMark:
             raise
 
     def end(self) -> None:
-        """Say that a statement has ended: its answer is there, or its session is gone from the server.
+        """Record that a statement has ended: its response has arrived, or its session has left the server.
 
-        The mark stays until a settled record has covered it.
+        The mark stays until a settled position covers the statement.
         """
         self._active -= 1
 
     def liftable(self) -> int | None:
-        """Return a ticket for `lift` when the mark stands and nothing is under way."""
+        """Return a ticket for `lift` if the intent mark is set and no statement is running, else None."""
         return self._begun if self._store.current.intent and self._active == 0 else None
 
     async def lift(self, ticket: int) -> None:
-        """Take the mark away if no statement began since the ticket was given.
+        """Clear the intent mark if no statement has begun since the ticket was issued.
 
-        Call it when everything that had ended then is settled.
+        Call this once every statement that had ended by then is settled.
 
         Raises:
-            OSError: the record cannot be written.
+            OSError: the node record cannot be written.
         """
         async with self._lock:
             if self._begun == ticket and self._active == 0:

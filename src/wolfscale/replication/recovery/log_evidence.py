@@ -1,4 +1,4 @@
-"""What the committed part of the log says about a server's past: the answers that `decision` asks for."""
+"""This module looks up in the committed log the facts that `decision` needs about a server's past."""
 
 from collections.abc import Iterator, Sequence
 
@@ -14,11 +14,12 @@ BACKWARD_ENTRIES = 64
 
 
 class CommittedLog:
-    """`decision.LogEvidence` over the node's log as it is when asked.
+    """This class implements `decision.LogEvidence` on the current contents of the node's log.
 
     Args:
         log: the node's log.
-        complete: the leader has confirmed that everything committed when it was asked is committed here.
+        complete: true if the leader has confirmed that this node has committed everything that was committed
+            when the leader was asked.
     """
 
     def __init__(self, log: ReplicatedLog, *, complete: bool) -> None:
@@ -27,12 +28,12 @@ class CommittedLog:
 
     @property
     def first_index(self) -> int:
-        """Index of the oldest entry that is kept."""
+        """Return the index of the oldest entry in the log."""
         return self._log.first_index
 
     @property
     def complete(self) -> bool:
-        """Whether nothing that was committed is missing here."""
+        """Return whether this node's log has every entry that the cluster had committed."""
         return self._complete
 
     def find(self, gtid: Gtid) -> int | None:
@@ -44,11 +45,11 @@ class CommittedLog:
         return index if decode_fragment(entry.data).gtid == gtid else None
 
     def holds(self, sequence: int) -> bool:
-        """Whether a group with this sequence number is here, committed or not."""
+        """Return whether this node's log has a group with this sequence number, committed or not."""
         return self._log.find_sequence(sequence) is not None
 
     def oldest_sequence(self) -> int | None:
-        """Return the sequence number of the first committed group that is kept."""
+        """Return the sequence number of the oldest committed group in the log."""
         for _, fragment in self._groups(self._log.first_index):
             return fragment.gtid.sequence
         return None
@@ -63,13 +64,13 @@ class CommittedLog:
         found = []
         for index, fragment in self._groups(after + 1):
             if fragment.gtid.server_id > term:
-                break  # a later primary's: nothing of this one follows, however long the log goes on
+                break  # a later primary wrote this group, so no group of `term` can follow
             if fragment.gtid.server_id == term:
                 found.append(_log_group(index, fragment))
         return found
 
     def last_plain(self, term: int, index: int) -> LogGroup | None:
-        """Return the newest plain group of that primary at or below an index."""
+        """Return the newest transactional group that the primary of a term wrote at or below an index."""
         last = min(index, self._log.commit_index)
         while last >= self._log.first_index:
             first = max(self._log.first_index, last - BACKWARD_ENTRIES + 1)
@@ -80,7 +81,7 @@ class CommittedLog:
         return None
 
     def _groups(self, first: int, last: int | None = None) -> Iterator[tuple[int, Fragment]]:
-        """The last fragments of complete committed groups, without their bodies being copied."""
+        """Yield the index and last fragment of each complete committed group, without copying long bodies."""
         index = max(first, self._log.first_index)
         end = self._log.commit_index if last is None else last
         while index <= end:

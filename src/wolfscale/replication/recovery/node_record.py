@@ -1,8 +1,9 @@
-"""What a node knows of its database across crashes: a small file that is replaced as a whole.
+"""The node record is a small file that keeps what a node knows of its database across crashes.
 
-The record is the witness in recovery, since the server's own binlog cannot be believed: what was settled,
-whether the server was primary, whether a statement that is no plain transaction may have been under way.
-Each change is on disk (file and directory) before `RecordStore.update` returns.
+Recovery relies on the record, since the server's own binlog cannot be trusted. The record holds the settled
+position (the node's checkpoint), whether the server was primary, and whether a non-transactional statement
+may have been running. The file is replaced as a whole, and each change is on disk (file and directory) before
+`RecordStore.update` returns.
 """
 
 import zlib
@@ -17,27 +18,27 @@ from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.server_errors import RecordDamaged
 
 RECORD_FILE = "database-record"
-"""In the node's data directory, from the moment when the server's data is the node's."""
+"""This file exists in the node's data directory from the moment that the node owns the server's data."""
 
 
 class DataState(StrEnum):
-    """What the data directory is worth."""
+    """The data state shows whether the server's data directory can be used."""
 
     ABSENT = "absent"
-    """There is none, or leftovers that were never whole."""
+    """The server has no data, or only leftovers that were never complete."""
     UNFINISHED = "unfinished"
-    """A clone or creation is under way; whatever is there is not to be trusted."""
+    """A clone or creation is in progress, and the files in the data directory cannot be trusted."""
     RESTORED = "restored"
-    """A backup's: a new cluster begins with it. A member of another one has no use for it."""
+    """The data was restored from a backup; it can bootstrap a new cluster but not join an existing one."""
     PRESENT = "present"
 
 
 class Settled(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything up to here is on the disk and whole, whatever kind of group it is.
+    """The settled position is a checkpoint: every group up to it, of any kind, is complete on disk.
 
     Attributes:
-        gtid: "0-7-100"; empty before the first group.
-        index: log index of that group's last fragment; 0 when not known.
+        gtid: the last settled group's GTID, such as "0-7-100"; empty before the first group.
+        index: the log index of that group's last fragment; 0 if unknown.
         binlog: the group's end in the primary's own binlog; None on a replica.
     """
 
@@ -47,13 +48,13 @@ class Settled(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Tenure(msgspec.Struct, frozen=True, kw_only=True):
-    """The server was made primary and nothing has proved its data since.
+    """A tenure records that the server was made primary and that its data has not been verified since.
 
     Attributes:
-        term: Raft term, and server id of its groups.
-        binlog: where its own binlog stood when it was promoted; what InnoDB names before this is of an
-            earlier tenure.
-        start: `gtid_slave_pos` when it was promoted; empty: there was no group yet.
+        term: the Raft term, which is also the server id of the primary's groups.
+        binlog: the end of the server's own binlog at the promotion; any earlier position that InnoDB reports
+            is from an earlier term as primary.
+        start: the value of `gtid_slave_pos` at the promotion; empty if there was no group yet.
     """
 
     term: int
@@ -62,24 +63,24 @@ class Tenure(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CleanStop(msgspec.Struct, frozen=True, kw_only=True):
-    """The server was drained and stopped in good order at this position (a GTID; empty: no group yet)."""
+    """The server was drained and shut down cleanly at this GTID, which is empty before the first group."""
 
     gtid: str
     index: int = 0
 
 
 class Placed(msgspec.Struct, frozen=True, kw_only=True):
-    """The data was found to stand at this position (a GTID; empty: no group yet)."""
+    """The server's data was found to be at this GTID, which is empty before the first group."""
 
     gtid: str
 
 
 class Swap(msgspec.Struct, frozen=True, kw_only=True):
-    """A whole copy of a peer's data is about to take the old data's place.
+    """A complete clone of a peer's data is about to replace the old data.
 
     Attributes:
-        settled: what is known of the copy.
-        emptied: the old data is gone; the copy is being moved.
+        settled: the clone's position, as far as it is known.
+        emptied: true once the old data is gone and the clone is being moved in.
     """
 
     settled: Settled
@@ -87,21 +88,22 @@ class Swap(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Unsettled(msgspec.Struct, frozen=True, kw_only=True):
-    """A group that is not plain is being served to this replica: whole only when settled."""
+    """A non-transactional group is being served to this replica, and may be half done until it is settled."""
 
     gtid: str
     index: int
 
 
 class TailEvidence(msgspec.Struct, frozen=True, kw_only=True):
-    """What the server's own binlog showed after the settled record, before recovery deleted it.
+    """The tail evidence is what the server's own binlog held after the settled position, before deletion.
 
     Attributes:
-        groups: number of whole groups.
-        first_not_plain: GTID of the first that is no plain transaction; empty: none is.
-        own_change: GTID of the first under a reserved server id that may change data; empty: none.
-        half_changed: a table without transactions that a statement may have been changing; empty: none.
-        last_sequence: GTID sequence of the last whole group; 0: there is none, or an old version scanned it.
+        groups: the number of groups.
+        first_not_plain: the GTID of the first non-transactional group; empty if there is none.
+        own_change: the GTID of the first group under a reserved server id that may change data, or empty.
+        half_changed: a non-transactional table that a statement may have been changing, or empty.
+        last_sequence: the GTID sequence of the last complete group; 0 if there is none, or if an old release
+            scanned the binlog.
     """
 
     groups: int = 0
@@ -112,27 +114,29 @@ class TailEvidence(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class NodeRecord(msgspec.Struct, frozen=True, kw_only=True):
-    """All that one node knows of its database.
+    """The node record holds everything that one node knows of its database across restarts.
 
     Attributes:
-        data: what the data directory is worth.
-        tenure: set durably before promotion, cleared when recovery or a demotion has a proven position.
+        data: the state of the data directory.
+        tenure: the server's term as primary; set durably before a promotion, and cleared when a recovery or
+            demotion has verified the position.
         last_binlog: InnoDB's own last binlog position, read from the error log of the first boot after a
-            crash; kept until recovery is complete since later boots do not print it.
-        recovering: a recovery has begun; `tail` and `last_binlog` are its results so far.
-        tail: what the own binlog showed.
-        settled: the newest position that a power cut cannot take away.
-        settled_at: when `settled` was read, or a later tenure began, in seconds of the epoch: what
-            had changed a table without transactions before is in the log.
+            crash; kept until recovery is complete, since later boots do not print it.
+        recovering: true once a recovery has begun; `tail` and `last_binlog` are its results so far.
+        tail: the evidence from the server's own binlog.
+        settled: the newest position that survives a power cut.
+        settled_at: the Unix time at which `settled` was read, or a later term as primary began. All earlier
+            changes to non-transactional tables are in the log.
         unsettled: the group that a replica may have half executed.
-        intent: why a statement that is no plain transaction may be under way on this primary; empty: none is.
-        clean_stop: set after an orderly stop, cleared before the next start.
-        placed: where the server stands, while it is being told so: it forgets its position on the way.
-        own_names: every binlog position in InnoDB's data is this server's own; see `binlog_names`.
-        differs: how the data of a replica turned out to differ from the cluster's; empty: it did not.
-        taken: the cluster goes on with this data although it is in doubt, and the log is being applied to it.
-        swap: what is left to do of it; the data is `UNFINISHED` meanwhile.
-        lineage: term of the last such choice that the data descends from; 0: there was none.
+        intent: the reason why a non-transactional statement may be running on this primary, or empty.
+        clean_stop: the position of a clean shutdown; cleared before the next start.
+        placed: the server's position while it is being set, since a crash then makes the server forget it.
+        own_names: true if every binlog position in InnoDB's data is this server's own; see
+            `boot.overwrite_names`.
+        differs: a description of how a replica's data differs from the cluster's; empty if it does not.
+        taken: true while the log is applied to doubtful data that the cluster has chosen to continue with.
+        swap: the progress of swapping in a clone; the data is `UNFINISHED` meanwhile.
+        lineage: the term of the last choice of doubtful data from which this data descends; 0 if none.
     """
 
     data: DataState = DataState.ABSENT
@@ -157,16 +161,16 @@ _decoder = msgspec.json.Decoder(NodeRecord)
 
 
 def encode_record(record: NodeRecord) -> bytes:
-    """Return the record as stored: eight hex digits of CRC-32, a space, JSON, a newline."""
+    """Encode the node record as eight hex digits of CRC-32, a space, JSON and a newline."""
     body = msgspec.json.encode(record)
     return b"%08x %s\n" % (zlib.crc32(body), body)
 
 
 def decode_record(data: bytes) -> NodeRecord:
-    """Return the stored record.
+    """Decode a stored node record and verify its checksum.
 
     Raises:
-        ValueError: it is damaged.
+        ValueError: the record is damaged.
     """
     checksum, separator, rest = data.partition(b" ")
     body = rest.removesuffix(b"\n")
@@ -185,7 +189,7 @@ def _write(path: Path, data: bytes) -> None:
 
 
 class RecordStore:
-    """The record in its file. Any number of tasks of one event loop may update it."""
+    """A record store keeps the node record in its file. Any tasks of one event loop may update it."""
 
     def __init__(self, path: Path, record: NodeRecord) -> None:
         self._path = path
@@ -197,11 +201,11 @@ class RecordStore:
 
     @classmethod
     def open(cls, path: Path) -> "RecordStore":
-        """Read the record; a missing file is a node that has no data yet.
+        """Read the node record from its file; a missing file means that the node has no data yet.
 
         Raises:
-            RecordDamaged: the file is there and cannot be believed.
-            OSError: it cannot be read.
+            RecordDamaged: the file exists but is damaged.
+            OSError: the file cannot be read.
         """
         try:
             data = path.read_bytes()
@@ -214,16 +218,16 @@ class RecordStore:
 
     @property
     def current(self) -> NodeRecord:
-        """The record as it is on the disk."""
+        """Return the node record as it is on disk."""
         return self._durable
 
     async def update(self, **changes: object) -> NodeRecord:
-        """Change fields of the record durably; changes of tasks that wait together share one write.
+        """Change fields of the node record durably; tasks that wait together share one write.
 
-        A checkpoint. When cancelled, the change may or may not have been made.
+        The call is a trio checkpoint. If it is cancelled, the change may or may not have been made.
 
         Raises:
-            OSError: it could not be written; the file holds the old record or the new one.
+            OSError: the record could not be written; the file holds the old record or the new one.
         """
         self._wanted = msgspec.structs.replace(self._wanted, **changes)
         self._version += 1

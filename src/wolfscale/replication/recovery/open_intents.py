@@ -1,7 +1,7 @@
-"""The statements under way on this primary that are no plain transactions, by their sessions.
+"""This module tracks, by session, the non-transactional statements that are running on the primary.
 
-A proxy says when such a statement begins and ends. One that dies says nothing any more, but its session in
-MariaDB may still be executing: so an intent counts as open until the server no longer knows the session.
+A proxy reports when such a statement begins and ends. A proxy that dies reports nothing more, but its session
+in MariaDB may still be executing. So an intent stays open until the server no longer knows the session.
 """
 
 from wolfscale.mysql.errors import ServerError
@@ -13,9 +13,9 @@ SWEEP_SECONDS = 2.0
 
 
 class OpenIntents:
-    """Tells the `DurableIntentMark` of begins and ends by session; belongs to one tenure.
+    """This class reports each session's non-transactional statements to the `DurableIntentMark`.
 
-    Any task of the event loop may call it.
+    An instance belongs to one term as primary. Any task of the event loop may call it.
     """
 
     def __init__(self, database: Database, mark: DurableIntentMark) -> None:
@@ -25,11 +25,11 @@ class OpenIntents:
 
     @property
     def count(self) -> int:
-        """How many sessions run such a statement."""
+        """Return the number of sessions that are running a non-transactional statement."""
         return len(self._open)
 
     async def begin(self, connection_id: int) -> None:
-        """Have the mark on disk before a session's statement is sent.
+        """Make the intent mark durable before a session's non-transactional statement is sent.
 
         Args:
             connection_id: the session's connection id in this MariaDB.
@@ -41,12 +41,12 @@ class OpenIntents:
         self._open[connection_id] = self._open.get(connection_id, 0) + 1
 
     def end(self, connection_id: int, *, finished: bool) -> None:
-        """Say that a session's statement is over; if it was not answered, the sweep finds out when it is."""
+        """Close a session's intent if its statement got a response; otherwise leave it to `sweep`."""
         if finished:
             self._close(connection_id)
 
     async def run(self, statement: str) -> None:
-        """Run such a statement of the node's own.
+        """Execute one of the node's own non-transactional statements under the intent mark.
 
         Raises:
             ServerError, ConnectionLost: the server refused, or is gone.
@@ -65,13 +65,13 @@ class OpenIntents:
                 self.end(connection.connection_id, finished=finished)
 
     def forget_all(self) -> None:
-        """The server was killed: recovery judges what was under way, by the mark on the disk."""
+        """Close all intents after the server was killed; recovery relies on the intent mark on disk."""
         for connection_id in list(self._open):
             while connection_id in self._open:
                 self._close(connection_id)
 
     async def sweep(self) -> None:
-        """Close, until cancelled, what sessions left open that the server does not know any more.
+        """Periodically close the intents of sessions that the server no longer knows, until cancelled.
 
         Raises:
             ServerError, ConnectionLost: the server refused or is gone.

@@ -1,12 +1,13 @@
-"""Keeps the settled record: up to where the data survives a power cut, whole.
+"""The settler takes checkpoints: to settle a position is to record that it survives a power cut intact.
 
-MariaDB does not sync at each commit, so about once a second the node reads a position, has the engines
-write their logs, calls `syncfs`, and only then records it. What is recorded was read one round earlier:
-a position read just before `syncfs` vouched for too much once in twenty power cuts, the one before it never.
+MariaDB does not sync at each commit. So about once a second the node reads a position, flushes the engine
+logs, calls `syncfs`, and only then updates the node record. It records the position that it read one round
+earlier: a position read just before `syncfs` was too high in one of twenty power cuts, the previous one in
+none.
 
-A group that is no plain transaction (DDL, accounts, sequences, Aria, XA) is whole only once settled. A
-replica is given such groups apart, with a mark on the disk; on a primary the intent mark is on the disk
-before the statement is sent, and is lifted by the first round that begins after it has ended.
+A non-transactional group (DDL, accounts, sequences, Aria, XA) is complete only once it is settled. A replica
+is given such groups separately, with a mark on disk. On a primary the intent mark is on disk before the
+statement is sent, and the first round that begins after the statement has ended clears it.
 """
 
 import errno
@@ -26,28 +27,28 @@ from wolfscale.replication.recovery.node_record import RecordStore, Settled, Uns
 
 ROUND_SECONDS = 1.0
 FIRST_POLL_SECONDS, LAST_POLL_SECONDS = 0.005, 0.05
-"""Between two looks whether a group is committed in the engine: the first, and what it grows to."""
+"""The pause between polls for a group's commit in the engine grows from the first value to the second."""
 
-_PASSING = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EMFILE, errno.ENFILE})
-"""Nothing is lost by them: the data waits in memory until there is room, or until a sync can begin."""
+_TRANSIENT_ERRNOS = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EMFILE, errno.ENFILE})
+"""A sync that fails with these errors loses nothing: the data stays in memory until a later sync."""
 
 PositionReader = Callable[[], Awaitable[Settled | None]]
-"""Reads a position that is committed in the engine; None while there is none to vouch for."""
+"""A position reader returns a position that the engine has committed, or None while there is none."""
 
 
 class Settler:
-    """Makes positions of one server durable while it has one role. Any task may call it."""
+    """A settler makes one server's positions durable while the server has one role. Any task may call it."""
 
     def __init__(
         self, database: Database, store: RecordStore, intent_mark: DurableIntentMark, read: PositionReader
     ) -> None:
-        """Prepare; nothing runs yet.
+        """Set up the settler without starting it.
 
         Args:
-            database: the server.
-            store: the node's record.
-            intent_mark: the node's.
-            read: the role's way to read a position: `replica_position` or `primary_position`.
+            database: the node's server.
+            store: the node record.
+            intent_mark: the node's intent mark.
+            read: the position reader for the role: `replica_position` or `primary_position`.
         """
         self._database = database
         self._store = store
@@ -60,7 +61,7 @@ class Settler:
         self._lost: WritebackLost | None = None
 
     async def run(self) -> None:
-        """Settle about once a second until cancelled.
+        """Settle the server's position about once a second, until cancelled.
 
         Raises:
             ServerError, ConnectionLost: the server refused or is gone.
@@ -72,7 +73,7 @@ class Settler:
             await sleep_aligned(ROUND_SECONDS)
 
     async def settle(self) -> None:
-        """Take one round: settle what was read a round earlier. Does nothing where nothing has moved.
+        """Settle the position that was read one round earlier; do nothing if nothing has changed.
 
         Raises:
             ServerError, ConnectionLost: the server refused or is gone.
@@ -93,7 +94,7 @@ class Settler:
         await self._round(at_once=True)
 
     async def before_not_plain(self, gtid: Gtid, index: int) -> None:
-        """Mark that this replica is about to be given groups that are no plain transactions, up to this one.
+        """Record durably that this replica is about to be sent non-transactional groups up to this GTID.
 
         Raises:
             OSError: the mark cannot be written.
@@ -101,7 +102,7 @@ class Settler:
         await self._store.update(unsettled=Unsettled(gtid=str(gtid), index=index))
 
     async def after_not_plain(self, gtid: Gtid, index: int) -> None:
-        """Wait until the group is applied, settle it and take the mark away; returns then only.
+        """Wait until a non-transactional group is applied, then settle it and clear the replica's mark.
 
         Raises:
             ServerError, ConnectionLost: the server refused or is gone.
@@ -109,7 +110,7 @@ class Settler:
             OSError: the disk is full, or the record cannot be written.
         """
         await self._wait_committed(gtid.sequence)
-        # The position is this very group's, since nothing was sent after it.
+        # The position is exactly this group's, since nothing was sent after it.
         await self._round(alone=Settled(gtid=str(gtid), index=index))
 
     async def _wait_committed(self, sequence: int) -> None:
@@ -122,7 +123,7 @@ class Settler:
             pause = min(1.3 * pause, LAST_POLL_SECONDS)
 
     async def _round(self, *, at_once: bool = False, alone: Settled | None = None) -> None:
-        """Settle what was read a round earlier, or what is read now, or what a replica was given alone."""
+        """Settle the previous round's position, the current one (`at_once`), or a given group (`alone`)."""
         async with self._lock:
             liftable = self._intent_mark.liftable()
             at = time.time()
@@ -138,7 +139,7 @@ class Settler:
             if alone is not None:
                 await self._store.update(settled=alone, unsettled=None)
             elif settled is not None:
-                # A replica that is promoted may leave its mark behind: what that stood for is settled now.
+                # A promoted replica may leave its mark behind; the group that it marked is settled now.
                 left = {"unsettled": None} if settled.binlog is not None else {}
                 await self._store.update(settled=settled, settled_at=settled_at, **left)
                 await self._purge(settled.binlog)
@@ -146,31 +147,33 @@ class Settler:
                 await self._intent_mark.lift(liftable)
 
     async def _sync(self) -> None:
-        """Sync the data; one that failed is never tried again, since it would succeed without them."""
+        """Sync the data directory; after lost writes never retry, since a retry would falsely succeed."""
         directory = self._database.data_directory
         if self._lost is None:
             try:
                 await sync_file_system(directory)
             except OSError as error:
-                if error.errno in _PASSING:
+                if error.errno in _TRANSIENT_ERRNOS:
                     raise
                 self._lost = WritebackLost(directory, error.strerror or str(error))
         if self._lost is not None:
             raise self._lost
 
     async def _purge(self, settled: BinlogPosition | None) -> None:
-        """Delete binlog files that the log has made superfluous; recovery reads from the settled one on."""
+        """Purge the binlog files before the settled position's file, which recovery does not read."""
         if settled is not None and settled.file != self._first_kept_file:
             await self._database.purge_binlogs(settled)
             self._first_kept_file = settled.file
 
 
 def replica_position(database: Database, index_of: Callable[[int], int | None]) -> PositionReader:
-    """Return the reader for a replica: `gtid_slave_pos` changes in each applied transaction.
+    """Return a replica's position reader, which uses `gtid_slave_pos`.
+
+    That position changes within each applied transaction.
 
     Args:
-        database: the server.
-        index_of: the log index of the group with a sequence number, if it is known.
+        database: the replica's server.
+        index_of: returns the log index of the group with a sequence number, if it is known.
     """
 
     async def read() -> Settled | None:
@@ -183,14 +186,14 @@ def replica_position(database: Database, index_of: Callable[[int], int | None]) 
 
 
 def primary_position(database: Database, acknowledged: Callable[[], Settled | None]) -> PositionReader:
-    """Return the reader for a primary: what a quorum has acknowledged *and* the engine has committed.
+    """Return a primary's position reader, for groups that a quorum has acknowledged *and* InnoDB committed.
 
-    `gtid_binlog_pos` would vouch for too much, since it counts groups that still wait; and a group that
-    was acknowledged just now may not have reached the engine.
+    `gtid_binlog_pos` would be too high, since it counts groups that still wait for their ACK. And a group
+    that was just acknowledged may not have been committed in the engine yet.
 
     Args:
-        database: the server.
-        acknowledged: the newest group that the capture has acknowledged, with its binlog position.
+        database: the primary's server.
+        acknowledged: returns the newest group that the capture has acknowledged, with its binlog position.
     """
     latest: Settled | None = None
 
@@ -207,7 +210,7 @@ def primary_position(database: Database, acknowledged: Callable[[], Settled | No
 
 
 def _reaches(engine: BinlogPosition, wanted: BinlogPosition) -> bool:
-    """Whether a position is at or after another in the binlog of one primary."""
+    """Return whether a position is at or after another in the binlog of one primary."""
     return (*order(engine.file), engine.offset) >= (*order(wanted.file), wanted.offset)
 
 

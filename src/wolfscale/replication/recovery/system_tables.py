@@ -1,7 +1,8 @@
-"""Brings a data directory that an older MariaDB has used up to the server that runs on it now.
-MariaDB leaves that to `mariadb-upgrade`, which a distribution's service runs; a node's server has none. It
-writes nothing into the binary log: each member does it for itself when it comes up under its new version.
-What it did is done again without harm, so one that was killed is started over at the next start.
+"""This module upgrades the system tables that an older MariaDB has used to the running server's version.
+
+MariaDB leaves that to `mariadb-upgrade`, which a distribution's service normally runs; a node's server has no
+such service. The program writes nothing to the binlog, so each member runs it when it starts under a new
+version. The upgrade is idempotent, so an interrupted run starts over at the next start.
 """
 
 from pathlib import Path
@@ -20,14 +21,14 @@ from wolfscale.replication.server_errors import ServerStartFailed
 log = logs.logger("wolfscale.replication.system_tables")
 
 _MARKS = ("mariadb_upgrade_info", "mysql_upgrade_info")
-"""In the data directory: the version that its tables are of. The second is what it was called before 11.0."""
+"""These files in the data directory hold the tables' version; the second name was used before 11.0."""
 
 
 def tables_version(directory: Path) -> str:
-    """Return the version that the tables in a data directory are of; empty when nothing says it. Blocks.
+    """Return the MariaDB version of a data directory's tables, or "" if it is unknown. This call blocks.
 
     Raises:
-        OSError: it cannot be read.
+        OSError: the version file cannot be read.
     """
     newest = ""
     for name in _MARKS:
@@ -39,16 +40,16 @@ def tables_version(directory: Path) -> str:
 
 
 def mark_tables(directory: Path, version: str) -> None:
-    """Note the version that the tables of a copy are of, which a backup leaves out. Blocks.
+    """Record the MariaDB version of a clone's tables, which a backup omits. This call blocks.
 
     Raises:
-        OSError: it cannot be written.
+        OSError: the version file cannot be written.
     """
     (directory / _MARKS[0]).write_text(version)
 
 
 async def used_by_newer(database: Database) -> CloneNeeded | None:
-    """Return why the data cannot be opened when a server of a newer series has used it; None: it can."""
+    """Return a `CloneNeeded` if a server of a newer MariaDB series has used the data, else None."""
     used_by = await trio.to_thread.run_sync(tables_version, database.data_directory)
     if not is_newer(used_by, database.version):
         return None
@@ -64,7 +65,7 @@ async def upgrade_tables(database: Database) -> None:
     """Run `mariadb-upgrade` unless the tables are known to be of the running server's series.
 
     Raises:
-        ServerStartFailed: it failed; the server is not to be used.
+        ServerStartFailed: the upgrade failed; the server must not be used.
         ServerUnsupported: the program is not installed.
         OSError: the disk failed.
     """
@@ -87,7 +88,7 @@ async def upgrade_tables(database: Database) -> None:
                 "--silent",
             ],
             working_directory="/",
-            # As an option it is passed on to other programs, which take some characters for something else.
+            # A password option is passed on to other programs, which misread some characters.
             variables={"MYSQL_PWD": account.password},
         )
     if code != 0:
