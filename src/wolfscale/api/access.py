@@ -1,8 +1,9 @@
-"""Who may do what: the decision on one request, from what its socket and its headers say. Pure.
+"""This module authorizes an HTTP request from its peer address and its headers. It does no I/O.
 
-From loopback everything is allowed without a token: whoever has a shell on the machine is its business.
-Unless it is told so, or a proxy passes the request on for somebody else, or a browser does for another
-site. From anywhere else a token is needed; a token that is sent counts, wherever it comes from.
+A request from loopback may do everything without a token, since a user with a shell on the machine is
+trusted. That does not apply if the configuration requires a token there, if a proxy forwards the request, or
+if a browser sends it for another site. A request from anywhere else needs a token. A token that is sent
+always decides, wherever the request comes from.
 """
 
 from collections.abc import Sequence
@@ -26,29 +27,29 @@ _PREFLIGHT_SECONDS: Final = 600
 
 
 class TokenBook(Protocol):
-    """Knows tokens."""
+    """A token book maps bearer tokens to their scopes."""
 
     def scope_of(self, token: str) -> Scope | None:
-        """What a token allows; None when it is unknown. In a time that tells nothing about known ones."""
+        """Return a token's scope, or None if it is unknown; the timing must not reveal known tokens."""
 
 
 class NoTokens:
-    """Knows none."""
+    """This token book knows no tokens."""
 
     def scope_of(self, _token: str) -> Scope | None:
-        """Never anything."""
+        """Return None, because every token is unknown."""
         return None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AccessPolicy:
-    """What the operator has decided. The default lets nobody in who is not on this machine.
+    """The access policy holds the operator's settings. The default admits only requests from this machine.
 
     Attributes:
-        tokens: who is known.
-        token_on_loopback: whether a request from loopback needs a token too.
-        allowed_origins: web pages of other origins that may ask, as in `https://intranet.example`.
-        own_names: names of this machine that a request from loopback may call it by.
+        tokens: the known bearer tokens.
+        token_on_loopback: true if a request from loopback needs a token too.
+        allowed_origins: other origins whose web pages may send requests, such as `https://intranet.example`.
+        own_names: the names of this machine that a request from loopback may use as its Host.
     """
 
     tokens: TokenBook = field(default_factory=NoTokens)
@@ -59,10 +60,10 @@ class AccessPolicy:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Asked:
-    """One request as far as the decision reads it.
+    """These are the parts of an HTTP request on which authorization depends.
 
     Attributes:
-        peer: address at the other end of the socket; None when unknown.
+        peer: the address at the other end of the socket; None if unknown.
     """
 
     method: str
@@ -74,11 +75,11 @@ class Asked:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Granted:
-    """The request goes on.
+    """The request is authorized and goes on to its route.
 
     Attributes:
-        scope: what the caller may do, here and elsewhere.
-        headers: of the answer, for the browser of a page that is allowed.
+        scope: the caller's scope, which may be greater than this request needs.
+        headers: the CORS response headers for a page of an allowed origin.
     """
 
     scope: Scope
@@ -87,14 +88,14 @@ class Granted:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Refused:
-    """The request ends here.
+    """The request is refused with an error response.
 
     Attributes:
-        status: of the answer.
-        error: a word for programs.
-        message: what was missing, and what to do.
-        field: the part of the request that is wrong; None when it is none.
-        headers: of the answer.
+        status: the response's HTTP status.
+        error: a machine-readable error code.
+        message: a description of what was missing and what to do.
+        field: the part of the request that is wrong; None if no single part is.
+        headers: additional response headers.
     """
 
     status: int
@@ -106,13 +107,13 @@ class Refused:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Preflight:
-    """A browser has asked whether a page of an allowed origin may ask: yes."""
+    """The request is a CORS preflight from an allowed origin, and is approved with these headers."""
 
     headers: Sequence[tuple[str, str]]
 
 
 def decide(asked: Asked, policy: AccessPolicy) -> Granted | Refused | Preflight:
-    """Say whether a request goes on, and with which rights."""
+    """Decide whether a request is authorized, and with which scope."""
     headers = asked.headers
     foreign = foreign_origin(headers, asked.scheme, policy.allowed_origins)
     if foreign is not None:
@@ -143,7 +144,7 @@ _PREFLIGHT_HEADERS: Final = (
 
 
 def _sharing_headers(headers: Headers, policy: AccessPolicy) -> tuple[tuple[str, str], ...]:
-    """What tells a browser that the page may read the answer; the origin was found to be welcome."""
+    """Return the CORS headers that let a page read the response; its origin has already been checked."""
     if not policy.allowed_origins or "origin" not in headers:
         return ()
     return (("access-control-allow-origin", headers["origin"][0]), ("vary", "Origin"))
@@ -156,7 +157,7 @@ def _decide_on_caller(
     by = _scope_by_token if "authorization" in asked.headers else _scope_by_place
     has, refusal = by(asked, policy)
     if has >= needed:
-        # Strangers may see some things; a token that is no good makes nobody less than a stranger.
+        # Some routes are public, and an invalid token gives no less access than no token.
         return Granted(scope=has, headers=sharing)
     if refusal is None:
         refusal = Refused(
@@ -170,7 +171,7 @@ def _decide_on_caller(
 
 
 def _scope_by_token(asked: Asked, policy: AccessPolicy) -> tuple[Scope, Refused | None]:
-    """What the token allows, and what is said when it is none."""
+    """Return the scope of the request's token, and a refusal if the token is malformed or unknown."""
     given = asked.headers["authorization"]
     kind, _, token = given[0].partition(" ")
     if len(given) > 1 or kind.lower() != "bearer":
@@ -185,7 +186,7 @@ def _scope_by_token(asked: Asked, policy: AccessPolicy) -> tuple[Scope, Refused 
 
 
 def _scope_by_place(asked: Asked, policy: AccessPolicy) -> tuple[Scope, Refused | None]:
-    """What may be done without a token, and what is said to whoever wants more."""
+    """Return the scope of a request without a token, and the refusal to send if it needs more."""
     if not is_loopback(asked.peer):
         return Scope.NOTHING, _unauthorized("a request from another machine needs a token")
     if policy.token_on_loopback:

@@ -1,4 +1,4 @@
-"""The HTTP application: every group of routes over the services that it needs. Knows no socket."""
+"""The HTTP application combines all routers with the node's services, and knows nothing of sockets."""
 
 from fastapi import FastAPI
 
@@ -34,7 +34,7 @@ ROUTERS = (
 
 
 def build_app(services: Services) -> FastAPI:
-    """All routes, every failure in the one form of `wolfscale.api.problems`."""
+    """Build the application with all routes, reporting every failure as a `problems.ProblemBody`."""
     app = FastAPI(
         title="WolfScale",
         version=__version__,

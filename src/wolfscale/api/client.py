@@ -1,4 +1,4 @@
-"""Asks a node's HTTP side: what the command line and the demo use. One request a connection, over trio."""
+"""The command line and the demo call a node's HTTP API with this trio client, one request per connection."""
 
 import json
 import math
@@ -31,19 +31,19 @@ _MAXIMUM_BODY_BYTES = 4 * 1024 * 1024
 _CHUNK_BYTES = 64 * 1024
 DEFAULT_TIMEOUT_SECONDS = 5.0
 _HAS_EXPIRED = 10
-"""OpenSSL's number for it (x509_vfy.h)."""
+"""OpenSSL reports an expired certificate with this verify code (x509_vfy.h)."""
 
 _Model = TypeVar("_Model", bound=BaseModel)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Access:
-    """With what a node is asked.
+    """The client uses these credentials to call a node.
 
     Attributes:
-        token: sent as a bearer token; a node on this machine needs none.
-        ca_file: the authority (PEM) that an https node's certificate must come from, or that certificate
-            itself; the system's unless given.
+        token: the bearer token; a node on this machine needs none.
+        ca_file: a PEM file with the CA of an https node's certificate, or with that certificate itself; by
+            default the system's CAs.
     """
 
     token: str | None = field(default=None, repr=False)
@@ -51,11 +51,11 @@ class Access:
 
 
 class Diagnosis(Shown):
-    """A node as it sees itself, and what is wrong: what of the dashboard's data is asked for.
+    """A diagnosis is the part of the dashboard's data that holds a node's status and its findings.
 
     Attributes:
-        status: the node.
-        findings: the worst first; empty when all is well.
+        status: the node's own status.
+        findings: the alerts, worst first; empty when all is well.
     """
 
     status: NodeStatus
@@ -64,7 +64,7 @@ class Diagnosis(Shown):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Answer:
-    """A node's answer: the HTTP status and the JSON value in the body."""
+    """A node's response consists of the HTTP status and the JSON value in the body."""
 
     status: int
     body: Any
@@ -72,7 +72,7 @@ class Answer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Target:
-    """An endpoint taken apart."""
+    """A target is an endpoint URL parsed into host, port and scheme."""
 
     host: str
     port: int
@@ -80,7 +80,7 @@ class _Target:
 
     @property
     def header(self) -> str:
-        """The Host header."""
+        """Return the value of the Host header for this target."""
         host = f"[{self.host}]" if ":" in self.host else self.host
         return f"{host}:{self.port}"
 
@@ -93,20 +93,20 @@ async def ask(
     timeout_seconds: float = DEFAULT_TIMEOUT_SECONDS,
     body: Any = None,
 ) -> Answer:
-    """Send one GET, or one POST with a body, and return the JSON answer, whatever its status.
+    """Send one GET, or one POST with a body, and return the JSON response, whatever its status.
 
     Args:
-        endpoint: `http://host:port` or `https://host:port`; without a scheme it is http.
-        path: with a leading slash.
-        access: token and authority.
-        timeout_seconds: for connecting and answering together.
+        endpoint: `http://host:port` or `https://host:port`; the scheme defaults to http.
+        path: the request's path, with a leading slash.
+        access: the token and the CA file.
+        timeout_seconds: the timeout for connecting and receiving the response together.
         body: a JSON value to be posted.
 
     Raises:
         AuthorityInvalidError: `access.ca_file` holds no certificate.
-        NodeUnreachableError: nobody listens there, its certificate is not trusted, or the answer took too
-            long.
-        NodeAnswerError: the answer is not HTTP or not JSON.
+        NodeUnreachableError: nothing listens at the endpoint, its certificate is not trusted, or the request
+            timed out.
+        NodeAnswerError: the response is not HTTP or not JSON.
     """
     target = _target(endpoint)
     with trio.move_on_after(timeout_seconds) as scope:
@@ -126,14 +126,14 @@ async def ask(
 async def _connect(target: _Target, access: Access) -> trio.abc.Stream:
     context = None
     if target.encrypted:
-        # Before anything is connected: a file that cannot be used is the caller's mistake, not the node's.
+        # Load the CA file before connecting: an unusable file is the caller's mistake, not the node's.
         try:
             context = ssl.create_default_context(cafile=access.ca_file)
         except ssl.SSLError as error:
             if access.ca_file is None:
                 raise
             raise AuthorityInvalidError(access.ca_file) from error
-        # A node's own certificate in that file is as good as its authority's (Python 3.13's default).
+        # A node's own certificate in that file is trusted like its CA's (Python 3.13's default).
         context.verify_flags |= ssl.VerifyFlags.VERIFY_X509_PARTIAL_CHAIN
     stream = await trio.open_tcp_stream(target.host, target.port, happy_eyeballs_delay=math.inf)
     if context is None:
@@ -158,7 +158,7 @@ def _refusal(error: BaseException) -> type[NodeUnreachableError]:
 
 
 def _reason(error: BaseException) -> str:
-    """The system's own words: trio wraps the errors of all attempts in one without an errno."""
+    """Describe a connection error by its root cause, since trio wraps it in an error without an errno."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"its certificate is not trusted ({error.verify_message})"
     if isinstance(error, ssl.SSLError):
@@ -177,54 +177,54 @@ def _reason(error: BaseException) -> str:
 async def fetch_status(
     endpoint: str, *, access: Access = Access(), timeout_seconds: float = DEFAULT_TIMEOUT_SECONDS
 ) -> NodeStatus:
-    """A node's own view of itself; raises as `ask` does, and `TokenRefusedError`."""
-    answer = await ask(endpoint, "/status", access=access, timeout_seconds=timeout_seconds)
-    return _validated(NodeStatus, endpoint, answer, access)
+    """Fetch a node's own status; raise the errors of `ask`, or `TokenRefusedError`."""
+    response = await ask(endpoint, "/status", access=access, timeout_seconds=timeout_seconds)
+    return _validated(NodeStatus, endpoint, response, access)
 
 
 async def fetch_diagnosis(
     endpoint: str, *, access: Access = Access(), timeout_seconds: float = DEFAULT_TIMEOUT_SECONDS
 ) -> Diagnosis:
-    """A node's own view and what is wrong, of one moment; raises as `ask` does, and `TokenRefusedError`."""
-    answer = await ask(endpoint, "/dashboard/data", access=access, timeout_seconds=timeout_seconds)
-    return _validated(Diagnosis, endpoint, answer, access)
+    """Fetch a node's status and findings together; raise the errors of `ask`, or `TokenRefusedError`."""
+    response = await ask(endpoint, "/dashboard/data", access=access, timeout_seconds=timeout_seconds)
+    return _validated(Diagnosis, endpoint, response, access)
 
 
 async def fetch_cluster(
     endpoint: str, *, access: Access = Access(), timeout_seconds: float = DEFAULT_TIMEOUT_SECONDS
 ) -> ClusterStatus:
-    """The cluster as a node sees it; raises as `ask` does, and `TokenRefusedError`."""
-    answer = await ask(endpoint, "/cluster", access=access, timeout_seconds=timeout_seconds)
-    return _validated(ClusterStatus, endpoint, answer, access)
+    """Fetch a node's view of the cluster; raise the errors of `ask`, or `TokenRefusedError`."""
+    response = await ask(endpoint, "/cluster", access=access, timeout_seconds=timeout_seconds)
+    return _validated(ClusterStatus, endpoint, response, access)
 
 
 async def switch_over(
     endpoint: str, to: str | None, *, access: Access = Access(), timeout_seconds: float
 ) -> SwitchedOver:
-    """Change the leader; raises as `ask` does, `TokenRefusedError`, and `SwitchOverFailed`."""
-    answer = await ask(
+    """Request a switchover; raise the errors of `ask`, `TokenRefusedError`, or `SwitchOverFailed`."""
+    response = await ask(
         endpoint, "/cluster/leader", access=access, timeout_seconds=timeout_seconds, body={"to": to}
     )
-    return _changed(SwitchedOver, SwitchOverFailed, endpoint, answer, access)
+    return _changed(SwitchedOver, SwitchOverFailed, endpoint, response, access)
 
 
 async def remove_member(
     endpoint: str, member: str, *, access: Access = Access(), timeout_seconds: float
 ) -> MemberRemoved:
-    """Remove a member; raises as `ask` does, `TokenRefusedError`, and `RemovalFailed`."""
-    answer = await ask(
+    """Remove a member; raise the errors of `ask`, `TokenRefusedError`, or `RemovalFailed`."""
+    response = await ask(
         endpoint, "/cluster/remove", access=access, timeout_seconds=timeout_seconds, body={"member": member}
     )
-    return _changed(MemberRemoved, RemovalFailed, endpoint, answer, access)
+    return _changed(MemberRemoved, RemovalFailed, endpoint, response, access)
 
 
 def _changed(
-    model: type[_Model], failure: type[ClusterChangeFailed], endpoint: str, answer: Answer, access: Access
+    model: type[_Model], failure: type[ClusterChangeFailed], endpoint: str, response: Answer, access: Access
 ) -> _Model:
-    """What a change of the cluster has come to; raises the failure that the node answers."""
-    body = answer.body
+    """Return the result of a cluster change, or raise the failure that the node reported."""
+    body = response.body
     if (
-        answer.status not in {200, 401, 403}
+        response.status not in {200, 401, 403}
         and isinstance(body, dict)
         and {"error", "message"} <= body.keys()
     ):
@@ -233,17 +233,17 @@ def _changed(
             message = (
                 f"the node at {endpoint} runs an older WolfScale that cannot do this: ask an upgraded one"
             )
-        raise failure(str(body["error"]), answer.status, message)
-    return _validated(model, endpoint, answer, access)
+        raise failure(str(body["error"]), response.status, message)
+    return _validated(model, endpoint, response, access)
 
 
-def _validated(model: type[_Model], endpoint: str, answer: Answer, access: Access) -> _Model:
-    if answer.status in {401, 403}:
-        raise TokenRefusedError(endpoint, status=answer.status, token_given=access.token is not None)
-    if answer.status != 200:
-        raise NodeAnswerError(endpoint, f"HTTP status {answer.status}")
+def _validated(model: type[_Model], endpoint: str, response: Answer, access: Access) -> _Model:
+    if response.status in {401, 403}:
+        raise TokenRefusedError(endpoint, status=response.status, token_given=access.token is not None)
+    if response.status != 200:
+        raise NodeAnswerError(endpoint, f"HTTP status {response.status}")
     try:
-        return model.model_validate(answer.body)
+        return model.model_validate(response.body)
     except ValidationError as error:
         detail = error.errors(include_url=False)[0]
         where = ".".join(map(str, detail["loc"]))

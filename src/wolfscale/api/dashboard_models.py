@@ -1,4 +1,4 @@
-"""What `GET /dashboard/data` answers: a node, its cluster and their last minutes, for the page at `/`."""
+"""`GET /dashboard/data` returns these models: a node, its cluster and their recent history."""
 
 from enum import StrEnum
 
@@ -7,33 +7,33 @@ from pydantic import Field
 from wolfscale.api.models import ClusterStatus, NodeStatus, Shown
 
 Value = float | None
-"""None where nothing is known of that second."""
+"""A value in a history series is None if nothing is known about that second."""
 
 
 class Severity(StrEnum):
-    """How bad a finding is."""
+    """The severity shows how serious a finding is."""
 
     ERROR = "error"
     """Something does not work now."""
     WARNING = "warning"
-    """It works, but not for long or not after one more failure."""
+    """The cluster works, but not for long, or not after one more failure."""
     INFO = "info"
-    """Good to know; it passes by itself."""
+    """The finding is informational and needs no urgent action."""
 
 
 class HistorySeries(Shown):
-    """One value a second, the newest last; all lists have the same length.
+    """Each series has one value per second, the newest last; all lists have the same length.
 
     Attributes:
         commits_per_second: transactions that the cluster committed, as this node learned of them.
-        commit_p50_ms: median time from a transaction's entry into the log to its commit, by the leader's
-            word; None in a second without one.
-        commit_p99_ms: likewise, what 99 of 100 stayed below.
+        commit_p50_ms: the median time from a transaction's entry into the log to its commit, as the leader
+            reports it; None in a second without commits.
+        commit_p99_ms: the 99th percentile of that commit time.
         local_per_second: statements that this node's proxy ran on its own MariaDB.
-        leader_per_second: statements that it sent to the leader.
+        leader_per_second: statements that this node's proxy sent to the leader.
         sessions: clients connected to this node.
         lag_groups: committed transactions that this node's MariaDB had not applied.
-        lag_seconds: how long before the oldest of them had been committed.
+        lag_seconds: the time since the oldest unapplied transaction was committed.
         log_bytes_per_second: bytes that this node wrote to its log.
     """
 
@@ -49,12 +49,12 @@ class HistorySeries(Shown):
 
 
 class History(Shown):
-    """The last minutes of this node.
+    """The history holds this node's measurements of the last minutes.
 
     Attributes:
-        interval_seconds: between two values.
-        end_time: when the newest values were taken, in seconds since 1970.
-        series: the values.
+        interval_seconds: the time between two values.
+        end_time: the time at which the newest values were taken, in seconds since 1970.
+        series: the values of each measurement.
     """
 
     interval_seconds: int = 1
@@ -63,14 +63,14 @@ class History(Shown):
 
 
 class Event(Shown):
-    """Something notable that happened on this node.
+    """An event records something notable that happened on this node.
 
     Attributes:
-        time: in seconds since 1970.
-        kind: a word for programs: election, leader, promotion, demotion, recovery, clone, database, member,
-            refusal, divergence, program, disk, process.
-        text: what happened, for people.
-        fields: with what: names and values as in the log line.
+        time: the time of the event, in seconds since 1970.
+        kind: a machine-readable category: election, leader, promotion, demotion, recovery, clone, database,
+            member, refusal, divergence, program, disk, process.
+        text: a description of the event, for people.
+        fields: the event's details, with the same names and values as in the log line.
     """
 
     time: float
@@ -80,12 +80,12 @@ class Event(Shown):
 
 
 class Finding(Shown):
-    """Something that is wrong, or soon will be.
+    """A finding is an alert about something that is wrong, or soon will be.
 
     Attributes:
-        severity: how bad it is.
-        what: what is wrong, with whom.
-        next_step: what to do, in plain words.
+        severity: the seriousness of the problem.
+        what: a description of the problem and of the members that it affects.
+        next_step: the recommended action, in plain words.
     """
 
     severity: Severity
@@ -94,14 +94,14 @@ class Finding(Shown):
 
 
 class StatementCounts(Shown):
-    """Where the statements of this node's clients went, since the node started.
+    """These counters show where the statements of this node's clients ran since the node started.
 
     Attributes:
-        local: run on this node's MariaDB.
-        leader: run on the leader's.
-        refused: not let through.
-        misjudged: taken for plain reads, refused by the replica, run on the leader.
-        stale: reads that went to the leader since this node's MariaDB lagged too far behind.
+        local: statements run on this node's MariaDB.
+        leader: statements run on the leader's MariaDB.
+        refused: statements that the proxy refused.
+        misjudged: statements classified as local reads that the replica refused and the leader then ran.
+        stale: reads that went to the leader because this node's MariaDB lagged too far behind.
     """
 
     local: int = 0
@@ -112,16 +112,16 @@ class StatementCounts(Shown):
 
 
 class DashboardData(Shown):
-    """All that the page shows.
+    """This response holds everything that the dashboard shows.
 
     Attributes:
-        node: name of the node that answers.
-        status: the node as it sees itself.
-        cluster: the cluster as it sees it.
-        history: its last minutes.
-        events: the newest first.
-        findings: the worst first; empty when all is well.
-        statements: where its clients' statements went.
+        node: the name of the responding node.
+        status: the node's own status.
+        cluster: the cluster as the node sees it.
+        history: the node's measurements of the last minutes.
+        events: the node's recent events, newest first.
+        findings: the alerts, worst first; empty when all is well.
+        statements: counts of where the statements of the node's clients ran.
     """
 
     node: str

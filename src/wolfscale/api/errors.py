@@ -1,4 +1,4 @@
-"""What can go wrong on either end of the HTTP side."""
+"""The HTTP server and the HTTP client raise these errors."""
 
 from pathlib import Path
 
@@ -6,11 +6,11 @@ from wolfscale.errors import WolfScaleError
 
 
 class ApiError(WolfScaleError):
-    """The root of this package's errors."""
+    """All errors of the HTTP API derive from this class."""
 
 
 class ApiBindError(ApiError):
-    """The address for HTTP cannot be listened on.
+    """The node cannot listen on its HTTP address.
 
     Attributes:
         address: the configured `host:port`.
@@ -25,10 +25,10 @@ class ApiBindError(ApiError):
 
 
 class NodeUnreachableError(ApiError):
-    """No node answered at an endpoint.
+    """No node responded at an endpoint.
 
     Attributes:
-        endpoint: the address asked, as a URL.
+        endpoint: the requested address, as a URL.
     """
 
     def __init__(self, endpoint: str, why: str) -> None:
@@ -37,32 +37,32 @@ class NodeUnreachableError(ApiError):
 
 
 class CertificateNotTrustedError(NodeUnreachableError):
-    """What answers at an https endpoint has a certificate of an unknown authority, or for another name."""
+    """The certificate of an https endpoint comes from an unknown CA, or is for another name."""
 
 
 class CertificateExpiredError(CertificateNotTrustedError):
-    """What answers at an https endpoint has a certificate that has expired."""
+    """The certificate of an https endpoint has expired."""
 
 
 class EndpointInvalidError(NodeUnreachableError):
-    """What was given as an endpoint is no address."""
+    """The given endpoint is not a valid http or https address."""
 
     def __init__(self, endpoint: str) -> None:
         super().__init__(endpoint, "it is no address: write http://HOST:PORT or https://HOST:PORT")
 
 
 class AuthorityInvalidError(ApiError):
-    """The file that should hold the authority of a node's certificate cannot be used."""
+    """The CA file for verifying a node's certificate holds no usable certificate."""
 
     def __init__(self, path: Path) -> None:
         super().__init__(f"{path} holds no certificate in PEM")
 
 
 class NodeAnswerError(ApiError):
-    """Something answered at an endpoint, but not as a WolfScale node does.
+    """An endpoint responded, but not as a WolfScale node does.
 
     Attributes:
-        endpoint: the address asked, as a URL.
+        endpoint: the requested address, as a URL.
     """
 
     def __init__(self, endpoint: str, why: str) -> None:
@@ -71,11 +71,11 @@ class NodeAnswerError(ApiError):
 
 
 class TokenRefusedError(NodeAnswerError):
-    """A node did not answer for want of a token, or of a better one.
+    """A node refused a request because its token is missing, unknown or has too small a scope.
 
     Attributes:
-        endpoint: the address asked, as a URL.
-        status: 401, or 403 when the token is known and allows too little.
+        endpoint: the requested address, as a URL.
+        status: the HTTP status: 401, or 403 if the token is known but allows too little.
     """
 
     def __init__(self, endpoint: str, *, status: int, token_given: bool) -> None:
@@ -94,8 +94,8 @@ class TokenFileError(ApiError):
     """The file with the operator's tokens cannot be used.
 
     Attributes:
-        path: the file.
-        line: the line to blame, from 1; None when it is the whole file.
+        path: the token file.
+        line: the number of the faulty line, from 1; None if the error concerns the whole file.
     """
 
     def __init__(self, path: Path, line: int | None, why: str) -> None:

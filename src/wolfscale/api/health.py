@@ -1,4 +1,4 @@
-"""From a node's status to an answer for load balancers, and to the cluster's summary. Pure."""
+"""These pure functions derive a load balancer's health check and a cluster summary from a node's status."""
 
 from dataclasses import dataclass
 from enum import StrEnum
@@ -17,7 +17,7 @@ from wolfscale.api.models import (
 )
 
 MAX_LAG_SECONDS = 10.0
-"""A replica that lags by more serves no fresh reads."""
+"""A replica that lags by more than this does not serve fresh reads."""
 
 _CHANGING_ROLE = frozenset({DatabaseState.PROMOTING, DatabaseState.DEMOTING})
 _RUNNING = frozenset({DatabaseState.REPLICA, DatabaseState.PRIMARY, *_CHANGING_ROLE})
@@ -27,23 +27,23 @@ _LEADS_UNREADY = "this node leads, and its MariaDB does not take writes yet"
 
 
 class WantedRole(StrEnum):
-    """What the one who asks for health is looking for."""
+    """A health check can require the node to have one of these roles."""
 
     ANY = "any"
     LEADER = "leader"
     REPLICA = "replica"
     MEMBER = "member"
-    """A node that follows a leader and whose MariaDB runs, whatever clients would get there."""
+    """A `member` health check needs only a known leader and a running MariaDB, not writes or fresh reads."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RecentPast:
-    """What the last seconds add to a status, so that an answer does not change with each of them.
+    """These facts from the last seconds keep a health check's result from flapping.
 
     Attributes:
-        had_writes: ids of the members through which clients could write a moment ago. Their statements wait
-            for the next leader, so a change of leader is no reason to send them elsewhere.
-        catching_up: ids of those that lagged too far, and have not made up enough of it yet.
+        had_writes: the ids of the members through which clients could write a moment ago. Their statements
+            wait for the next leader, so a change of leader is no reason to send clients elsewhere.
+        catching_up: the ids of the members that lagged too far and have not caught up enough yet.
     """
 
     had_writes: frozenset[str] = frozenset()
@@ -53,7 +53,7 @@ class RecentPast:
 def health(
     status: NodeStatus, wanted: WantedRole = WantedRole.ANY, past: RecentPast = RecentPast()
 ) -> HealthStatus:
-    """Say whether a client gets writes and fresh reads at this node, and that in the wanted role."""
+    """Return whether a client gets writes and fresh reads at this node, in the wanted role."""
     reason = _why_not(status, wanted, past) or _why_not_as(status, wanted)
     return HealthStatus(
         healthy=not reason, reason=reason, name=status.name, role=status.role, writable=status.writable
@@ -73,7 +73,7 @@ def _why_not(status: NodeStatus, wanted: WantedRole, past: RecentPast) -> str:
     if not had_writes and (reason := _why_no_writes(status)):
         return reason
     if wanted is WantedRole.REPLICA and not _has_fresh_follower(status, past):
-        # All of them apply the same long statement: a pool of followers alone would be left with none.
+        # All followers may be applying one long statement, which would empty a followers-only pool.
         return ""
     return _why_stale(status.id, status.applied, past)
 
@@ -95,7 +95,7 @@ def _why_no_writes(status: NodeStatus) -> str:
 
 
 def why_no_writes_through(member: MemberStatus, seen_by: NodeStatus) -> str:
-    """Why a member's clients cannot write at this moment, as far as a node knows; empty when they can."""
+    """Return why a member's clients cannot write now, as far as a node knows, or "" if they can."""
     if member.id == seen_by.id:
         return _why_no_writes(seen_by)
     if member.leader == "":
@@ -148,7 +148,7 @@ def _why_not_as(status: NodeStatus, wanted: WantedRole) -> str:
 
 
 def cluster_summary(status: NodeStatus) -> ClusterStatus:
-    """The cluster as this node sees it."""
+    """Summarize the cluster as this node sees it."""
     voters = [member for member in status.members if member.suffrage in {"voter", "witness"}]
     return ClusterStatus(
         seen_by=status.name,
@@ -163,7 +163,7 @@ def cluster_summary(status: NodeStatus) -> ClusterStatus:
 
 
 def cluster_nodes(status: NodeStatus, past: RecentPast = RecentPast()) -> ClusterNodes:
-    """The members as this node sees them."""
+    """List the members with their roles and health, as this node sees them."""
     nodes = tuple(_node(member, status, past) for member in status.members)
     return ClusterNodes(seen_by=status.name, nodes=nodes)
 
@@ -189,13 +189,13 @@ def _node(member: MemberStatus, seen_by: NodeStatus, past: RecentPast) -> Cluste
 
 
 def member_role(member: MemberStatus, seen_by: NodeStatus) -> RaftRole:
-    """What a member does in the cluster, as far as a node knows."""
+    """Return a member's Raft role, as far as a node knows."""
     if member.id == seen_by.id:
         return seen_by.role
     if seen_by.leader is not None and member.id == seen_by.leader.id:
         return RaftRole.LEADER
     if member.suffrage == "learner" and not member.wants_vote:
-        # Who shall have no vote follows all the same, and waits for none.
+        # A member that is meant to have no vote is shown as a follower, since it awaits no promotion.
         return RaftRole.FOLLOWER
     return _ROLE_BY_SUFFRAGE.get(member.suffrage, RaftRole.FOLLOWER)
 
@@ -218,5 +218,5 @@ def _why_not_member(member: MemberStatus, seen_by: NodeStatus, past: RecentPast)
 
 
 def spare_voters(cluster: ClusterStatus) -> int:
-    """How many more voters may be lost before nothing can be committed; below 0 nothing can."""
+    """Return how many more voters may fail before the majority is lost; negative if it is lost already."""
     return cluster.alive_voters - (cluster.voters // 2 + 1)

@@ -1,4 +1,4 @@
-"""Remembers the last seconds of the members, so that a load balancer gets a steady answer."""
+"""The health watch remembers the members' last seconds, so that a load balancer gets a stable result."""
 
 from collections.abc import Callable
 from contextlib import suppress
@@ -9,17 +9,17 @@ from wolfscale.api.models import NodeStatus
 from wolfscale.net.timers import sleep_aligned
 
 GRACE_SECONDS = 5.0
-"""A failover or a switchover takes less."""
+"""A member stays healthy this long after it loses writes, which outlasts a failover or a switchover."""
 CAUGHT_UP_SECONDS = MAX_LAG_SECONDS / 2
-"""A replica that lagged too far serves fresh reads again from this lag on."""
+"""A replica that lagged too far serves fresh reads again once its lag is down to this value."""
 POLL_SECONDS = 1.0
 
 
 class HealthWatch:
-    """Follows the statuses of one node.
+    """A health watch follows one node's status over time.
 
     Args:
-        clock: gives seconds.
+        clock: returns the current time in seconds.
     """
 
     def __init__(self, clock: Callable[[], float] = monotonic) -> None:
@@ -28,7 +28,7 @@ class HealthWatch:
         self._catching_up: frozenset[str] = frozenset()
 
     def look(self, status: NodeStatus) -> RecentPast:
-        """Note the status of this moment; returns what the earlier ones add to it."""
+        """Record the current status, and return the recent past that the health check needs."""
         now = self._clock()
         self._grace_until = {id: until for id, until in self._grace_until.items() if now < until}
         for member in status.members:
@@ -43,9 +43,9 @@ class HealthWatch:
         return RecentPast(had_writes=frozenset(self._grace_until), catching_up=self._catching_up)
 
     async def run(self, status: Callable[[], NodeStatus]) -> None:
-        """Look regularly until cancelled, so that an answer does not depend on how often somebody asks."""
+        """Poll the status until cancelled, so that results do not depend on how often clients ask."""
         while True:
             await sleep_aligned(POLL_SECONDS)
-            # A process that may open no more files has no status for the moment.
+            # A process that is out of file descriptors cannot build a status for the moment.
             with suppress(OSError):
                 self.look(status())

@@ -1,4 +1,4 @@
-"""What the HTTP side shows: one node as it sees itself and its cluster. Frozen values, JSON by themselves."""
+"""These frozen JSON models describe a node and its cluster as the HTTP API shows them."""
 
 from enum import StrEnum
 
@@ -6,13 +6,13 @@ from pydantic import BaseModel, ConfigDict, Field
 
 
 class Shown(BaseModel):
-    """What all values here share: they never change, and a reader skips what it does not know."""
+    """Every status model is immutable, and ignores unknown fields when it is parsed."""
 
     model_config = ConfigDict(frozen=True, extra="ignore")
 
 
 class RaftRole(StrEnum):
-    """A node's part in the cluster."""
+    """A node has one of these roles in the cluster."""
 
     FOLLOWER = "follower"
     CANDIDATE = "candidate"
@@ -23,7 +23,7 @@ class RaftRole(StrEnum):
 
 
 class DatabaseState(StrEnum):
-    """What the MariaDB beside a node is doing."""
+    """A node's MariaDB is in one of these states."""
 
     STOPPED = "stopped"
     RECOVERING = "recovering"
@@ -39,11 +39,11 @@ class DatabaseState(StrEnum):
 
 
 class CloneStatus(Shown):
-    """How far a clone is.
+    """This status shows the progress of a clone.
 
     Attributes:
-        donor: name of the member that the data comes from.
-        phase: what is being done, in words.
+        donor: the name of the member that the data comes from.
+        phase: the current phase, in words.
         received_bytes: bytes received so far.
     """
 
@@ -53,13 +53,13 @@ class CloneStatus(Shown):
 
 
 class LockStatus(Shown):
-    """A session whose lock a MariaDB waits for: a backup's, or that of a statement which runs for long.
+    """MariaDB is waiting for a lock of this session, such as a backup's or a long statement's.
 
     Attributes:
-        connection_id: its id on that server; 0 when the server cannot tell.
-        user: its account's name; empty when unknown.
-        host: where its client is; empty when unknown.
-        seconds: for how long it has been in the way.
+        connection_id: the session's connection id on that server; 0 if the server cannot identify it.
+        user: the session's user name; empty when unknown.
+        host: the host of the session's client; empty when unknown.
+        seconds: the time for which the lock has been blocking.
     """
 
     connection_id: int = 0
@@ -69,18 +69,19 @@ class LockStatus(Shown):
 
 
 class DatabaseStatus(Shown):
-    """A node's MariaDB.
+    """This status describes a node's MariaDB.
 
     Attributes:
-        state: what it is doing.
-        reason: why it is not serving; empty when it is.
-        clone: progress while it clones.
+        state: the server's current state.
+        reason: the reason why the server is not serving; empty when it is.
+        clone: the progress of a running clone.
         version: the server's version; empty when unknown.
-        needs_version: the version that it needs to go on, since a newer server wrote what comes next or has
-            the only data to copy; empty when its own will do.
-        time_zone: its global time zone, as its distance to UTC; empty when unknown.
-        process_id: the server's process; 0 when it does not run.
-        lock: whose lock keeps its writes waiting, on a follower those that it applies; None: nobody's.
+        needs_version: the version that the server needs to continue, since a newer server wrote the next
+            transaction or has the only data to clone; empty when its own version is enough.
+        time_zone: the server's global time zone, as an offset from UTC; empty when unknown.
+        process_id: the server's process id; 0 when it does not run.
+        lock: the session whose lock blocks the server's writes (on a follower, the replicated ones); None if
+            there is none.
     """
 
     state: DatabaseState
@@ -94,13 +95,13 @@ class DatabaseStatus(Shown):
 
 
 class LogStatus(Shown):
-    """A node's log.
+    """This status describes a node's Raft log.
 
     Attributes:
-        first_index: the oldest entry that is still there.
+        first_index: the oldest entry that the log still holds.
         last_index: the newest entry, committed or not.
         commit_index: the newest entry that a majority holds, as far as this node knows.
-        problem: why nothing can be written to it at the moment; empty when it can.
+        problem: the reason why the log cannot be written at the moment; empty when it can.
     """
 
     first_index: int = 0
@@ -110,15 +111,15 @@ class LogStatus(Shown):
 
 
 class AppliedStatus(Shown):
-    """How far a node's MariaDB has come along the log.
+    """This status shows how much of the log a node's MariaDB has applied.
 
     Attributes:
-        sequence: GTID sequence of the newest group that it has applied.
-        index: log index of that group.
-        lag_groups: committed groups that it has not applied yet.
-        lag_seconds: how long ago the oldest of them was committed; 0 without any. None: unknown, as while
-            its MariaDB does not serve or the member is not heard from.
-        settled_index: log index up to which its own data survives a power cut.
+        sequence: the GTID sequence of the newest applied group.
+        index: the log index of that group.
+        lag_groups: the number of committed groups that are not applied yet.
+        lag_seconds: the time since the oldest unapplied group was committed; 0 without any. None if unknown,
+            as while MariaDB does not serve or the member is not heard from.
+        settled_index: the log index up to which MariaDB's data survives a power cut.
     """
 
     sequence: int = 0
@@ -129,7 +130,7 @@ class AppliedStatus(Shown):
 
 
 class LeaderStatus(Shown):
-    """The member that leads."""
+    """These fields identify the cluster's leader."""
 
     id: str
     name: str
@@ -137,19 +138,22 @@ class LeaderStatus(Shown):
 
 
 class HostStatus(Shown):
-    """The machine and the process that a member runs on, by its own word.
+    """A member reports these facts about its machine and its process.
 
     Attributes:
         version: WolfScale's version; empty when unknown.
-        disk_total_bytes: size of the file system that holds its data directory, or of the log's or MariaDB's
-            own one if less of that is left; 0 when unknown.
-        disk_free_bytes: what is left of it.
-        log_problem: why its log cannot be written at the moment; empty when it can.
-        fsync: its log is synced before anything is promised.
-        certificate_ends: when its first given certificate expires, in seconds since 1970; 0 without any.
-        certificate_due: from when on that one should have been replaced; likewise.
-        certificate_file: its path.
-        clock_offset_seconds: how far its clock is ahead of the answering node's, to a fraction of a second.
+        disk_total_bytes: the size of the file system that holds the member's data directory, or of the log's
+            or MariaDB's own file system if less of that is left; 0 when unknown.
+        disk_free_bytes: the free space on that file system.
+        log_problem: the reason why the member's log cannot be written at the moment; empty when it can.
+        fsync: true if the member syncs its log before it acknowledges anything.
+        certificate_ends: the earliest expiry of the member's configured certificates, in seconds since 1970;
+            0 without any.
+        certificate_due: the time by which that certificate should be replaced, in seconds since 1970; 0
+            without any.
+        certificate_file: the path of that certificate.
+        clock_offset_seconds: the time by which the member's clock is ahead of the responding node's, to a
+            fraction of a second.
     """
 
     version: str = ""
@@ -164,29 +168,30 @@ class HostStatus(Shown):
 
 
 class MemberStatus(Shown):
-    """A member as the answering node knows it: from Raft, and from what the member says of itself.
+    """The responding node knows this about a member, from Raft and from the member's own reports.
 
     Attributes:
-        id: its identity, made at its first start.
-        name: its configured name.
-        number: given by the cluster, never used again.
-        address: `host:port` of its peer port.
+        id: the member's identity, created at its first start.
+        name: the member's configured name.
+        number: the member's number, assigned by the cluster and never reused.
+        address: `host:port` of the member's peer port.
         suffrage: voter, learner or witness.
-        wants_vote: a learner gets a vote once its data is complete.
-        alive: heard from recently.
-        unreachable: why the answering node cannot connect to it; empty when it can.
-        cannot_reach: the ids of the members that it has not reached for some seconds, though both are up.
-        silent_seconds: how long ago it was last heard from; None when never.
-        match_index: the newest entry that it surely holds; known by the leader only, else 0.
-        database: its MariaDB, by its own word.
-        applied: how far it has applied, by its own word.
-        writable: it takes writes, by its own word.
-        leader: the id of the member that leads, by its own word; empty when it knows none; None: unknown.
-        mysql_address: `host:port` where applications connect, by its own word; empty when other machines
-            cannot.
-        api_url: `http://host:port` of its HTTP side, by its own word; empty when it serves none that
+        wants_vote: true if a learner is to get a vote once its data is complete.
+        alive: true if the member was heard from recently.
+        unreachable: the reason why the responding node cannot connect to the member; empty when it can.
+        cannot_reach: the ids of the members that this member has not reached for some seconds, though both
+            are up.
+        silent_seconds: the time since the member was last heard from; None if it never was.
+        match_index: the newest entry that the member is known to hold; known by the leader only, else 0.
+        database: the status of the member's MariaDB, as the member reports it.
+        applied: the member's progress in applying the log, as it reports it.
+        writable: true if the member reports that it takes writes.
+        leader: the id of the leader that the member reports; empty if it knows none; None if unknown.
+        mysql_address: `host:port` where applications connect, as the member reports it; empty when other
+            machines cannot.
+        api_url: `http://host:port` of the member's HTTP API, as it reports it; empty when it serves none that
             other machines can reach.
-        host: the machine that it runs on, by its own word.
+        host: the member's machine, as the member reports it.
     """
 
     id: str
@@ -210,7 +215,7 @@ class MemberStatus(Shown):
 
 
 class ProxyStatus(Shown):
-    """A node's proxy: where it listens, its sessions now, and counters since the node started."""
+    """This status shows a proxy's address, its current sessions, and its counters since the node started."""
 
     address: str = ""
     sessions: int = 0
@@ -218,7 +223,7 @@ class ProxyStatus(Shown):
 
 
 class ProcessStatus(Shown):
-    """The node's process: identity, age and cost."""
+    """This status shows the id, version, uptime and memory use of the node's process."""
 
     process_id: int
     version: str
@@ -227,13 +232,13 @@ class ProcessStatus(Shown):
 
 
 class FailoverStatus(Shown):
-    """What would happen if the leader failed now.
+    """This status estimates what would happen if the leader failed now.
 
     Attributes:
-        spare_leaders: other voters whose MariaDB could become the primary.
-        successor: the name of the one that is placed best; empty without any.
-        seconds: how long that one would take to accept writes once it is elected, by estimate; None: there
-            is none, or the others are no majority.
+        spare_leaders: the number of other voters whose MariaDB could become the primary.
+        successor: the name of the best-placed of those voters; empty without any.
+        seconds: the estimated time that the successor would need to accept writes once it is elected; None if
+            there is no successor, or the other members are not a majority.
     """
 
     spare_leaders: int
@@ -242,14 +247,14 @@ class FailoverStatus(Shown):
 
 
 class NodeStatus(Shown):
-    """One node, whole: what `GET /status` answers.
+    """`GET /status` returns this complete status of one node.
 
     Attributes:
-        writable: this node's MariaDB is the primary and takes writes.
-        leader: as far as this node knows; None during an election.
-        members: everyone in the membership, this node included.
-        joining: what it is doing, or waits for, to become a member; empty when it is one.
-        failover: what the loss of the leader would cost now; None while no leader is known.
+        writable: true if this node's MariaDB is the primary and takes writes.
+        leader: the leader, as far as this node knows; None during an election.
+        members: all members, this node included.
+        joining: the step that this node is taking or waiting for to become a member; empty when it is one.
+        failover: the estimated cost of losing the leader now; None while no leader is known.
         flow_control_share: the share of the last ten seconds for which the leader kept commits waiting, so
             that its followers catch up; from 0 to 1.
     """
@@ -274,13 +279,13 @@ class NodeStatus(Shown):
 
 
 class ClusterStatus(Shown):
-    """The cluster as one node sees it: what `GET /cluster` answers.
+    """`GET /cluster` returns this view of the cluster from one node.
 
     Attributes:
-        seen_by: name of the node that answers.
-        writable: some member says that it takes writes in the current term.
-        voters: members that count for a majority.
-        alive_voters: those of them heard from recently.
+        seen_by: the name of the responding node.
+        writable: true if a member reports that it takes writes in the current term.
+        voters: the number of members that count for a majority.
+        alive_voters: the number of voters that were heard from recently.
     """
 
     seen_by: str
@@ -294,23 +299,24 @@ class ClusterStatus(Shown):
 
 
 class ClusterNode(Shown):
-    """One member in `GET /cluster/nodes`: where it is, what it does, and whether it can serve.
+    """`GET /cluster/nodes` shows each member's addresses, its role, and whether it can serve clients.
 
     Attributes:
-        id: its identity, made at its first start.
-        name: its configured name.
-        number: given by the cluster, never used again.
-        role: what it does in the cluster, as far as the answering node knows.
-        alive: heard from recently.
-        healthy: it can serve clients, by its own word and the answering node's.
-        reason: why not; empty when healthy.
-        writable: it takes writes.
-        state: what its MariaDB is doing.
-        lag_groups: committed transactions that it has not applied yet.
-        lag_seconds: how long ago the oldest of them was committed; 0 without any; None: unknown.
+        id: the member's identity, created at its first start.
+        name: the member's configured name.
+        number: the member's number, assigned by the cluster and never reused.
+        role: the member's role in the cluster, as far as the responding node knows.
+        alive: true if the member was heard from recently.
+        healthy: true if the member can serve clients, according to its own reports and the responding node.
+        reason: the reason why the member is not healthy; empty when it is.
+        writable: true if the member takes writes.
+        state: the state of the member's MariaDB.
+        lag_groups: the number of committed transactions that the member has not applied yet.
+        lag_seconds: the time since the oldest unapplied transaction was committed; 0 without any; None if
+            unknown.
         mysql_address: `host:port` where applications connect; empty when other machines cannot.
-        api_url: its HTTP side; empty when other machines cannot reach it.
-        peer_address: `host:port` for the other nodes.
+        api_url: the URL of the member's HTTP API; empty when other machines cannot reach it.
+        peer_address: `host:port` where the other nodes connect.
     """
 
     id: str
@@ -330,11 +336,11 @@ class ClusterNode(Shown):
 
 
 class ClusterNodes(Shown):
-    """The members as one node sees them: what `GET /cluster/nodes` answers.
+    """`GET /cluster/nodes` returns this list of the members as one node sees them.
 
     Attributes:
-        seen_by: name of the node that answers.
-        nodes: everyone in the membership, this node included.
+        seen_by: the name of the responding node.
+        nodes: all members, this node included.
     """
 
     seen_by: str
@@ -342,13 +348,13 @@ class ClusterNodes(Shown):
 
 
 class HealthStatus(Shown):
-    """Whether a load balancer should send clients here: what `GET /health` answers.
+    """`GET /health` reports whether a load balancer should send clients to this node.
 
-    Whoever has no token and is not on the node's machine is told the first two only.
+    A caller on another machine without a token gets only `healthy` and `reason`.
 
     Attributes:
-        healthy: the answer; 200 or 503 say the same.
-        reason: why not; empty when healthy.
+        healthy: true if the node can serve clients; the HTTP status is then 200, otherwise 503.
+        reason: the reason why the node is not healthy; empty when it is.
     """
 
     healthy: bool

@@ -1,4 +1,4 @@
-"""How a request fails: one JSON form for all routes, and the exception that carries it."""
+"""Every failed request gets the same JSON error body; routes raise `Problem` to send it."""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -28,14 +28,14 @@ _FOR_A_PATTERN: Final[Mapping[str, str]] = {
 
 
 class ProblemBody(BaseModel):
-    """What every answer that is no success holds.
+    """Every error response has this body.
 
     Attributes:
-        error: a word for programs, e.g. `unknown_column`.
-        message: what happened, to what, and what to do next.
-        field: the part of the request that is wrong, as in `values.email`; None when it is none.
-        errno: MariaDB's own error number, unchanged, when it is MariaDB's error.
-        sqlstate: likewise.
+        error: a machine-readable error code, e.g. `unknown_column`.
+        message: a description of what happened and what to do next.
+        field: the part of the request that is wrong, as in `values.email`; None if no single part is.
+        errno: MariaDB's own error number, unchanged, if the error is MariaDB's.
+        sqlstate: MariaDB's SQLSTATE, unchanged, if the error is MariaDB's.
     """
 
     error: str
@@ -46,12 +46,12 @@ class ProblemBody(BaseModel):
 
 
 class Problem(ApiError):
-    """Raised in a route, answered as `ProblemBody` with its status.
+    """A route raises a problem to respond with a `ProblemBody` and an HTTP error status.
 
     Attributes:
         status: the HTTP status, 400 to 599.
-        body: what the client reads.
-        headers: further headers of the answer.
+        body: the response body.
+        headers: additional response headers.
     """
 
     def __init__(
@@ -72,12 +72,12 @@ class Problem(ApiError):
 
 
 def change_problem(error: ClusterChangeFailed, field: str) -> Problem:
-    """What is answered when the cluster was not changed; the field is wrong if it names no member."""
+    """Return the problem for a failed cluster change; it blames `field` if the member is unknown."""
     return Problem(error.status, error.word, str(error), field=field if error.status == 404 else None)
 
 
 def answer_problems(app: FastAPI) -> None:
-    """Have every failure of a request answered in the one form."""
+    """Install the exception handlers that turn every failure of a request into a `ProblemBody`."""
     app.add_exception_handler(Problem, _on_problem)
     app.add_exception_handler(RequestValidationError, _on_invalid)
     app.add_exception_handler(HTTPException, _on_http_error)
@@ -85,7 +85,7 @@ def answer_problems(app: FastAPI) -> None:
 
 
 def problem_response(problem: Problem) -> JSONResponse:
-    """The answer to a request that failed with this."""
+    """Return the JSON error response for a problem."""
     return JSONResponse(problem.body.model_dump(), status_code=problem.status, headers=problem.headers)
 
 
@@ -101,7 +101,7 @@ def _on_invalid(_request: Request, error: Exception) -> JSONResponse:
 
 
 def _on_failure(_request: Request, _error: Exception) -> JSONResponse:
-    """A mistake of ours, which the log gets; its text may hold what is none of the client's business."""
+    """Respond with a generic 500 to a bug; only the log gets the exception, which may hold private data."""
     return problem_response(
         Problem(500, "internal_error", "the node failed to answer this: its log says why")
     )
@@ -120,8 +120,8 @@ def _on_http_error(request: Request, error: Exception) -> JSONResponse:
 
 
 def describe(detail: Mapping[str, Any]) -> tuple[str, str]:
-    """Return the part of the request that pydantic complains about, as in `values.email`, and a sentence."""
-    # The first part says where in the request it was: body, query, path or header.
+    """Return the request field that a pydantic error concerns, as in `values.email`, and a message."""
+    # The first element of `loc` names the part of the request: body, query, path or header.
     where = ".".join(str(part) for part in detail["loc"][1:])
     return where, f"{where or 'the body'} {_complaint(where, detail)}"
 

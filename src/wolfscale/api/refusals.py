@@ -1,4 +1,4 @@
-"""Tells the log of refused requests: soon, but not of each, since strangers decide how many come."""
+"""Refused requests are logged promptly but with a rate limit, since strangers control how many arrive."""
 
 from collections import Counter
 from collections.abc import Callable
@@ -16,29 +16,29 @@ _SHOWN: Final = 100
 
 
 class RefusalLog:
-    """One line for the first refusal of a kind, then one a minute at most, with how many there were.
+    """The refusal log writes a line for the first refusal of a kind, then at most one a minute with a count.
 
     Args:
-        clock: seconds.
+        clock: returns the current time in seconds.
     """
 
     def __init__(self, clock: Callable[[], float] = trio.current_time) -> None:
         self._clock = clock
-        self._unsaid: Counter[str] = Counter()
-        self._said_at: dict[str, float] = {}
+        self._unlogged: Counter[str] = Counter()
+        self._logged_at: dict[str, float] = {}
 
     def note(self, asked: Asked, refused: Refused) -> None:
-        """Count a refusal, and say so when it is time."""
+        """Count a refusal, and log it unless its kind was logged within the last minute."""
         kind = refused.error
-        self._unsaid[kind] += 1
+        self._unlogged[kind] += 1
         now = self._clock()
-        if now - self._said_at.get(kind, float("-inf")) < PAUSE_SECONDS:
+        if now - self._logged_at.get(kind, float("-inf")) < PAUSE_SECONDS:
             return
-        self._said_at[kind] = now
+        self._logged_at[kind] = now
         log.info(
             "refused a request for want of a right",
             error=kind,
-            times=self._unsaid.pop(kind),
+            times=self._unlogged.pop(kind),
             peer=asked.peer,
             method=asked.method[:_SHOWN],
             path=asked.path[:_SHOWN],

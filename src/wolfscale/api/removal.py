@@ -1,4 +1,4 @@
-"""The removal of a member: what the HTTP side needs for it of the node it stands in."""
+"""The HTTP API removes a member from the cluster through this interface to its node."""
 
 from typing import Protocol
 
@@ -12,12 +12,12 @@ class RemovalFailed(ClusterChangeFailed):
 
 
 class MemberRemoved(BaseModel):
-    """What is left of the cluster.
+    """This response describes the cluster after a member was removed.
 
     Attributes:
-        removed: the name of the member that is gone.
-        members: the names of those that are left.
-        voters: how many of them vote, witnesses included: a majority of them must be up for writes.
+        removed: the name of the removed member.
+        members: the names of the remaining members.
+        voters: the number of remaining voters, witnesses included; a majority of them must be up for writes.
     """
 
     removed: str
@@ -26,14 +26,14 @@ class MemberRemoved(BaseModel):
 
 
 class MemberRemover(Protocol):
-    """Makes the cluster smaller, from any node."""
+    """A member remover takes members out of the cluster, from any node."""
 
     async def remove(self, member: str) -> MemberRemoved:
-        """Remove a member for good; one that leads hands leadership on first.
+        """Remove a member permanently; a leader transfers leadership first.
 
         Args:
-            member: its name or id.
+            member: the member's name or id.
 
         Raises:
-            RemovalFailed: it still belongs to the cluster, or that is unknown.
+            RemovalFailed: the member still belongs to the cluster, or the outcome is unknown.
         """

@@ -1,4 +1,4 @@
-"""Serves the HTTP side until it is cancelled or told to stop; hypercorn does the work and keeps quiet."""
+"""This module serves the HTTP API with hypercorn, without an access log, until it is stopped or cancelled."""
 
 import logging
 import socket
@@ -19,11 +19,11 @@ from wolfscale.api.serving.connection import Connections
 from wolfscale.api.serving.gate import DEFAULT_BODY_BYTES, HEADER_BYTES, Gate
 from wolfscale.api.serving.requests import CountedRequests
 
-# Open requests are answered within this when the node stops.
+# When the node stops, open requests get this long to finish.
 _GRACEFUL_SECONDS = 2.0
 _BACKLOG = 128
 _IDLE_SECONDS = 30.0
-"""A connection without a whole request line and headers is closed after this."""
+"""A connection is closed if it sends no complete request line and headers within this time."""
 _HANDSHAKE_SECONDS = 10.0
 _REFRESH_SECONDS = 60.0
 DEFAULT_CONNECTIONS = 500
@@ -31,14 +31,14 @@ DEFAULT_CONNECTIONS = 500
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServerOptions:
-    """How HTTP is served.
+    """These options configure the HTTP server.
 
     Attributes:
-        policy: who may do what; by default only this machine may anything.
-        tls: speaks https instead of http.
-        body_bytes: the longest body of a request.
-        connections: open at once.
-        refresh: called once a minute, to read again what the operator may have changed; must not fail.
+        policy: the access policy; by default only requests from this machine are admitted.
+        tls: the TLS context for https; None for plain http.
+        body_bytes: the maximum size of a request body.
+        connections: the maximum number of open connections.
+        refresh: called once a minute to reload what the operator may have changed; must not fail.
     """
 
     policy: AccessPolicy = field(default_factory=AccessPolicy)
@@ -49,13 +49,13 @@ class ServerOptions:
 
 
 def bind_http(address: str) -> socket.socket:
-    """A listening socket for HTTP.
+    """Return a listening socket for the HTTP server.
 
     Args:
-        address: `host:port` or `[v6]:port`; port 0 takes a free one.
+        address: `host:port` or `[v6]:port`; port 0 takes a free port.
 
     Raises:
-        ApiBindError: the address is taken or not this machine's.
+        ApiBindError: the address is in use or does not belong to this machine.
     """
     host, _, port = address.rpartition(":")
     host = host.strip("[]")
@@ -80,14 +80,14 @@ async def serve_http(
     options: ServerOptions = ServerOptions(),
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Serve until `stop` returns, then answer what is open and return; the listener is closed.
+    """Serve HTTP until `stop` returns, then finish the open requests and close the listener.
 
     Args:
-        services: what the routes ask.
-        listener: from `bind_http`, so that a taken address is an error at start and names itself.
-        stop: awaited for the word to stop, e.g. an event's `wait`. Cancelling stops at once.
-        options: who is let in, and how much of what.
-        task_status: started when requests are taken.
+        services: the node's services, which the routes call.
+        listener: the socket from `bind_http`, so that an address in use is a clear error at startup.
+        stop: returns when the server is to stop, e.g. an event's `wait`. Cancelling stops it at once.
+        options: the access policy, TLS and limits.
+        task_status: reported as started when requests are accepted.
     """
     gate = Gate(build_app(services), options.policy, body_bytes=options.body_bytes)
     app = CountedRequests(gate, services.requests)

@@ -1,4 +1,4 @@
-"""What the HTTP side needs of the node that it stands in: one narrow interface for each group of routes."""
+"""The HTTP API reaches its node through these narrow interfaces, one for each group of routes."""
 
 from dataclasses import dataclass, field
 from typing import Protocol
@@ -15,59 +15,61 @@ from wolfscale.api.switching import LeaderSwitch
 
 
 class StatusSource(Protocol):
-    """The node's state, at any time, at once."""
+    """A status source provides the node's status at any time, without waiting."""
 
     def status(self) -> NodeStatus:
-        """The node as it is now; called once a request, must not block."""
+        """Return the node's current status; this is called once per request and must not block."""
 
 
 class IdSource(Protocol):
-    """Gives snowflake ids, of which no two in the cluster are ever alike."""
+    """An id source issues snowflake ids that are unique in the whole cluster."""
 
     async def take(self, count: int) -> list[int]:
-        """This many new ids, ascending. A checkpoint; waits while the ids run too far ahead of the clock.
+        """Return `count` new ids in ascending order.
+
+        The call is a trio checkpoint, and waits while the ids run too far ahead of the clock.
 
         Raises:
-            WolfScaleError: this node gives none now; the message says why and what to do.
+            WolfScaleError: this node cannot issue ids now; the message says why and what to do.
         """
 
 
 class HistorySource(Protocol):
-    """What this node remembers of its last minutes, at any time, at once."""
+    """A history source provides the node's recent measurements and events at any time, without waiting."""
 
     def history(self) -> History:
-        """One value a second of each series."""
+        """Return the recent history, with one value per second in each series."""
 
     def events(self) -> tuple[Event, ...]:
-        """The last notable events, the newest first."""
+        """Return the recent notable events, newest first."""
 
 
 class NoHistory:
-    """A node that remembers nothing."""
+    """This history source is for a node that records nothing."""
 
     def history(self) -> History:
-        """Empty series."""
+        """Return a history whose series are empty."""
         return History()
 
     def events(self) -> tuple[Event, ...]:
-        """None."""
+        """Return an empty tuple of events."""
         return ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Services:
-    """All that the routes may ask for; the composition root fills it.
+    """The routes use only these services of the node, which `wolfscale.app` supplies.
 
     Attributes:
-        status: the node as it sees itself.
-        health: remembers its last seconds.
-        ids: new ids; None where there is nobody to give them.
+        status: the source of the node's own status.
+        health: the watch that remembers the last seconds for health checks.
+        ids: the source of snowflake ids; None if there is none.
         history: the last minutes, for the dashboard.
-        metrics: what is counted, for Prometheus.
-        requests: where requests are counted.
-        sql: the databases of this node and of the leader; None where there are none.
-        leader: changes the leader; None where there is no cluster.
-        members: removes members; None where there is no cluster.
+        metrics: the Prometheus registry.
+        requests: the counters of HTTP requests.
+        sql: the gateway to this node's and the leader's MariaDB; None if there is no database.
+        leader: performs switchovers; None if there is no cluster.
+        members: removes members; None if there is no cluster.
     """
 
     status: StatusSource

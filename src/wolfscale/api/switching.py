@@ -1,4 +1,4 @@
-"""A planned change of the leader: what the HTTP side needs for it of the node it stands in."""
+"""The HTTP API requests a switchover, a planned change of leader, through this interface to its node."""
 
 from typing import Protocol
 
@@ -8,11 +8,11 @@ from wolfscale.api.errors import ApiError
 
 
 class ClusterChangeFailed(ApiError):
-    """The cluster was not changed as asked, or nobody can say whether it was.
+    """The cluster was not changed as requested, or the outcome is unknown.
 
     Attributes:
-        word: why, for programs.
-        status: the HTTP status that says the same.
+        word: a machine-readable error code.
+        status: the HTTP status for that error.
     """
 
     def __init__(self, word: str, status: int, message: str) -> None:
@@ -26,13 +26,13 @@ class SwitchOverFailed(ClusterChangeFailed):
 
 
 class SwitchedOver(BaseModel):
-    """Who takes writes now.
+    """This response names the member that takes writes after a switchover.
 
     Attributes:
-        leader: its name.
+        leader: the leader's name.
         term: the term in which it leads.
-        changed: false when it was the leader already.
-        seconds: from the request until it took writes.
+        changed: false if the member was the leader already.
+        seconds: the time from the request until the leader took writes.
     """
 
     leader: str
@@ -42,14 +42,14 @@ class SwitchedOver(BaseModel):
 
 
 class LeaderSwitch(Protocol):
-    """Changes the leader, from any node."""
+    """A leader switch performs a switchover, from any node."""
 
     async def switch_over(self, to: str | None) -> SwitchedOver:
-        """Hand leadership to a member; returns when it takes writes.
+        """Transfer leadership to a member, and return when that member takes writes.
 
         Args:
-            to: its name or id; None: whichever is placed best.
+            to: the member's name or id; None for the best-placed member.
 
         Raises:
-            SwitchOverFailed: it leads not, or not yet.
+            SwitchOverFailed: the member does not lead, or not yet.
         """

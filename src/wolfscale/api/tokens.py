@@ -1,10 +1,10 @@
-"""The bearer tokens: made from the cluster's secret, or read from a file of the operator's.
+"""Bearer tokens are derived from the cluster's secret, or read from the operator's file.
 
-Tokens are the cluster's, not a node's: an application that is sent to another node, by a load balancer or
-after a failover, must be known there too. Every node has the cluster's secret, so each makes the same
-three from it and nothing has to be copied or replicated; they stand in `api-tokens` in its data directory
-for people to read. What is made from the secret can only be changed with it: whoever wants to change
-tokens, or give each application one of its own, names a file in `tokens_file`.
+Tokens belong to the cluster, not to a node: an application that a load balancer or a failover sends to
+another node must be known there too. Every node has the cluster's secret, so each derives the same three
+tokens, and nothing has to be copied or replicated. The node writes them to `api-tokens` in its data directory
+for people to read. Derived tokens change only with the secret. To rotate tokens, or to give each application
+its own, the operator names a file in `tokens_file`.
 """
 
 import hashlib
@@ -42,21 +42,21 @@ _HEADING: Final = """\
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Token:
-    """A token and what it allows."""
+    """A token pairs a secret bearer value with the scope that it grants."""
 
     scope: Scope
     value: str = field(repr=False)
 
 
 class TokenList:
-    """A fixed set of tokens, looked through in a time that tells nothing about them."""
+    """A token list is a fixed set of tokens that is searched in constant time."""
 
     def __init__(self, tokens: Iterable[Token]) -> None:
-        # Of equal length whatever the tokens' is; a digest that leaks through timing tells no token.
+        # Digests all have the same length, and a digest that leaks through timing reveals no token.
         self._known = [(_digest(token.value), token.scope) for token in tokens]
 
     def scope_of(self, token: str) -> Scope | None:
-        """What a token allows; None when it is unknown."""
+        """Return the greatest scope that a token grants, or None if the token is unknown."""
         digest, found = _digest(token), None
         for known, scope in self._known:
             if hmac.compare_digest(known, digest):
@@ -65,23 +65,23 @@ class TokenList:
 
 
 class TokenFile:
-    """The operator's tokens; the file is read again after each change, so that tokens can be exchanged.
+    """A token file holds the operator's tokens, and is reread after each change so that they can be rotated.
 
-    A file that has become unusable leaves the tokens that were read before in force, and a warning.
+    If the file becomes unusable, the previous tokens stay in force and a warning is logged.
     """
 
     def __init__(self, path: Path) -> None:
-        """Read the file.
+        """Read the tokens from the file.
 
         Raises:
-            TokenFileError: it cannot be used.
+            TokenFileError: the file cannot be used.
         """
         self._path = path
         self._seen = _identity(path)
         self._tokens = TokenList(self._read())
 
     def scope_of(self, token: str) -> Scope | None:
-        """What a token allows; None when it is unknown."""
+        """Return a token's scope, or None if it is unknown; reread the file first if it has changed."""
         identity = _identity(self._path)
         if identity != self._seen:
             self._seen = identity
@@ -99,7 +99,7 @@ class TokenFile:
 
 
 def made_tokens(secret: bytes) -> tuple[Token, ...]:
-    """The cluster's tokens, one for each right, as its secret determines them."""
+    """Derive the cluster's tokens from its secret, one for each scope."""
     return tuple(
         Token(
             scope=scope,
@@ -111,10 +111,10 @@ def made_tokens(secret: bytes) -> tuple[Token, ...]:
 
 
 def write_tokens(path: Path, tokens: Iterable[Token]) -> bool:
-    """Have these tokens stand in a file (0600), whole or not at all; returns whether it had to be written.
+    """Write the tokens atomically to a file of mode 0600; return False if it was already up to date.
 
     Raises:
-        OSError: it cannot be written.
+        OSError: the file cannot be written.
     """
     text = _HEADING + "".join(f"{token.scope.word} {token.value}\n" for token in tokens)
     try:
@@ -127,10 +127,10 @@ def write_tokens(path: Path, tokens: Iterable[Token]) -> bool:
 
 
 def read_tokens(path: Path) -> tuple[Token, ...]:
-    """The tokens in a file: lines of `read`, `write` or `admin` and a token; `#` begins a comment.
+    """Read a token file, whose lines hold `read`, `write` or `admin` and a token; `#` begins a comment.
 
     Raises:
-        TokenFileError: it cannot be read, holds something else, or holds no token at all.
+        TokenFileError: the file cannot be read, has an invalid line, or holds no token.
     """
     try:
         text = read_typed(path)
@@ -166,7 +166,7 @@ def _digest(token: str) -> bytes:
 
 
 def _identity(path: Path) -> tuple[int, int, int] | None:
-    """What changes when a file is written or replaced."""
+    """Return a file's inode, modification time and size, which change when it is written or replaced."""
     try:
         found = path.stat()
     except OSError:

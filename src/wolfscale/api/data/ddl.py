@@ -1,4 +1,4 @@
-"""Carries out `/write/ddl`: one definition on the leader, under its intent mark."""
+"""This module executes `/write/ddl`: it runs one DDL statement on the leader, under the intent mark."""
 
 import contextlib
 from collections.abc import Sequence
@@ -29,15 +29,16 @@ _READABLE = frozenset({"information_schema"})
 
 
 def check_definition(gateway: SqlGateway, request: DdlRequest) -> StatementSummary:
-    """Raise for what is no single definition of the applications'.
+    """Check that a request holds exactly one DDL statement on an application's database.
 
-    The account that runs it has no rights in the system's databases: this says so early and in words.
+    The account that runs the statement has no privileges on the system databases. This check reports that
+    early and with a clear message.
 
     Returns:
-        What it looks like.
+        The statement's summary.
 
     Raises:
-        Problem: 4xx.
+        Problem: 4xx, the statement is not acceptable.
     """
     seen = gateway.summarize(request.ddl)
     if not seen.complete:
@@ -74,10 +75,10 @@ def check_definition(gateway: SqlGateway, request: DdlRequest) -> StatementSumma
 
 
 async def define(gateway: SqlGateway, request: DdlRequest, key: RetryKey | None) -> Written:
-    """Run the definition once.
+    """Execute the request's DDL statement on the leader, at most once.
 
     Raises:
-        Problem: what the client is told.
+        Problem: the error response for the client.
     """
     seen = check_definition(gateway, request)
 
@@ -89,9 +90,9 @@ async def define(gateway: SqlGateway, request: DdlRequest, key: RetryKey | None)
     return await run_on_leader(gateway, attempt, retries_unknown=False, database=database)
 
 
-async def _check_order(session: LeaderSession, questions: Sequence[str]) -> None:
-    for question in questions:
-        if (await session.connection.query(question)).rows:
+async def _check_order(session: LeaderSession, queries: Sequence[str]) -> None:
+    for query in queries:
+        if (await session.connection.query(query)).rows:
             raise Problem(
                 422,
                 "unordered_rows",
@@ -138,7 +139,7 @@ async def _run(session: LeaderSession, ddl: str) -> Result:
 
 
 async def _claim(session: LeaderSession, key: RetryKey) -> bytes | None:
-    """Have the key's row on a majority's disks before the definition runs."""
+    """Commit the idempotency key's row on a majority before the DDL runs, or return a stored response."""
     connection = session.connection
     await connection.query("START TRANSACTION")
     try:
@@ -155,7 +156,7 @@ async def _commit_claim(session: LeaderSession) -> None:
     try:
         await commit(session)
     except OutcomeUnknown as error:
-        # The definition has not been sent, and an own row that was kept is known again.
+        # The DDL has not been sent, and a retry recognises this request's own row if it was committed.
         raise ConnectionLost(str(error)) from error
 
 
@@ -165,7 +166,7 @@ async def _forget(session: LeaderSession, key: RetryKey) -> None:
 
 
 async def _remember(session: LeaderSession, key: RetryKey, results: list[RowResult]) -> None:
-    """Done is done: a key whose row stays pending only makes a retry say that it does not know."""
+    """Store the DDL's response, ignoring errors: a key left pending only makes a retry's outcome unknown."""
     response = msgspec.json.encode([result.model_dump() for result in results])
     with contextlib.suppress(WolfScaleError):
         await idempotency.remember(session.connection, key, response)

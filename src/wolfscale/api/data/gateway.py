@@ -1,4 +1,4 @@
-"""How the HTTP side reaches the data: what it needs of the node it stands in."""
+"""The HTTP API reaches the MariaDB servers through these interfaces, which its node implements."""
 
 from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager
@@ -13,168 +13,168 @@ class NoLeaderError(ApiError):
 
 
 class NoReplicaError(ApiError):
-    """The MariaDB beside this node cannot be asked now; the leader's can."""
+    """This node's MariaDB cannot take queries now; the leader's MariaDB can."""
 
 
 class LeaderSession(Protocol):
-    """One logged-in connection to the leader's MariaDB, for one request."""
+    """A leader session is one logged-in connection to the leader's MariaDB, used for one request."""
 
     @property
     def connection(self) -> Connection:
-        """The connection; broken as soon as another term begins."""
+        """Return the connection to the leader's MariaDB, which breaks as soon as another term begins."""
         ...
 
     async def wait_committed(self, gtid: str) -> bool:
-        """Wait until the log holds what this session wrote; false when that is not known in time.
+        """Wait until the log has committed this session's write, and return False on a timeout.
 
-        False also when the leader changed first: whether it is kept is unknown then.
+        The result is also False if the leader changed first; the write's outcome is then unknown.
         """
         ...
 
     def definition(self) -> AbstractAsyncContextManager[None]:
-        """What is no plain change of rows runs inside: the leader's intent mark stands on its disk.
+        """Return a context for running DDL, during which the intent mark is on the leader's disk.
 
         Raises:
-            NoLeaderError: it cannot be set; the statement must not be sent.
+            NoLeaderError: the mark cannot be set; the statement must not be sent.
         """
         ...
 
 
 class NamedPlace(Protocol):
-    """Where `:name` stands in a text, in bytes of UTF-8."""
+    """A named place locates a `:name` parameter in a statement, in bytes of UTF-8."""
 
     @property
     def name(self) -> str:
-        """Without the colon."""
+        """Return the parameter's name, without the colon."""
         ...
 
     @property
     def start(self) -> int:
-        """The colon's position."""
+        """Return the byte offset of the parameter's colon."""
         ...
 
     @property
     def end(self) -> int:
-        """The position behind it."""
+        """Return the byte offset just after the parameter's name."""
         ...
 
 
 class StatementSummary(Protocol):
-    """What is known of a text without running it."""
+    """A statement summary holds what is known about SQL without running it."""
 
     @property
     def statements(self) -> int:
-        """How many it holds."""
+        """Return the number of statements in the SQL."""
         ...
 
     @property
     def complete(self) -> bool:
-        """False when a quote or comment stays open."""
+        """Return whether every quote and comment in the SQL is closed."""
         ...
 
     @property
     def verb(self) -> str:
-        """Its first word, upper case."""
+        """Return the statement's first word, in upper case."""
         ...
 
     @property
     def is_query(self) -> bool:
-        """It asks for rows."""
+        """Return whether the statement is a query that returns rows."""
         ...
 
     @property
     def is_definition(self) -> bool:
-        """It defines, changes or drops something other than accounts."""
+        """Return whether the statement is DDL on something other than accounts."""
         ...
 
     @property
     def is_temporary(self) -> bool:
-        """What it defines is a temporary table."""
+        """Return whether the statement defines a temporary table."""
         ...
 
     @property
     def schemas(self) -> frozenset[str]:
-        """Names of databases that it may speak of, lower case."""
+        """Return the lower-case names of the databases that the statement may refer to."""
         ...
 
     @property
     def refusal(self) -> str | None:
-        """Why the cluster lets no client run it."""
+        """Return the reason why the cluster refuses the statement, or None if it is allowed."""
         ...
 
     @property
     def order_queries(self) -> Sequence[str]:
-        """Queries; one that has a row says that each server would number or choose rows in its own order."""
+        """Return queries that yield a row if each server would number or choose rows in its own order."""
         ...
 
     @property
     def parameters(self) -> Sequence[NamedPlace]:
-        """Its named parameters, in order."""
+        """Return the statement's named parameters, in order."""
         ...
 
 
 class SqlGateway(Protocol):
-    """Runs SQL on the leader's MariaDB from any node, and on the one beside this node."""
+    """An SQL gateway runs statements on the leader's MariaDB from any node, and on this node's MariaDB."""
 
     @property
     def default_database(self) -> str | None:
-        """Where a table is meant that is named without a database."""
+        """Return the database of tables that a request names without a database."""
         ...
 
     @property
     def write_wait_seconds(self) -> float:
-        """How long a request waits for a leader."""
+        """Return how long a request waits for a leader."""
         ...
 
     @property
     def read_wait_seconds(self) -> float:
-        """How long a read waits for the MariaDB beside this node before it asks the leader's."""
+        """Return how long a read waits for this node's MariaDB before it goes to the leader."""
         ...
 
     def summarize(self, sql: str) -> StatementSummary:
-        """Look at a text."""
+        """Analyse SQL without running it, and return its summary."""
         ...
 
     def leader(
         self, *, until: float, database: str | None = None, read_only_seconds: float | None = None
     ) -> AbstractAsyncContextManager[LeaderSession]:
-        """A session on the leader's MariaDB, fresh.
+        """Open a clean session on the leader's MariaDB.
 
         Args:
-            until: wait for a leader until then, on trio's clock.
+            until: the deadline for waiting for a leader, on trio's clock.
             database: the default database.
-            read_only_seconds: the server refuses changes, and ends statements after so long.
+            read_only_seconds: if given, the session is read-only and has this statement timeout.
 
         Raises:
-            NoLeaderError: there was none in time.
-            ServerError: it does not know the database.
+            NoLeaderError: no leader was available in time.
+            ServerError: the server does not know the database.
         """
         ...
 
     def replica(
         self, *, until: float, database: str | None = None, read_only_seconds: float
     ) -> AbstractAsyncContextManager[Connection]:
-        """A session on the MariaDB beside this node, fresh, in which the server refuses changes.
+        """Open a clean, read-only session on this node's MariaDB.
 
         Args:
-            until: wait for a free connection until then, on trio's clock.
+            until: the deadline for waiting for a free connection, on trio's clock.
             database: the default database.
-            read_only_seconds: the server ends statements after so long.
+            read_only_seconds: the session's statement timeout.
 
         Raises:
-            NoReplicaError: it takes no sessions now.
-            ServerError: it does not know the database.
+            NoReplicaError: the server accepts no sessions now.
+            ServerError: the server does not know the database.
         """
         ...
 
     async def wait_applied(self, sequence: int, seconds: float) -> bool:
-        """Wait until the MariaDB beside this node has applied a GTID's sequence; false: not in time."""
+        """Wait until this node's MariaDB has applied a GTID sequence, and return False on a timeout."""
         ...
 
     async def confirmed_sequence(self) -> int:
-        """The GTID sequence of the newest write that may have been acknowledged before this call.
+        """Return the GTID sequence of the newest write that may have been acknowledged before this call.
 
         Raises:
-            NoLeaderError: no leader could confirm with a majority that it still is one.
+            NoLeaderError: no leader could confirm its leadership with a majority.
         """
         ...

@@ -1,9 +1,9 @@
-"""`Idempotency-Key`: a request that is sent again is executed once, on whichever node and leader.
+"""A request with an `Idempotency-Key` is executed only once, even if it is resent to another node or leader.
 
-The key's row is written in the transaction of the write itself, so it is there exactly if the write is: a
-retry finds it, also after a failover, and answers what was answered; or it does not, and the write is done
-anew. Two requests with one key at the same time meet at the row's lock. A definition is no transaction: its
-row says `pending` before it runs, and a retry that finds that says that the outcome is unknown.
+The key's row is written in the same transaction as the write, so the row exists exactly if the write does. A
+retry that finds the row, also after a failover, returns the stored response; otherwise it executes the write.
+Two concurrent requests with one key are serialized by the row's lock. DDL is not transactional, so its row is
+marked `pending` before it runs. A retry that finds a pending row reports that the outcome is unknown.
 """
 
 import hashlib
@@ -26,7 +26,7 @@ REPLAY_HEADER = "Idempotent-Replay"
 
 
 def table_statement() -> str:
-    """The statement that creates the table."""
+    """Return the statement that creates the table of idempotency keys."""
     schema, _, name = TABLE.partition(".")
     return (
         f"CREATE TABLE IF NOT EXISTS {identifier(schema)}.{identifier(name)} ("
@@ -38,12 +38,13 @@ def table_statement() -> str:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RetryKey:
-    """A request's key.
+    """A retry key ties a client's `Idempotency-Key` to one request.
 
     Attributes:
-        key: as the client sent it.
-        request_hash: of what the request was.
-        pending: stands for the response until there is one; this request's own, so that it knows its row.
+        key: the key as the client sent it.
+        request_hash: the SHA-256 of the request's path and body.
+        pending: the placeholder that is stored until there is a response. It is unique to this request, so
+            that the request recognises its own row.
     """
 
     key: str
@@ -52,7 +53,7 @@ class RetryKey:
 
 
 def retry_key(key: str | None, path: str, body: bytes) -> RetryKey | None:
-    """The key of a request; None when it has none."""
+    """Return the retry key of a request, or None if the request has no `Idempotency-Key`."""
     if key is None:
         return None
     digest = hashlib.sha256(path.encode() + b"\0" + body).digest()
@@ -61,14 +62,14 @@ def retry_key(key: str | None, path: str, body: bytes) -> RetryKey | None:
 
 
 async def claim(connection: Connection, key: RetryKey) -> bytes | None:
-    """Write the key's row in the open transaction; or give the response of the request that it is of.
+    """Insert the key's row in the open transaction, or return the response already stored for the key.
 
-    When the row was there already, the transaction has been rolled back.
+    If the row already existed, the transaction has been rolled back.
 
     Raises:
-        Problem: 422 when the key is another request's; 409 when that request is still under way, or was a
-            definition whose end nobody saw.
-        ServerError, ConnectionLost: as any statement.
+        Problem: 422 if the key belongs to a different request; 409 if the earlier request is still running,
+            or was DDL whose outcome is unknown.
+        ServerError, ConnectionLost: a statement failed, or the connection broke.
     """
     try:
         await execute(
@@ -95,7 +96,7 @@ async def claim(connection: Connection, key: RetryKey) -> bytes | None:
         [key.key.encode()],
     )
     if not found.rows:
-        # Purged between the two statements, after a day.
+        # The row expired and was purged between the two statements.
         raise Problem(409, "in_progress", "the key has just expired: try again", headers={"Retry-After": "1"})
     request_hash, stored = found.rows[0]
     if request_hash != key.request_hash:
@@ -107,7 +108,7 @@ async def claim(connection: Connection, key: RetryKey) -> bytes | None:
         )
     assert isinstance(stored, bytes)
     if stored == key.pending:
-        return None  # ours, from an attempt whose answer was lost
+        return None  # this request's own row, from an attempt whose response was lost
     if stored.startswith(_PENDING):
         raise Problem(
             409,
@@ -129,7 +130,7 @@ async def remember(connection: Connection, key: RetryKey, response: bytes) -> No
 
 
 async def forget(connection: Connection, key: RetryKey) -> None:
-    """Remove a pending key: what it was of has failed, so a retry may do it anew."""
+    """Delete the pending key of a failed request, so that a retry may execute the request again."""
     await execute(
         connection,
         f"DELETE FROM {TABLE} WHERE idempotency_key = ? AND response = ?",
@@ -138,7 +139,7 @@ async def forget(connection: Connection, key: RetryKey) -> None:
 
 
 async def purge(connection: Connection) -> int:
-    """Remove old keys, a bounded number; returns how many."""
+    """Delete a limited number of expired keys, and return how many were deleted."""
     result = await connection.query(
         f"DELETE FROM {TABLE} WHERE created_at < UTC_TIMESTAMP(6) - INTERVAL {KEPT_HOURS} HOUR "
         f"ORDER BY created_at LIMIT {PURGE_ROWS}"

@@ -1,4 +1,4 @@
-"""What is sent to `/query`, and what comes back."""
+"""These models define the request and the response of `/query`."""
 
 from enum import StrEnum
 from typing import Annotated, Any
@@ -12,7 +12,7 @@ MAX_ROWS = 10_000
 DEFAULT_TIMEOUT_MS = 10_000
 MAX_TIMEOUT_MS = 60_000
 MAX_SQL_CHARACTERS = 1 << 16
-"""Looking at a text takes the node's own time."""
+"""The length of a query is limited because the node spends its own CPU time on analysing the SQL."""
 MAX_PARAMETERS = 10_000
 MAX_RESULT_BYTES = 4 << 20
 MAX_RESULT_VALUES = 200_000
@@ -20,26 +20,26 @@ GTID_PATTERN = r"^[0-9]{1,10}-[0-9]{1,10}-[0-9]{1,19}$"
 
 
 class ReadConsistency(StrEnum):
-    """What a query must see."""
+    """The consistency level determines which writes a query must see."""
 
     EVENTUAL = "eventual"
-    """What the server beside the asked node has applied, at once."""
+    """The query runs at once and sees whatever this node's MariaDB has applied."""
     SESSION = "session"
-    """At least the write whose GTID is given as `after`."""
+    """The query sees at least the write whose GTID is given as `after`."""
     STRONG = "strong"
-    """Everything that was acknowledged to anybody before the query was sent."""
+    """The query sees every write that was acknowledged to any client before the query was sent."""
     LEADER = "leader"
-    """What the leader's server has."""
+    """The query runs on the leader's MariaDB."""
 
 
 class RowForm(StrEnum):
-    """What a row is in the answer."""
+    """A response holds its rows either as objects or as arrays."""
 
     OBJECTS = "objects"
     ARRAYS = "arrays"
 
 
-# Looked at where it is bound, so that the answer names the one that is wrong; the document says it here.
+# A parameter is validated when it is bound, so that the error names it; this schema only documents it.
 Parameter = Annotated[
     Any,
     WithJsonSchema(
@@ -59,7 +59,7 @@ Parameter = Annotated[
 
 
 class QueryRequest(BaseModel):
-    """What `/query` takes."""
+    """A request to `/query` holds one read-only statement, its parameters and its limits."""
 
     model_config = ConfigDict(
         extra="forbid",
@@ -108,13 +108,13 @@ class QueryRequest(BaseModel):
 
 
 class ColumnBody(BaseModel):
-    """A column of an answer.
+    """This object describes one column of a query's result.
 
     Attributes:
-        name: its name or alias.
-        type: its type, e.g. `bigint unsigned`.
-        encoding: how its values stand in JSON: `integer`, `integer in a string`, `number`, `decimal` (in a
-            string), `text`, `base64`, `date`, `datetime`, `timestamp` (UTC), `time`, `json` or `null`.
+        name: the column's name or alias.
+        type: the column's type, e.g. `bigint unsigned`.
+        encoding: the JSON form of the column's values: `integer`, `integer in a string`, `number`, `decimal`
+            (in a string), `text`, `base64`, `date`, `datetime`, `timestamp` (UTC), `time`, `json` or `null`.
     """
 
     name: str
@@ -123,14 +123,14 @@ class ColumnBody(BaseModel):
 
 
 class QueryAnswer(BaseModel):
-    """The answer to a query.
+    """This response holds the result of a query.
 
     Attributes:
-        columns: in order.
-        rows: an object by column name each, or an array.
-        row_count: how many.
-        truncated: there were more rows than `max_rows`, or than fit into an answer.
-        source: `replica` when the server beside the asked node answered, else `leader`.
+        columns: the result's columns, in order.
+        rows: the rows, each as an object by column name or as an array.
+        row_count: the number of rows returned.
+        truncated: true if there were more rows than `max_rows`, or than fit into a response.
+        source: `replica` if the responding node's own MariaDB ran the query, else `leader`.
     """
 
     columns: list[ColumnBody]

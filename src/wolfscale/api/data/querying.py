@@ -1,4 +1,4 @@
-"""Carries out `/query`: one read, on the nearest server that has seen enough."""
+"""This module executes `/query` on this node's MariaDB if that is fresh enough, and else on the leader."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -31,31 +31,31 @@ from wolfscale.mysql.prepared_client import ParameterCountError, TypedResult, ex
 _RETRY_PAUSE_SECONDS = 0.02
 _VALUES_AT_ONCE = 2000
 _GRACE_SECONDS = 2.0
-"""A server that does not end a statement in time is given this much more."""
+"""The node waits this much longer than the statement timeout for a server that does not enforce it."""
 
 
 class Reader:
-    """Answers queries.
+    """A reader executes the read-only statements of `/query` requests.
 
     Args:
-        gateway: reaches both servers.
+        gateway: the gateway to this node's and the leader's MariaDB.
     """
 
     def __init__(self, gateway: SqlGateway) -> None:
         self._gateway = gateway
 
     async def query(self, request: QueryRequest) -> bytes:
-        """The answer, encoded.
+        """Execute a query, and return its response encoded as JSON.
 
         Raises:
-            Problem: what the client is told.
+            Problem: the error response for the client.
         """
         sql, parameters = self._bind(request)
         result, source = await self._read(request, sql, parameters)
         return await _encode(request, result, source)
 
     def _bind(self, request: QueryRequest) -> tuple[str, list[Parameter]]:
-        """The text with `?` alone, and the values in their order."""
+        """Check the statement; return it with only `?` placeholders, and its values in order."""
         seen = self._gateway.summarize(request.sql)
         if not seen.complete:
             raise Problem(400, "syntax", "a quote or a comment is not closed", field="sql")
@@ -100,7 +100,7 @@ class Reader:
         return b"".join((*pieces, text[end:])).decode(), values
 
     def _refuse_own_schema(self, request: QueryRequest, seen: StatementSummary) -> None:
-        """The cluster's own tables: what is asked with other people's keys was answered stands in one."""
+        """Refuse a query on the cluster's own schema, which stores the responses to other clients' writes."""
         for field, names in (("sql", seen.schemas), ("database", {(request.database or "").lower()})):
             if OWN_SCHEMA in names:
                 raise Problem(
@@ -121,11 +121,11 @@ class Reader:
             try:
                 return await self._on_replica(request, sql, parameters, until), "replica"
             except (NoReplicaError, ConnectionLost, RemoteProtocolError):
-                pass  # a server that is being cloned or restarted; the leader's can answer
+                pass  # this node's server is being cloned or restarted, so use the leader's
         return await self._on_leader(request, sql, parameters, until), "leader"
 
     async def _is_seen(self, request: QueryRequest, consistency: ReadConsistency) -> bool:
-        """Whether the server beside this node has seen, or sees in time, what the query must."""
+        """Return whether this node's MariaDB applies, in time, every write that the query must see."""
         gateway = self._gateway
         sequence = 0
         if request.after is not None:
@@ -242,7 +242,7 @@ async def _encode(request: QueryRequest, result: TypedResult, source: str) -> by
     rows: list[Any] = []
     for number, row in enumerate(result.rows):
         if number * len(columns) % _VALUES_AT_ONCE < len(columns):
-            await trio.lowlevel.checkpoint()  # the node has more to do than this
+            await trio.lowlevel.checkpoint()  # let the node's other tasks run
         values = [
             from_value(column, value, integers_as_text=as_text)
             for column, value in zip(result.columns, row, strict=True)

@@ -1,4 +1,4 @@
-"""What MariaDB refuses, as an HTTP answer: its own number and text, a fitting status, the field. Pure."""
+"""This module maps MariaDB errors to HTTP responses with a fitting status, error number and field."""
 
 import re
 from collections.abc import Mapping
@@ -10,14 +10,14 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 
 RETRY_SECONDS = 1
-"""What `Retry-After` says where the same request may well succeed."""
+"""`Retry-After` has this value for errors after which the same request may well succeed."""
 
 READ_ONLY_SERVER = frozenset({Errno.OPTION_PREVENTS_STATEMENT, Errno.READ_ONLY_MODE})
 CONFLICTS = frozenset({Errno.LOCK_DEADLOCK, Errno.TABLE_DEF_CHANGED, Errno.NEED_REPREPARE})
-"""A deadlock, or a definition that changed meanwhile: the transaction is to be made again."""
+"""After a deadlock or a concurrent change of a table's definition, the transaction is retried."""
 LOCK_WAIT = Errno.LOCK_WAIT_TIMEOUT
 SERVER_GOES = frozenset({Errno.SERVER_SHUTDOWN, Errno.QUERY_INTERRUPTED, Errno.CONNECTION_KILLED})
-"""The session was ended from outside: what it had not committed is rolled back."""
+"""These errors mean that the session was ended from outside, and its open transaction is rolled back."""
 NO_SUCH_TABLE = Errno.NO_SUCH_TABLE
 DUPLICATE = Errno.DUP_ENTRY
 UNKNOWN_DATABASE = Errno.BAD_DB_ERROR
@@ -37,7 +37,7 @@ def _kind(status: int, error: str, *errnos: int) -> None:
         _KINDS[errno] = _Kind(status, error)
 
 
-# Numbers: MariaDB include/mysqld_error.h, "MariaDB Error Code Reference".
+# The error numbers are from MariaDB's include/mysqld_error.h and the "MariaDB Error Code Reference".
 _kind(
     409,
     "duplicate_key",
@@ -188,7 +188,7 @@ _WITH_RETRY = frozenset(
 )
 
 _OF_OTHER_TABLES = frozenset({Errno.ROW_IS_REFERENCED, Errno.ROW_IS_REFERENCED_2})
-"""A row that others refer to: the column that the text names is theirs."""
+"""The messages of these foreign key errors name a column of the referencing table, not of this table."""
 
 _COLUMN_PATTERNS = (
     re.compile(r"for column `[^`]*`\.`[^`]*`\.`([^`]+)`"),
@@ -204,11 +204,11 @@ _KEY = re.compile(r"for key '([^']+)'")
 
 
 def problem_of(error: ServerError, *, field: str | None = None) -> Problem:
-    """A server's error as the answer to a request.
+    """Convert a MariaDB error into the error response to a request.
 
     Args:
-        error: passed on unchanged.
-        field: the part of the request that it is about, where that is known.
+        error: the server's error, whose number, SQLSTATE and message are passed on unchanged.
+        field: the part of the request that the error concerns, if that is known.
     """
     kind = _KINDS.get(error.errno) or _kind_by_state(error.sqlstate)
     headers = {"Retry-After": str(RETRY_SECONDS)} if error.errno in _WITH_RETRY else None
@@ -241,7 +241,7 @@ def _kind_by_state(sqlstate: str) -> _Kind:
 
 
 def column_of(error: ServerError, table: Table) -> str | None:
-    """The column that an error speaks of, where it names one."""
+    """Return the column that a server error's message refers to, or None if it names none."""
     for pattern in _COLUMN_PATTERNS:
         found = pattern.search(error.message)
         if found and (column := table.column(found[1].rpartition(".")[2])):
@@ -257,13 +257,13 @@ def column_of(error: ServerError, table: Table) -> str | None:
 
 
 def field_of(error: ServerError, table: Table, places: Mapping[str, Mapping[str, object]]) -> str | None:
-    """The request's field that an error speaks of.
+    """Return the field of the request that a server error refers to, or None.
 
     Args:
-        error: the server's.
-        table: the one written to.
-        places: the request's objects that hold columns, by their names in the request, e.g. `values`; the
-            first is meant when the column stands in none.
+        error: the server's error.
+        table: the table that was written to.
+        places: the request's objects that hold columns, by their names in the request, e.g. `values`. The
+            first object is used if the column is in none of them.
     """
     column = None if error.errno in _OF_OTHER_TABLES else column_of(error, table)
     if column is None:

@@ -1,4 +1,4 @@
-"""What a table looks like: its columns, what they hold, and its unique keys, as the server tells them."""
+"""This module reads a table's columns, their types and its unique keys from the server."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -20,11 +20,11 @@ _KEYS = (
 )
 PRIMARY = "PRIMARY"
 _JSON_FORMAT = b"\x01\x04json"
-"""In MariaDB's extended metadata: the format (1), its length, its name."""
+"""MariaDB's extended metadata marks a JSON column with these bytes: format (1), length and name."""
 
 
 class Holds(Enum):
-    """What kind of values a column holds, as far as JSON and binding are concerned."""
+    """Column types fall into these kinds, which determine how JSON values are converted and bound."""
 
     INTEGER = auto()
     BITS = auto()
@@ -75,16 +75,16 @@ _HOLDS = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TableColumn:
-    """One column.
+    """This class describes one column of a table.
 
     Attributes:
-        name: as it was defined.
-        type: e.g. `bigint(20) unsigned`.
-        holds: what kind of values.
-        nullable: it takes NULL.
-        optional: an insert may leave it out.
-        automatic: AUTO_INCREMENT.
-        generated: the server computes it.
+        name: the column's name as it was defined.
+        type: the column's type, e.g. `bigint(20) unsigned`.
+        holds: the kind of values in the column.
+        nullable: true if the column accepts NULL.
+        optional: true if an insert may leave the column out.
+        automatic: true if the column is AUTO_INCREMENT.
+        generated: true if the server computes the column.
     """
 
     name: str
@@ -97,13 +97,13 @@ class TableColumn:
 
     @property
     def takes_snowflake(self) -> bool:
-        """Whether a missing value may be a new id: it is wide enough and nobody else gives one."""
+        """Return whether an omitted value may get a snowflake id: the column is a BIGINT with no default."""
         return self.type.startswith("bigint") and not (self.automatic or self.generated or self.optional)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UniqueKey:
-    """A unique key, the primary one among them; its columns in order."""
+    """A unique key, which may be the primary key, has a name and its columns in order."""
 
     name: str
     columns: tuple[str, ...]
@@ -111,7 +111,7 @@ class UniqueKey:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Table:
-    """One table or view; columns by their names in lower case, the primary key first."""
+    """A table or view has its columns by lower-case name, and its unique keys with the primary key first."""
 
     database: str
     name: str
@@ -120,29 +120,29 @@ class Table:
 
     @property
     def quoted(self) -> str:
-        """Its name for a statement."""
+        """Return the table's qualified and quoted name, for use in a statement."""
         return f"{identifier(self.database)}.{identifier(self.name)}"
 
     @property
     def label(self) -> str:
-        """Its name for people."""
+        """Return the table's qualified name, for use in messages."""
         return f"{self.database}.{self.name}"
 
     def column(self, name: str) -> TableColumn | None:
-        """A column by its name, whose case does not matter to MariaDB."""
+        """Return the column with a name, ignoring case as MariaDB does, or None."""
         return self.columns.get(name.lower())
 
     @property
     def primary(self) -> UniqueKey | None:
-        """The primary key."""
+        """Return the table's primary key, or None if it has none."""
         return next((key for key in self.keys if key.name == PRIMARY), None)
 
 
 async def read_table(connection: Connection, database: str, name: str) -> Table:
-    """Ask the server for a table, inside a transaction that goes on to use it.
+    """Read a table's definition from the server, inside the transaction that goes on to use the table.
 
-    The first statement holds the table's definition for as long as the transaction lasts, so what is read is
-    what the following statements will meet.
+    The first statement takes a metadata lock until the transaction ends, so the following statements meet the
+    same definition.
 
     Raises:
         ServerError: there is no such table (1146), or the account may not read it.
@@ -162,7 +162,7 @@ def build_table(
     columns: Sequence[Sequence[Value]],
     keys: Sequence[Sequence[Value]],
 ) -> Table:
-    """Put a table together from the server's answers."""
+    """Build a table's description from the probe's columns and the rows of information_schema."""
     documents = {column.name.decode() for column in probed if column.extended == _JSON_FORMAT}
     found = [_column([_text(value) for value in row], documents) for row in columns]
     grouped: dict[str, list[str]] = {}
@@ -171,7 +171,7 @@ def build_table(
         key, column, prefix = _text(row[0]), _text(row[1]), row[2]
         grouped.setdefault(key, []).append(column)
         if prefix is not None:
-            partial.add(key)  # a unique prefix names no single row by the whole value
+            partial.add(key)  # a key on a column prefix does not identify a row by the whole value
     unique = [UniqueKey(name=key, columns=tuple(names)) for key, names in grouped.items()]
     unique.sort(key=lambda key: (key.name != PRIMARY, key.name))
     return Table(

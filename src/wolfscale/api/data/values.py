@@ -1,8 +1,8 @@
-"""JSON to bound values and rows to JSON, each way without loss. Pure.
+"""These functions convert JSON values to bound parameters, and rows to JSON, without loss.
 
-What JSON has no type for travels as text in one fixed form each: decimals as they are, dates and times in
-ISO 8601, bytes in base64. Numbers of a request are read as `int` or `Decimal`, never as a float, so that no
-digit is lost on the way; see `wolfscale.api.serving.json_body`.
+A value for which JSON has no type is sent as a string in one fixed form: decimals as they are, dates and
+times in ISO 8601, bytes in base64. The numbers in a request are parsed as `int` or `Decimal`, never as a
+float, so that no digit is lost; see `wolfscale.api.serving.json_body`.
 """
 
 import base64
@@ -25,10 +25,10 @@ from wolfscale.mysql.constants import BINARY_COLLATION, ColumnType
 from wolfscale.mysql.results import Column
 
 Json: TypeAlias = Any
-"""A parsed JSON value: None, bool, int, Decimal, str, list or dict."""
+"""A parsed JSON value is None, a bool, an int, a Decimal, a str, a list or a dict."""
 
 _MAX_DECIMAL_EXPONENT = 100
-"""MariaDB's decimals have 65 digits; far more would only be written out in full to be refused."""
+"""A larger exponent is refused early: MariaDB's decimals have 65 digits, so expanding it would be wasted."""
 _MIN_INTEGER = -(1 << 63)
 _MAX_INTEGER = (1 << 64) - 1
 
@@ -44,11 +44,11 @@ _encode_document = msgspec.json.Encoder(decimal_format="number").encode
 
 
 class ValueRefused(ApiError):
-    """A value does not fit its column or place; the text says what would, without naming the place."""
+    """A value does not fit its column or placeholder; the message says what would fit, but not where."""
 
 
 def json_type(value: Json) -> str:
-    """What a JSON value is, in words."""
+    """Return the type of a JSON value in words, for error messages."""
     match value:
         case None:
             return "null"
@@ -70,10 +70,10 @@ def json_type(value: Json) -> str:
 
 
 def to_parameter(column: TableColumn, value: Json) -> Parameter:
-    """A JSON value as it is bound for a column.
+    """Convert a JSON value into the parameter that is bound for a column.
 
     Raises:
-        ValueRefused: the column holds something else.
+        ValueRefused: the value does not fit the column's type.
     """
     if value is None:
         return None
@@ -85,12 +85,12 @@ def to_parameter(column: TableColumn, value: Json) -> Parameter:
 
 
 def free_parameter(value: Json) -> Parameter:
-    """A JSON value for a placeholder of a query, where no column says what it is.
+    """Convert a JSON value into the parameter for a query's placeholder, which has no column type.
 
     Bytes are written as `{"base64": "..."}`.
 
     Raises:
-        ValueRefused: an array, another object, or a text that is no Unicode.
+        ValueRefused: the value is an array, another kind of object, or a string that is not valid Unicode.
     """
     match value:
         case None:
@@ -166,7 +166,7 @@ def _to_double(value: Json) -> float | None:
 
 
 def _to_single(value: Json) -> float | None:
-    """The nearest single-precision number, so that a comparison finds what was stored."""
+    """Return the nearest single-precision number, so that a comparison finds the stored value."""
     number = _to_double(value)
     if number is None:
         return None
@@ -203,7 +203,7 @@ def _matching(pattern: re.Pattern[str]) -> Callable[[Json], str | None]:
 
 
 def _to_timestamp(value: Json) -> str | None:
-    """As `_DATETIME`, in UTC; a zone behind it is reckoned with."""
+    """Return a timestamp as a datetime string in UTC, converting from its time zone if it has one."""
     if not isinstance(value, str):
         return None
     if _DATETIME.fullmatch(value):
@@ -294,7 +294,7 @@ _ENCODINGS = {
 
 
 def type_name(column: Column) -> str:
-    """The type of a result's column, e.g. `bigint unsigned`, `varchar`, `json`."""
+    """Return the type of a result column, e.g. `bigint unsigned`, `varchar` or `json`."""
     extended = _extended_name(column)
     if extended:
         return extended
@@ -315,7 +315,7 @@ def type_name(column: Column) -> str:
 
 
 def encoding(column: Column, *, integers_as_text: bool = False) -> str:
-    """How a column's values stand in JSON: `integer`, `number`, `decimal`, `text`, `base64`, ..."""
+    """Return the JSON form of a column's values: `integer`, `number`, `decimal`, `text`, `base64`, etc."""
     name = type_name(column).removesuffix(" unsigned")
     if column.type == ColumnType.GEOMETRY:
         return "base64"
@@ -325,7 +325,7 @@ def encoding(column: Column, *, integers_as_text: bool = False) -> str:
 
 
 def _extended_name(column: Column) -> str:
-    """The name in MariaDB's extended metadata, of a type (0) or a format (1)."""
+    """Return the type name (0) or format name (1) in a column's extended metadata, or ""."""
     data = column.extended or b""
     if len(data) > 2 and len(data) == 2 + data[1]:
         return data[2:].decode(errors="replace")
@@ -333,7 +333,7 @@ def _extended_name(column: Column) -> str:
 
 
 def from_value(column: Column, value: Value, *, integers_as_text: bool = False) -> Json:
-    """A row's value as it goes into the JSON of an answer, for msgspec's encoder."""
+    """Convert a value of a result row into its JSON form, ready for msgspec's encoder."""
     if value is None:
         return None
     how = encoding(column)
@@ -368,7 +368,7 @@ def _iso(how: str, text: str) -> str:
 
 
 def _raw_document(text: str) -> Json:
-    """The document as it is, every digit of it; a text that is none after all stays a text."""
+    """Return a JSON document verbatim, with every digit; return invalid JSON as an ordinary string."""
     try:
         json.loads(text, parse_constant=_refuse_constant)
     except (ValueError, RecursionError):

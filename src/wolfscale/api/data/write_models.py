@@ -1,4 +1,4 @@
-"""What is sent to `/write/*`, and what comes back."""
+"""These models define the requests and the responses of `/write/*`."""
 
 from enum import StrEnum
 from typing import Annotated, Any, Literal
@@ -7,7 +7,7 @@ from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
 
 def _text(text: str) -> str:
-    """What a server can be sent: JSON also writes halves of surrogate pairs."""
+    """Reject a string with half a surrogate pair, which JSON allows but a server cannot be sent."""
     try:
         text.encode()
     except UnicodeEncodeError:
@@ -22,7 +22,7 @@ MAX_DDL_CHARACTERS = 1 << 16
 
 
 class Integers(StrEnum):
-    """How integers stand in an answer: JavaScript's numbers are exact up to 2^53 only."""
+    """A response holds integers as numbers or as strings; JavaScript's numbers are exact only up to 2^53."""
 
     NUMBER = "number"
     STRING = "string"
@@ -33,7 +33,7 @@ class _Request(BaseModel):
 
 
 class Insert(_Request):
-    """One new row."""
+    """An insert adds one row to a table."""
 
     table: Name = Field(description="The table's name, without its database.")
     database: Name | None = Field(
@@ -46,7 +46,7 @@ class Insert(_Request):
 
 
 class Update(_Request):
-    """New values for one row."""
+    """An update sets new values in one row."""
 
     table: Name = Field(description="The table's name, without its database.")
     database: Name | None = Field(default=None, description="The table's database.")
@@ -57,7 +57,7 @@ class Update(_Request):
 
 
 class Delete(_Request):
-    """One row less."""
+    """A delete removes one row from a table."""
 
     table: Name = Field(description="The table's name, without its database.")
     database: Name | None = Field(default=None, description="The table's database.")
@@ -71,7 +71,7 @@ class _WithAnswer(_Request):
 
 
 class InsertRequest(Insert, _WithAnswer):
-    """What `/write/insert` takes."""
+    """A request to `/write/insert` adds one row to a table."""
 
     model_config = ConfigDict(
         json_schema_extra={
@@ -81,7 +81,7 @@ class InsertRequest(Insert, _WithAnswer):
 
 
 class UpdateRequest(Update):
-    """What `/write/update` takes."""
+    """A request to `/write/update` sets new values in one row."""
 
     model_config = ConfigDict(
         json_schema_extra={
@@ -91,25 +91,25 @@ class UpdateRequest(Update):
 
 
 class DeleteRequest(Delete):
-    """What `/write/delete` takes."""
+    """A request to `/write/delete` removes one row from a table."""
 
     model_config = ConfigDict(json_schema_extra={"examples": [{"table": "users", "where_key": {"id": 1}}]})
 
 
 class BatchInsert(Insert):
-    """An insert among others."""
+    """This write of a batch inserts one row."""
 
     kind: Literal["insert"]
 
 
 class BatchUpdate(Update):
-    """An update among others."""
+    """This write of a batch updates one row."""
 
     kind: Literal["update"]
 
 
 class BatchDelete(Delete):
-    """A delete among others."""
+    """This write of a batch deletes one row."""
 
     kind: Literal["delete"]
 
@@ -118,7 +118,7 @@ BatchWrite = Annotated[BatchInsert | BatchUpdate | BatchDelete, Field(discrimina
 
 
 class BatchRequest(_WithAnswer):
-    """What `/write/batch` takes: all of it is done, or nothing."""
+    """A request to `/write/batch` holds several writes, of which all are executed or none."""
 
     writes: list[BatchWrite] = Field(
         min_length=1, max_length=MAX_WRITES, description="Carried out in this order, in one transaction."
@@ -126,7 +126,7 @@ class BatchRequest(_WithAnswer):
 
 
 class DdlRequest(_Request):
-    """What `/write/ddl` takes."""
+    """A request to `/write/ddl` holds one DDL statement."""
 
     ddl: Text = Field(
         min_length=1,
@@ -140,12 +140,12 @@ class DdlRequest(_Request):
 
 
 class RowResult(BaseModel):
-    """What one write did.
+    """This result describes the effect of one write.
 
     Attributes:
         affected_rows: rows inserted, deleted or really changed.
-        matched_rows: of an update, rows that the key found.
-        id: of an insert, the new row's id: the snowflake or AUTO_INCREMENT value given to it, or the value
+        matched_rows: for an update, the number of rows that the key found.
+        id: for an insert, the new row's id: the snowflake or AUTO_INCREMENT value given to it, or the value
             sent for a primary key of one integer.
     """
 
@@ -155,25 +155,25 @@ class RowResult(BaseModel):
 
 
 class WriteAnswer(RowResult):
-    """The answer to one write.
+    """This response describes the effect of a single write.
 
     Attributes:
-        gtid: the transaction's, to be given as `after` to a query that shall see it; None when nothing was
-            written.
+        gtid: the transaction's GTID, to be given as `after` to a query that must see the write; None if
+            nothing was written.
     """
 
     gtid: str | None
 
 
 class BatchAnswer(BaseModel):
-    """The answer to several writes; `gtid` as in `WriteAnswer`."""
+    """The response to a batch has one result for each write, and a `gtid` as in `WriteAnswer`."""
 
     results: list[RowResult]
     gtid: str | None
 
 
 class DdlAnswer(BaseModel):
-    """The answer to a definition; `gtid` as in `WriteAnswer`."""
+    """The response to a DDL statement has its affected rows, and a `gtid` as in `WriteAnswer`."""
 
     affected_rows: int
     gtid: str | None

@@ -1,4 +1,4 @@
-"""From a request and a table to one statement with bound values: nothing unknown gets in. Pure."""
+"""These functions build a write's statement from known columns only, and bind every value."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -13,17 +13,17 @@ from wolfscale.mysql.literals import identifier
 
 OWN_SCHEMA = "wolfscale"
 SYSTEM_SCHEMAS = frozenset({"mysql", "sys", "performance_schema", "information_schema", OWN_SCHEMA})
-"""Databases that belong to the servers and the cluster."""
+"""These databases belong to the servers and the cluster, and cannot be changed over HTTP."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RowStatement:
-    """One statement.
+    """A row statement is one INSERT, UPDATE or DELETE with its bound values.
 
     Attributes:
-        sql: with a `?` for each value.
-        parameters: the values.
-        id: the new row's id, where it is known before.
+        sql: the statement, with a `?` for each value.
+        parameters: the values to bind.
+        id: the new row's id, if it is known in advance.
     """
 
     sql: str
@@ -32,7 +32,7 @@ class RowStatement:
 
 
 def refuse_system_schema(name: str, field: str) -> None:
-    """Raise for a database that is not the applications'."""
+    """Raise a 403 problem if a database belongs to the server or to the cluster."""
     if name.lower() in SYSTEM_SCHEMAS:
         raise Problem(
             403,
@@ -43,7 +43,7 @@ def refuse_system_schema(name: str, field: str) -> None:
 
 
 def missing_key(table: Table, insert: Insert) -> TableColumn | None:
-    """The column of the primary key that wants a snowflake id in this insert."""
+    """Return the primary key column that needs a snowflake id in this insert, or None."""
     key = table.primary
     if key is None or len(key.columns) != 1:
         return None
@@ -55,16 +55,16 @@ def missing_key(table: Table, insert: Insert) -> TableColumn | None:
 
 
 def insert_statement(table: Table, insert: Insert, field: str, snowflake: int | None = None) -> RowStatement:
-    """The INSERT for a row.
+    """Build the INSERT statement for one row.
 
     Args:
-        table: as it is now.
-        insert: the request.
-        field: what stands before a field's name in an error, e.g. `writes.3.`.
-        snowflake: the id for `missing_key`.
+        table: the table's current definition.
+        insert: the requested insert.
+        field: the prefix of field names in errors, e.g. `writes.3.`.
+        snowflake: the id for the column that `missing_key` returns.
 
     Raises:
-        Problem: 422, names the field.
+        Problem: 422, naming the field that is wrong.
     """
     values = _parameters(table, insert.values, f"{field}values")
     if snowflake is not None:
@@ -81,7 +81,7 @@ def insert_statement(table: Table, insert: Insert, field: str, snowflake: int | 
 
 
 def update_statement(table: Table, update: Update, field: str) -> RowStatement:
-    """The UPDATE of a row; arguments and errors as for `insert_statement`."""
+    """Build the UPDATE statement for one row; arguments and errors are as for `insert_statement`."""
     values = _parameters(table, update.set, f"{field}set")
     condition, key = _where(table, update.where_key, f"{field}where_key")
     assignments = ", ".join(f"{identifier(name)} = ?" for name in values)
@@ -92,7 +92,7 @@ def update_statement(table: Table, update: Update, field: str) -> RowStatement:
 
 
 def delete_statement(table: Table, delete: Delete, field: str) -> RowStatement:
-    """The DELETE of a row; arguments and errors as for `insert_statement`."""
+    """Build the DELETE statement for one row; arguments and errors are as for `insert_statement`."""
     condition, key = _where(table, delete.where_key, f"{field}where_key")
     return RowStatement(sql=f"DELETE FROM {table.quoted} WHERE {condition}", parameters=key)
 
@@ -106,7 +106,7 @@ def _sent_id(table: Table, values: Mapping[str, Parameter]) -> int | None:
 
 
 def _parameters(table: Table, values: Mapping[str, Any], field: str) -> dict[str, Parameter]:
-    """The bound values by the columns' own names."""
+    """Convert a request's values into bound parameters, keyed by the columns' defined names."""
     found: dict[str, Parameter] = {}
     for name, value in values.items():
         column = _column(table, name, field)
@@ -149,7 +149,7 @@ def _convert(table: Table, column: TableColumn, value: Any, field: str) -> Param
 
 
 def _where(table: Table, where: Mapping[str, Any], field: str) -> tuple[str, tuple[Parameter, ...]]:
-    """A condition that one row at most fulfils."""
+    """Return a WHERE condition on one whole unique key, and its parameters."""
     given: dict[str, Parameter] = {}
     for name, value in where.items():
         column = _column(table, name, field)
@@ -191,6 +191,6 @@ def _no_key(table: Table, given: set[str], field: str) -> Problem:
 
 
 def _offender(key: UniqueKey, given: set[str]) -> str:
-    """The column that is missing, else the one that is too much."""
+    """Return a column of the key that was not given, or else a given column that is not in the key."""
     missing = [name for name in key.columns if name not in given]
     return missing[0] if missing else min(given - set(key.columns))

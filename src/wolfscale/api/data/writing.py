@@ -1,8 +1,9 @@
-"""Carries out `/write/*` on the leader: one transaction a request, and nothing answered that may be lost.
+"""This module executes `/write/*` on the leader, in one transaction for each request.
 
-Until COMMIT is sent, whatever breaks has left nothing, so it is done again on the next leader. A COMMIT whose
-answer does not come may have been executed: with an Idempotency-Key it is done again all the same, which
-finds the key if it was; without one the client is told that the outcome is unknown.
+No write is acknowledged that could still be lost. A failure before COMMIT is sent leaves nothing behind, so
+the write is retried on the next leader. A COMMIT that gets no response may have been executed. With an
+Idempotency-Key the write is then retried as well, and finds the key if it was executed. Without a key the
+client gets an error saying that the outcome is unknown.
 """
 
 import contextlib
@@ -51,12 +52,12 @@ _Result = TypeVar("_Result")
 
 
 class OutcomeUnknown(ApiError):
-    """Whether a commit was executed is not known; the cause says why."""
+    """A commit may or may not have been executed; the message gives the reason."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Placed:
-    """One write and where it stands in the request, e.g. `writes.3.`."""
+    """This class pairs one write with the prefix of its fields in the request, e.g. `writes.3.`."""
 
     write: Insert | Update | Delete
     field: str = ""
@@ -64,12 +65,13 @@ class Placed:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Written:
-    """What was done.
+    """This result describes a write request that has been executed.
 
     Attributes:
-        results: one for each write.
-        gtid: the transaction's.
-        replayed: an earlier request with the same key did it; `gtid` is then a later one that covers it.
+        results: one result for each write.
+        gtid: the transaction's GTID.
+        replayed: true if an earlier request with the same key executed the writes; `gtid` is then a later
+            GTID that covers them.
     """
 
     results: list[RowResult]
@@ -78,11 +80,11 @@ class Written:
 
 
 class Writer:
-    """Writes rows.
+    """A writer inserts, updates and deletes rows on the leader for HTTP requests.
 
     Args:
-        gateway: reaches the leader.
-        ids: gives snowflake ids.
+        gateway: the gateway to the leader's MariaDB.
+        ids: the source of snowflake ids.
     """
 
     def __init__(self, gateway: SqlGateway, ids: IdSource | None) -> None:
@@ -90,10 +92,10 @@ class Writer:
         self._ids = ids
 
     async def write(self, writes: Sequence[Placed], key: RetryKey | None) -> Written:
-        """Do all of it in one transaction, or nothing.
+        """Execute all the writes in one transaction, or none of them.
 
         Raises:
-            Problem: what the client is told.
+            Problem: the error response for the client.
         """
         for placed in writes:
             self._database(placed)
@@ -155,7 +157,7 @@ class Writer:
         found = _MATCHED.search(result.info) if isinstance(write, Update) else None
         matched = int(found[1]) if found else None
         if not isinstance(write, Insert) and (matched or result.affected_rows) > 1:
-            # Two values that differ in the key's character set may be alike in the request's.
+            # Two values that differ in the key's character set may be equal in the request's.
             raise Problem(
                 422,
                 "key_is_ambiguous",
@@ -198,17 +200,17 @@ def _plain(results: Sequence[RowResult]) -> list[dict[str, object]]:
 
 
 async def _replay(session: LeaderSession, stored: bytes) -> Written:
-    """What an earlier request was answered, with a GTID of now: a majority holds what is answered."""
+    """Return an earlier request's stored results with a current GTID, once a majority holds them."""
     gtid = await present_gtid(session)
     results = [RowResult.model_validate(item) for item in msgspec.json.decode(stored)]
     return Written(results=results, gtid=gtid, replayed=True)
 
 
 async def present_gtid(session: LeaderSession) -> str | None:
-    """The GTID of the newest transaction on the leader, once a majority is known to hold it.
+    """Return the GTID of the leader's newest transaction, once a majority is known to hold it.
 
     Raises:
-        OutcomeUnknown: that was not known in time.
+        OutcomeUnknown: the transaction was not known to be committed in time.
     """
     gtid = await session.connection.value("SELECT @@GLOBAL.gtid_binlog_pos")
     if gtid and not await session.wait_committed(gtid):
@@ -223,16 +225,16 @@ async def run_on_leader(
     retries_unknown: bool,
     database: str | None = None,
 ) -> _Result:
-    """Attempt something on the leader until it is done, refused, or may have been done.
+    """Retry an operation on the leader until it succeeds, is refused, or has an unknown outcome.
 
     Args:
-        gateway: reaches the leader.
-        attempt: leaves nothing behind when it raises `ConnectionLost` or `ServerError`.
-        retries_unknown: attempt it again also after `OutcomeUnknown`.
+        gateway: the gateway to the leader's MariaDB.
+        attempt: the operation; it must leave nothing behind when it raises `ConnectionLost` or `ServerError`.
+        retries_unknown: true to retry after `OutcomeUnknown` as well.
         database: the default database.
 
     Raises:
-        Problem: what the client is told.
+        Problem: the error response for the client.
     """
     until = trio.current_time() + gateway.write_wait_seconds
     conflicts = 0
@@ -262,23 +264,23 @@ async def run_on_leader(
 
 
 def is_retryable(error: ServerError) -> bool:
-    """Whether the leader is about to stop being one: nothing was done, and the next one may do it."""
+    """Return whether an error means that the leader is stepping down, so that the next one can retry."""
     return error.errno in READ_ONLY_SERVER or error.errno in SERVER_GOES
 
 
 def _problem_or_error(error: ServerError, field: str | None) -> Problem | ServerError:
-    """The client's problem, unless the attempt is to be made again."""
+    """Convert a server error into the client's problem, unless the attempt is to be retried."""
     if is_retryable(error) or error.errno in CONFLICTS:
         return error
     return problem_of(error, field=field)
 
 
 async def commit(session: LeaderSession) -> str | None:
-    """Commit, and have the log vouch for it; returns the GTID, None when nothing was written.
+    """Commit the transaction and wait until a majority holds it; return its GTID, or None if it is empty.
 
     Raises:
-        OutcomeUnknown: it may or may not be kept.
-        ServerError: it is not.
+        OutcomeUnknown: the transaction may or may not be committed.
+        ServerError: the transaction is not committed.
     """
     try:
         gtid = (await session.connection.query("COMMIT")).gtid
@@ -294,13 +296,13 @@ async def commit(session: LeaderSession) -> str | None:
 
 
 async def roll_back(connection: Connection) -> None:
-    """Roll back; a connection that is gone has done so."""
+    """Roll back the transaction, ignoring errors, since a lost connection has rolled back already."""
     with contextlib.suppress(ConnectionLost, RemoteProtocolError, ServerError):
         await connection.query("ROLLBACK")
 
 
 def unknown_problem(error: OutcomeUnknown, *, retry_is_safe: bool) -> Problem:
-    """What the client is told when it cannot be told whether its write is kept."""
+    """Return the error response for a write whose outcome is unknown."""
     advice = (
         f"send it again with the same {idempotency.HEADER}: it is executed once"
         if retry_is_safe
@@ -310,7 +312,7 @@ def unknown_problem(error: OutcomeUnknown, *, retry_is_safe: bool) -> Problem:
 
 
 def no_leader_problem(error: Exception) -> Problem:
-    """What the client is told when nothing was done because there is no leader."""
+    """Return the error response for a request that was not executed because there is no leader."""
     return Problem(
         503,
         "no_leader",

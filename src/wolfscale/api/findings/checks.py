@@ -1,4 +1,4 @@
-"""The list of checks, and what they find."""
+"""This module lists all checks and runs them to collect their findings."""
 
 from collections.abc import Callable, Iterator, Sequence
 
@@ -38,13 +38,13 @@ CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
     databases.forbidden_in_programs,
     cluster.few_or_even_voters,
 )
-"""All checks; findings of one severity are shown in this order."""
+"""The checks run in this order, which is also the order of findings of equal severity."""
 
 _ORDER = {Severity.ERROR: 0, Severity.WARNING: 1, Severity.INFO: 2}
 
 
 def findings(status: NodeStatus, history: History, events: Sequence[Event]) -> tuple[Finding, ...]:
-    """All findings, the worst first."""
+    """Run all checks and return their findings, worst first."""
     seen = Seen(status=status, cluster=cluster_summary(status), history=history, events=events)
     found = [finding for check in CHECKS for finding in check(seen)]
     return tuple(sorted(found, key=lambda finding: _ORDER[finding.severity]))

@@ -1,4 +1,4 @@
-"""Checks of the cluster: members, votes, leadership, commits. Pure."""
+"""These checks examine the cluster's members, votes, leadership and commits."""
 
 import itertools
 from collections.abc import Iterator
@@ -13,11 +13,11 @@ SLOW_COMMIT_MS = 250.0
 SLOW_SAMPLES = 30
 UNSTABLE_CHANGES = 4
 
-_PASSING = frozenset({DatabaseState.RECOVERING, DatabaseState.PROMOTING, DatabaseState.DEMOTING})
+_TRANSIENT_STATES = frozenset({DatabaseState.RECOVERING, DatabaseState.PROMOTING, DatabaseState.DEMOTING})
 
 
 def joining(seen: Seen) -> Iterator[Finding]:
-    """The node does not belong to a cluster yet."""
+    """Report that this node does not belong to a cluster yet."""
     if seen.status.role is RaftRole.JOINING:
         because = f": {seen.status.joining}" if seen.status.joining else ""
         yield warning(
@@ -28,12 +28,12 @@ def joining(seen: Seen) -> Iterator[Finding]:
 
 
 def no_leader(seen: Seen) -> Iterator[Finding]:
-    """Nobody leads, or nobody is known to."""
+    """Report that the cluster has no leader, or that this node knows none."""
     cluster = seen.cluster
     if seen.status.leader is not None or seen.status.role is RaftRole.JOINING:
         return
     needed = cluster.voters // 2 + 1
-    # Known by others only: one that this node hears from, too, has just been elected.
+    # Look for a leader that only others know; a leader that this node also hears was just elected.
     led_by = {member.leader for member in seen.alive}
     leader = next(
         (member for member in seen.status.members if member.id in led_by and not member.alive), None
@@ -62,7 +62,7 @@ def no_leader(seen: Seen) -> Iterator[Finding]:
 
 
 def leader_takes_no_writes(seen: Seen) -> Iterator[Finding]:
-    """There is a leader, and its MariaDB is not writable."""
+    """Report a leader whose MariaDB is not writable."""
     leader = seen.status.leader
     if leader is None or seen.cluster.writable:
         return
@@ -72,7 +72,7 @@ def leader_takes_no_writes(seen: Seen) -> Iterator[Finding]:
         return  # `databases.outdated_servers` reports it
     if state is None:
         yield error(f"{leader.name} leads, but is not heard from", "an election follows by itself; wait")
-    elif state in _PASSING or state is DatabaseState.REPLICA:
+    elif state in _TRANSIENT_STATES or state is DatabaseState.REPLICA:
         what = "is becoming ready" if state is DatabaseState.REPLICA else f"is {state.value}"
         yield warning(
             f"{leader.name} leads, and its MariaDB {what}: writes wait",
@@ -92,7 +92,7 @@ def leader_takes_no_writes(seen: Seen) -> Iterator[Finding]:
 
 
 def members_cut_apart(seen: Seen) -> Iterator[Finding]:
-    """Two members are up, and one or both cannot reach the other."""
+    """Report each pair of running members of which one or both cannot reach the other."""
     for one, other in itertools.combinations(seen.status.members, 2):
         if other.id in one.cannot_reach and one.id in other.cannot_reach:
             yield warning(
@@ -112,7 +112,7 @@ def members_cut_apart(seen: Seen) -> Iterator[Finding]:
 
 
 def members_down(seen: Seen) -> Iterator[Finding]:
-    """Members that are not heard from."""
+    """Report each member that this node does not hear from."""
     # Without a majority the membership cannot be changed.
     can_change = spare_voters(seen.cluster) >= 0
     for member in seen.status.members:
@@ -132,7 +132,7 @@ def members_down(seen: Seen) -> Iterator[Finding]:
 
 
 def members_unreachable(seen: Seen) -> Iterator[Finding]:
-    """Members that reach this node, while it does not reach them: as with a closed peer port."""
+    """Report each member that reaches this node but cannot be reached, as with a closed peer port."""
     for member in seen.alive:
         if member.unreachable:
             leads = seen.status.role is RaftRole.LEADER
@@ -145,11 +145,11 @@ def members_unreachable(seen: Seen) -> Iterator[Finding]:
 
 
 def members_without_leader(seen: Seen) -> Iterator[Finding]:
-    """Members that are heard from, and do not hear from the leader."""
+    """Report each running member that does not hear from the leader."""
     leader = seen.status.leader
     for member in seen.alive:
         if leader is None or member.id == leader.id:
-            continue  # what it said before it was elected
+            continue  # the leader's own report may date from before its election
         if member.leader == "" and not member.unreachable:
             yield warning(
                 f"{member.name} does not hear from {leader.name}, which leads: it does not get the log, and "
@@ -160,7 +160,7 @@ def members_without_leader(seen: Seen) -> Iterator[Finding]:
 
 
 def no_margin(seen: Seen) -> Iterator[Finding]:
-    """The next lost voter stops all writes."""
+    """Report that the loss of one more voter would stop all writes."""
     cluster = seen.cluster
     if cluster.leader is None or cluster.voters < 3 or spare_voters(cluster) > 0:
         return
@@ -171,7 +171,7 @@ def no_margin(seen: Seen) -> Iterator[Finding]:
 
 
 def few_or_even_voters(seen: Seen) -> Iterator[Finding]:
-    """The number of voters stands fewer losses than it could."""
+    """Report a single voter, or an even number of voters, which tolerates no more failures than one fewer."""
     voters = seen.cluster.voters
     if voters == 1:
         yield info(
@@ -187,7 +187,7 @@ def few_or_even_voters(seen: Seen) -> Iterator[Finding]:
 
 
 def unstable_leadership(seen: Seen) -> Iterator[Finding]:
-    """The leadership changes often."""
+    """Report that the leader has changed often in the last minutes."""
     changes = [
         event
         for event in seen.events
@@ -202,7 +202,7 @@ def unstable_leadership(seen: Seen) -> Iterator[Finding]:
 
 
 def slow_commits(seen: Seen) -> Iterator[Finding]:
-    """Commits take long."""
+    """Report that commits were slow in most of the recent seconds."""
     recent = [value for value in seen.history.series.commit_p50_ms[-2 * SLOW_SAMPLES :] if value is not None]
     slow = [value for value in recent if value > SLOW_COMMIT_MS]
     if len(recent) >= SLOW_SAMPLES // 3 and 2 * len(slow) > len(recent):

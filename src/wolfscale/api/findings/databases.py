@@ -1,4 +1,4 @@
-"""Checks of the MariaDB servers and of what clients run on them. Pure."""
+"""These checks examine the MariaDB servers and the statements that clients run on them."""
 
 from collections.abc import Iterator, Sequence
 
@@ -16,7 +16,7 @@ _MEBIBYTE = 1 << 20
 
 
 def not_serving(seen: Seen) -> Iterator[Finding]:
-    """MariaDB servers that do not serve, by their state."""
+    """Report each MariaDB server that is not serving, according to its state."""
     for member in seen.alive:
         finding = _database(member)
         if finding is not None:
@@ -71,7 +71,7 @@ def _database(member: MemberStatus) -> Finding | None:
 
 
 def outdated_servers(seen: Seen) -> Iterator[Finding]:
-    """MariaDB servers that are too old for what the cluster writes."""
+    """Report each MariaDB server that is too old to apply what the cluster writes."""
     leader = seen.status.leader
     for member in seen.alive:
         needed = series_name(member.database.needs_version)
@@ -95,7 +95,7 @@ def outdated_servers(seen: Seen) -> Iterator[Finding]:
 
 
 def waiting_for_locks(seen: Seen) -> Iterator[Finding]:
-    """Sessions whose locks keep a server waiting."""
+    """Report each session whose lock keeps a server waiting."""
     for member in seen.alive:
         lock = member.database.lock
         if lock is None:
@@ -114,12 +114,12 @@ def waiting_for_locks(seen: Seen) -> Iterator[Finding]:
 
 
 def lagging_replicas(seen: Seen) -> Iterator[Finding]:
-    """Replicas that lag far behind, in transactions or in seconds."""
+    """Report each replica that lags far behind, in transactions or in seconds."""
     for member in seen.alive:
         if member.leader == "" or member.host.log_problem:
-            continue  # it does not get the log, or cannot write it
+            continue  # the member does not get the log, or cannot write it
         if not member.applied.sequence:
-            continue  # its server has just started, and was not asked yet
+            continue  # the server has just started, and its position was not polled yet
         lag, seconds = member.applied.lag_groups, member.applied.lag_seconds
         is_far = lag > LAG_GROUPS or (seconds or 0.0) > LAG_SECONDS
         if member.database.state is DatabaseState.REPLICA and is_far:
@@ -143,7 +143,7 @@ def _trend(lags: Sequence[float | None]) -> str:
 
 
 def refused_statements(seen: Seen) -> Iterator[Finding]:
-    """Statements were refused."""
+    """Report how many statements the proxy has refused in the last minutes."""
     count = sum(
         int(event.fields.get("count", "0"))
         for event in seen.events
@@ -157,7 +157,7 @@ def refused_statements(seen: Seen) -> Iterator[Finding]:
 
 
 def diverged_by_program(seen: Seen) -> Iterator[Finding]:
-    """A stored program made the servers differ."""
+    """Report that a stored program may have made the servers' data diverge."""
     if any(event.kind == "divergence" for event in seen.events):
         yield error(
             "a stored program has set sql_log_bin or the like: the servers' data may differ",
@@ -167,12 +167,12 @@ def diverged_by_program(seen: Seen) -> Iterator[Finding]:
 
 
 def forbidden_in_programs(seen: Seen) -> Iterator[Finding]:
-    """Stored programs with statements that a session may not run."""
+    """Report each stored program that contains a statement which a session may not run."""
     newest: dict[str, Event] = {}
     for event in sorted(seen.events, key=lambda event: event.time):
         if event.kind == "program":
             newest[event.fields.get("program", "")] = event
-    # What is gone has no reason any more.
+    # The newest event of a program that was fixed or dropped has no reason.
     standing = {name: event for name, event in newest.items() if "reason" in event.fields}
     for name, event in sorted(standing.items()):
         yield warning(

@@ -1,4 +1,4 @@
-"""Checks of what a failover would cost now, and of flow control, which bounds that. Pure."""
+"""These checks examine how long a failover would take now, and flow control, which limits that time."""
 
 from collections.abc import Iterator
 
@@ -10,7 +10,7 @@ SLOW_FAILOVER_SECONDS = 10.0
 
 
 def no_successor(seen: Seen) -> Iterator[Finding]:
-    """No other member could take over as leader."""
+    """Report that no other member could take over as leader."""
     leader, failover = seen.status.leader, seen.status.failover
     if leader is None or failover is None or failover.spare_leaders:
         return
@@ -18,7 +18,7 @@ def no_successor(seen: Seen) -> Iterator[Finding]:
     has_had_one = any(member.suffrage == "voter" for member in others)
     grows = any(member.suffrage == "learner" and member.wants_vote and member.alive for member in others)
     if not has_had_one and (grows or seen.cluster.voters == 1):
-        return  # a single node, or a cluster that is being founded: `cluster.few_or_even_voters` says so
+        return  # a single node, or a cluster in bootstrap: `cluster.few_or_even_voters` reports it
     yield error(
         f"no other member could take over from {leader.name}: if it fails, nothing can be written",
         "start another voter that has a MariaDB, or let one finish its recovery or clone; do not stop "
@@ -27,7 +27,7 @@ def no_successor(seen: Seen) -> Iterator[Finding]:
 
 
 def slow_failover(seen: Seen) -> Iterator[Finding]:
-    """Even the best follower needs long to catch up."""
+    """Report that even the best follower would need a long time to catch up in a failover."""
     failover = seen.status.failover
     if failover is not None and failover.seconds is not None and failover.seconds > SLOW_FAILOVER_SECONDS:
         yield warning(
@@ -39,7 +39,7 @@ def slow_failover(seen: Seen) -> Iterator[Finding]:
 
 
 def slowed_commits(seen: Seen) -> Iterator[Finding]:
-    """Flow control keeps commits waiting."""
+    """Report that flow control is throttling commits."""
     if share := seen.status.flow_control_share:
         yield warning(
             f"flow control slows commits, since every follower is behind: they are held {share:.0%} of the "

@@ -1,4 +1,4 @@
-"""Checks of the machines: disks, clocks, certificates, and the versions that are installed. Pure."""
+"""These checks examine the machines' disks, clocks, certificates and installed versions."""
 
 from collections.abc import Iterator
 
@@ -9,20 +9,20 @@ from wolfscale.mariadb_versions import NEWEST_TRIED, is_untried, shown
 from wolfscale.security.expiry import shown_time
 
 CLOCK_SECONDS = 2.0
-"""Notices travel at once or within a second: a smaller difference may be none."""
+"""A clock offset up to this is ignored, since a member's notice can take a second to arrive."""
 DISK_LOW_SHARE, DISK_FULL_SHARE = 0.10, 0.03
 CERTIFICATE_SECONDS = 30 * 86400.0
-"""For members that do not say from when on their certificate is due."""
+"""A certificate is due this long before it expires, unless its member reports another time."""
 
 _MEBIBYTE = 1 << 20
 
 
 def log_cannot_be_written(seen: Seen) -> Iterator[Finding]:
-    """Disks that do not take their node's log."""
+    """Report each member that cannot write its log to disk."""
     status = seen.status
     problems = {member.name: member.host.log_problem for member in seen.alive}
     if status.log.problem:
-        problems[status.name] = status.log.problem  # newer, and known before it is a member
+        problems[status.name] = status.log.problem  # this value is newer, and is known before the node joins
     for name, problem in problems.items():
         if problem:
             yield error(
@@ -32,7 +32,7 @@ def log_cannot_be_written(seen: Seen) -> Iterator[Finding]:
 
 
 def full_disks(seen: Seen) -> Iterator[Finding]:
-    """Disks that are nearly full."""
+    """Report each member whose disk is nearly full."""
     for member in seen.alive:
         total, free = member.host.disk_total_bytes, member.host.disk_free_bytes
         if not total or free >= DISK_LOW_SHARE * total:
@@ -48,7 +48,7 @@ def full_disks(seen: Seen) -> Iterator[Finding]:
 
 
 def unsynced_logs(seen: Seen) -> Iterator[Finding]:
-    """Members that do not sync their log."""
+    """Report the members that do not sync their log to disk."""
     unsynced = [member.name for member in seen.alive if not member.host.fsync]
     if unsynced:
         yield warning(
@@ -58,7 +58,7 @@ def unsynced_logs(seen: Seen) -> Iterator[Finding]:
 
 
 def expiring_certificates(seen: Seen) -> Iterator[Finding]:
-    """Certificates that expire soon, or have."""
+    """Report each certificate that expires soon or has expired."""
     for member in seen.alive:
         ends, file = member.host.certificate_ends, member.host.certificate_file
         due = member.host.certificate_due or ends - CERTIFICATE_SECONDS
@@ -78,7 +78,7 @@ def expiring_certificates(seen: Seen) -> Iterator[Finding]:
 
 
 def mixed_versions(seen: Seen) -> Iterator[Finding]:
-    """Members with different versions of WolfScale or MariaDB, or an untried one."""
+    """Report differing versions of WolfScale or MariaDB among the members, and untested MariaDB versions."""
     ours = {member.name: member.host.version for member in seen.alive if member.host.version}
     if len(set(ours.values())) > 1:
         yield warning(
@@ -86,7 +86,7 @@ def mixed_versions(seen: Seen) -> Iterator[Finding]:
             "finish the upgrade: one node at a time, the leader last",
         )
     servers = {
-        member.name: member.database.version.removesuffix("-log")  # which a program that does not run lacks
+        member.name: member.database.version.removesuffix("-log")  # only a running server adds "-log"
         for member in seen.alive
         if member.database.version
     }
@@ -104,7 +104,7 @@ def mixed_versions(seen: Seen) -> Iterator[Finding]:
 
 
 def mixed_time_zones(seen: Seen) -> Iterator[Finding]:
-    """MariaDB servers in different time zones."""
+    """Report that the members' MariaDB servers are in different time zones."""
     zones = {member.name: member.database.time_zone for member in seen.alive if member.database.time_zone}
     if len(set(zones.values())) > 1:
         yield warning(
@@ -115,7 +115,7 @@ def mixed_time_zones(seen: Seen) -> Iterator[Finding]:
 
 
 def differing_clocks(seen: Seen) -> Iterator[Finding]:
-    """Clocks that differ from this node's."""
+    """Report each member whose clock differs from this node's clock."""
     for member in seen.alive:
         offset = member.host.clock_offset_seconds
         if member.id != seen.status.id and abs(offset) > CLOCK_SECONDS:

@@ -1,4 +1,4 @@
-"""What the checks look at."""
+"""This module defines the input that every check receives."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -8,12 +8,12 @@ from wolfscale.api.findings.wording import names
 from wolfscale.api.models import ClusterStatus, MemberStatus, NodeStatus
 
 RECENT_SECONDS = 600.0
-"""Events are counted for so long."""
+"""The checks count events that are at most this old."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Seen:
-    """Everything that a check may look at: the cluster as one node sees it."""
+    """A check receives this snapshot of the cluster as one node sees it."""
 
     status: NodeStatus
     cluster: ClusterStatus
@@ -22,17 +22,17 @@ class Seen:
 
     @property
     def now(self) -> float:
-        """When this was seen, in seconds since 1970; 0 when unknown."""
+        """Return the time of the snapshot in seconds since 1970, or 0 if it is unknown."""
         return self.history.end_time
 
     @property
     def alive(self) -> tuple[MemberStatus, ...]:
-        """The members whose word is fresh."""
+        """Return the members that this node has heard from recently."""
         return tuple(member for member in self.status.members if member.alive)
 
     @property
     def missing_voters(self) -> str:
-        """The names of the voters that are down."""
+        """Return the names of the voters that are down, as a list in prose."""
         return names(
             [
                 member.name

@@ -1,4 +1,4 @@
-"""Builds findings, and the lists and durations in their texts. Pure."""
+"""These helpers build findings, and format the lists and durations in their messages."""
 
 from collections.abc import Sequence
 
@@ -6,32 +6,32 @@ from wolfscale.api.dashboard_models import Finding, Severity
 
 
 def error(what: str, next_step: str) -> Finding:
-    """Something does not work."""
+    """Return an error finding, for something that does not work."""
     return Finding(severity=Severity.ERROR, what=what, next_step=next_step)
 
 
 def warning(what: str, next_step: str) -> Finding:
-    """Something is worse than it should be, or soon will be."""
+    """Return a warning finding, for something that is worse than it should be, or soon will be."""
     return Finding(severity=Severity.WARNING, what=what, next_step=next_step)
 
 
 def info(what: str, next_step: str) -> Finding:
-    """Something that is worth knowing."""
+    """Return an informational finding, for something that is worth knowing."""
     return Finding(severity=Severity.INFO, what=what, next_step=next_step)
 
 
 def names(members: Sequence[str]) -> str:
-    """The names as a list for people: `a, b and c`."""
+    """Format names as a list in prose: `a, b and c`."""
     return " and ".join([", ".join(members[:-1]), members[-1]] if len(members) > 1 else members)
 
 
 def listed(values: dict[str, str]) -> str:
-    """Names with their values, in order of the names."""
+    """Format names with their values, sorted by name."""
     return ", ".join(f"{name} {value}" for name, value in sorted(values.items()))
 
 
 def duration(seconds: float) -> str:
-    """A time in its largest useful unit."""
+    """Format a duration in its largest useful unit."""
     for unit, size in (("days", 86400), ("hours", 3600), ("minutes", 60)):
         if seconds >= 2 * size:
             return f"{seconds / size:.0f} {unit}"

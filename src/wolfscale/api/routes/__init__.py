@@ -1,1 +1,1 @@
-"""The routes, one group a module: each has `router(services)`, which `wolfscale.api.app` puts together."""
+"""Each module defines one group of routes in `router(services)`; `wolfscale.api.app` combines them."""

@@ -1,4 +1,4 @@
-"""`GET /`: the dashboard, a page with nothing secret in it, for everybody. Its data is `/dashboard/data`."""
+"""`GET /` serves the dashboard, a public page without secrets that fetches `/dashboard/data`."""
 
 from importlib import resources
 
@@ -12,12 +12,12 @@ _PAGE = "index.html"
 
 
 def page_paths() -> dict[str, str]:
-    """The path of each of the page's files, by the file's name."""
+    """Return the URL path of each of the dashboard's files, by the file's name."""
     directory = resources.files("wolfscale.api").joinpath(_DIRECTORY)
     names = sorted(file.name for file in directory.iterdir() if is_page_file(file.name))
     return {name: "/" if name == _PAGE else f"/dashboard/assets/{name}" for name in names}
 
 
 def router(_services: Services) -> APIRouter:
-    """The page's files; they are read once."""
+    """Return the routes for the dashboard's files, which are read once."""
     return page_routes(_DIRECTORY, page_paths())

@@ -1,4 +1,4 @@
-"""`GET /dashboard/data`: what the page at `/` shows, in one JSON value."""
+"""`GET /dashboard/data` returns everything that the dashboard shows, in one JSON value."""
 
 from fastapi import APIRouter
 
@@ -10,12 +10,12 @@ from wolfscale.api.services import Services
 
 
 def router(services: Services) -> APIRouter:
-    """The route over status, history and events."""
+    """Return the route that serves the dashboard's status, history and events."""
     routes = APIRouter(tags=["status"])
 
     @routes.get("/dashboard/data")
     async def dashboard_data() -> DashboardData:
-        """This node, its cluster, their last ten minutes, and what is wrong."""
+        """Return the status of this node and its cluster, the last ten minutes' history, and the findings."""
         status = services.status.status()
         history, events = services.history.history(), services.history.events()
         return DashboardData(
@@ -32,7 +32,7 @@ def router(services: Services) -> APIRouter:
 
 
 def statement_counts(proxy: ProxyStatus | None) -> StatementCounts:
-    """Where statements went, from the proxy's counters."""
+    """Return the counts of where statements ran, from the proxy's counters."""
     counters = proxy.counters if proxy is not None else {}
     return StatementCounts(
         local=counters.get("local_statements", 0),

@@ -1,4 +1,4 @@
-"""`GET /docs`: the routes for people to read and try, drawn from `/openapi.json` by a script of its own."""
+"""`GET /docs` serves a page on which people read and try the routes; its script renders `/openapi.json`."""
 
 from fastapi import APIRouter
 
@@ -9,5 +9,5 @@ _PATHS = {"index.html": "/docs", "docs.css": "/docs/docs.css", "docs.js": "/docs
 
 
 def router(_services: Services) -> APIRouter:
-    """The page's files."""
+    """Return the routes for the files of the API documentation page."""
     return page_routes("docs", _PATHS)

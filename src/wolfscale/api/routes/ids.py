@@ -1,4 +1,4 @@
-"""`GET /ids`: snowflake ids, for whoever names rows before writing them."""
+"""`GET /ids` issues snowflake ids, for clients that need a row's id before they write the row."""
 
 import math
 from typing import Annotated
@@ -15,11 +15,11 @@ Count = Annotated[int, Query(ge=1, le=MAX_COUNT, description="how many")]
 
 
 class Ids(BaseModel):
-    """New ids, ascending.
+    """This response holds new ids in ascending order.
 
     Attributes:
-        ids: as numbers, which JavaScript rounds: they are longer than 53 bits.
-        strings: the same as strings of digits.
+        ids: the ids as numbers, which JavaScript rounds because they are longer than 53 bits.
+        strings: the same ids as strings of digits.
     """
 
     ids: list[int]
@@ -27,12 +27,12 @@ class Ids(BaseModel):
 
 
 def router(services: Services) -> APIRouter:
-    """The route over a source of ids."""
+    """Return the route that issues snowflake ids."""
     routes = APIRouter(tags=["ids"])
 
     @routes.get("/ids", responses={503: {"model": ProblemBody, "description": "This node gives none now."}})
     async def ids(count: Count = 1) -> Ids:
-        """This many ids that no node of the cluster has given or will give."""
+        """Return `count` ids that no node of the cluster has issued before or will issue again."""
         taken = await take_ids(services, count)
         return Ids(ids=taken, strings=[str(id) for id in taken])
 
@@ -40,10 +40,10 @@ def router(services: Services) -> APIRouter:
 
 
 async def take_ids(services: Services, count: int) -> list[int]:
-    """New ids of this node.
+    """Return `count` new ids from this node's id source.
 
     Raises:
-        Problem: there are none now: 503.
+        Problem: 503, the node cannot issue ids now.
     """
     try:
         if services.ids is None:

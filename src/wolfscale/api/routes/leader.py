@@ -1,4 +1,4 @@
-"""`POST /cluster/leader`: a planned change of the leader, for maintenance."""
+"""`POST /cluster/leader` performs a switchover, a planned change of leader for maintenance."""
 
 from typing import Annotated
 
@@ -20,10 +20,10 @@ _RESPONSES: dict[int | str, dict[str, object]] = {
 
 
 class LeaderRequest(BaseModel):
-    """Who is to lead.
+    """This request names the member that is to become the leader.
 
     Attributes:
-        to: the member's name or id; the one that is placed best unless given.
+        to: the member's name or id; by default the best-placed member.
     """
 
     model_config = ConfigDict(extra="forbid")
@@ -32,12 +32,12 @@ class LeaderRequest(BaseModel):
 
 
 def router(services: Services) -> APIRouter:
-    """The route over what changes the leader."""
+    """Return the route that performs a switchover."""
     routes = APIRouter(tags=["cluster"], route_class=StrictJsonRoute)
 
     @routes.post("/cluster/leader", responses=_RESPONSES)
     async def switch_over(body: LeaderRequest) -> SwitchedOver:
-        """Hand leadership to another member; answered when that one takes writes."""
+        """Transfer leadership to another member, and respond when that member takes writes."""
         if services.leader is None:
             raise Problem(503, "starting", "this node is starting, ask again")
         try:

@@ -1,4 +1,4 @@
-"""`POST /cluster/remove`: a smaller cluster."""
+"""`POST /cluster/remove` removes a member from the cluster."""
 
 from typing import Annotated
 
@@ -20,7 +20,7 @@ _RESPONSES: dict[int | str, dict[str, object]] = {
 
 
 class RemovalRequest(BaseModel):
-    """Who is to go.
+    """This request names the member to remove.
 
     Attributes:
         member: the member's name or id.
@@ -32,7 +32,7 @@ class RemovalRequest(BaseModel):
 
 
 def router(services: Services) -> APIRouter:
-    """The route over what removes members."""
+    """Return the route that removes members."""
     routes = APIRouter(tags=["cluster"], route_class=StrictJsonRoute)
 
     @routes.post("/cluster/remove", responses=_RESPONSES)

@@ -1,4 +1,4 @@
-"""`GET /metrics`: everything that is counted, for Prometheus."""
+"""`GET /metrics` serves the node's metrics to Prometheus."""
 
 from typing import Annotated
 
@@ -9,7 +9,7 @@ from wolfscale.api.services import Services
 
 
 def router(services: Services) -> APIRouter:
-    """The route over a registry of metrics."""
+    """Return the route that serves the metrics registry."""
     routes = APIRouter(tags=["status"])
 
     @routes.get(
@@ -18,7 +18,7 @@ def router(services: Services) -> APIRouter:
         responses={200: {"content": {"text/plain": {"schema": {"type": "string"}}}}},
     )
     async def metrics(accept: Annotated[str, Header()] = "") -> Response:
-        """All metrics of this node: Prometheus' text format, or OpenMetrics where that is accepted."""
+        """Return all metrics of this node in Prometheus' text format, or as OpenMetrics if accepted."""
         encode, content_type = choose_encoder(accept)
         return Response(encode(services.metrics), media_type=content_type)
 

@@ -1,4 +1,4 @@
-"""`POST /query`: reads with bound parameters and a consistency level."""
+"""`POST /query` runs a read-only statement with bound parameters at a chosen consistency level."""
 
 from fastapi import APIRouter, Response
 
@@ -24,7 +24,7 @@ RESPONSES: dict[int | str, dict[str, object]] = {
 
 
 def router(services: Services) -> APIRouter:
-    """The route over a gateway."""
+    """Return the route that runs queries through the SQL gateway."""
     routes = APIRouter(tags=["data"], route_class=StrictJsonRoute)
     reader = Reader(services.sql) if services.sql is not None else None
 

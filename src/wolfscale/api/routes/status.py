@@ -1,4 +1,4 @@
-"""`GET /status`, `/cluster` and `/health`: what a node knows of itself and of its cluster."""
+"""`GET /status`, `/cluster` and `/health` report what a node knows of itself and of its cluster."""
 
 from typing import Any
 
@@ -15,23 +15,23 @@ _UNHEALTHY: dict[int | str, dict[str, Any]] = {
 
 
 def router(services: Services) -> APIRouter:
-    """The routes over a source of status."""
+    """Return the routes for the node's status, the cluster's status and the health check."""
     routes = APIRouter(tags=["status"])
     source = services.status
 
     @routes.get("/status")
     async def status() -> NodeStatus:
-        """This node as it sees itself and its cluster."""
+        """Return this node's status, including its view of the cluster."""
         return source.status()
 
     @routes.get("/cluster")
     async def cluster() -> ClusterStatus:
-        """The cluster as this node sees it."""
+        """Return the cluster's status as this node sees it."""
         return cluster_summary(source.status())
 
     @routes.get("/cluster/nodes")
     async def nodes() -> ClusterNodes:
-        """The members: where each can be reached, what it does, and whether it can serve."""
+        """List the members with their addresses, their roles, and whether they can serve clients."""
         now = source.status()
         return cluster_nodes(now, services.health.look(now))
 
@@ -39,16 +39,16 @@ def router(services: Services) -> APIRouter:
     async def node_health(
         request: Request, response: Response, role: WantedRole = WantedRole.ANY
     ) -> HealthStatus:
-        """200 when a client gets writes and fresh reads here (in the wanted role), else 503 and why.
+        """Respond with 200 if a client gets writes and fresh reads here in the wanted role, else with 503.
 
-        Needs no token; without one it says no more than that and why.
+        The request needs no token. Without one, the response holds only the result and its reason.
         """
         now = source.status()
-        answer = health(now, role, services.health.look(now))
-        if not answer.healthy:
+        result = health(now, role, services.health.look(now))
+        if not result.healthy:
             response.status_code = 503
         if getattr(request.state, "scope", Scope.NOTHING) is Scope.NOTHING:
-            return HealthStatus(healthy=answer.healthy, reason=answer.reason)
-        return answer
+            return HealthStatus(healthy=result.healthy, reason=result.reason)
+        return result
 
     return routes

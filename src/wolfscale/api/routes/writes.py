@@ -1,4 +1,4 @@
-"""`POST /write/*`: rows changed one by one or together, tables defined; on any node, done by the leader."""
+"""`POST /write/*` changes rows, singly or in batches, and runs DDL; any node passes it to the leader."""
 
 from typing import Annotated, Any
 
@@ -40,7 +40,7 @@ IdempotencyKey = Annotated[
 
 
 def router(services: Services) -> APIRouter:
-    """The routes over a gateway."""
+    """Return the routes that write through the SQL gateway."""
     routes = APIRouter(prefix="/write", tags=["data"], route_class=StrictJsonRoute, responses=RESPONSES)
     gateway = services.sql
     writer = Writer(gateway, services.ids) if gateway is not None else None
@@ -58,19 +58,19 @@ def router(services: Services) -> APIRouter:
 
     @routes.post("/update", response_model=WriteAnswer)
     async def update(body: UpdateRequest, request: Request, key: IdempotencyKey = None) -> Response:
-        """Update the row of a primary or unique key; no such row is no error: `matched_rows` is 0."""
+        """Update the row with a primary or unique key; if there is none, `matched_rows` is 0."""
         written = await present()[1].write([Placed(write=body)], await _key(request, key))
         return _answer(written, _one(written))
 
     @routes.post("/delete", response_model=WriteAnswer)
     async def delete(body: DeleteRequest, request: Request, key: IdempotencyKey = None) -> Response:
-        """Delete the row of a primary or unique key; no such row is no error: `affected_rows` is 0."""
+        """Delete the row with a primary or unique key; if there is none, `affected_rows` is 0."""
         written = await present()[1].write([Placed(write=body)], await _key(request, key))
         return _answer(written, _one(written))
 
     @routes.post("/batch", response_model=BatchAnswer)
     async def batch(body: BatchRequest, request: Request, key: IdempotencyKey = None) -> Response:
-        """Carry out several writes in one transaction: all of them, or none."""
+        """Execute several writes in one transaction: all of them, or none."""
         placed = [Placed(write=write, field=f"writes.{n}.") for n, write in enumerate(body.writes)]
         written = await present()[1].write(placed, await _key(request, key))
         results = [_row(result, body.integers) for result in written.results]
@@ -78,7 +78,7 @@ def router(services: Services) -> APIRouter:
 
     @routes.post("/ddl", response_model=DdlAnswer)
     async def ddl(body: DdlRequest, request: Request, key: IdempotencyKey = None) -> Response:
-        """Create, alter, drop, rename or truncate something."""
+        """Execute one CREATE, ALTER, DROP, RENAME or TRUNCATE statement."""
         written = await define(present()[0], body, await _key(request, key))
         affected = written.results[0].affected_rows
         return _answer(written, {"affected_rows": affected, "gtid": written.gtid})

@@ -1,14 +1,14 @@
-"""One HTTP connection: hypercorn's, held to HTTP/1.1 and to bounds.
+"""This module restricts hypercorn's connections to HTTP/1.1 and gives them limits and timeouts.
 
-hypercorn relays between a socket, h11 and the application. What is done differently here, and why:
+hypercorn relays between a socket, h11 and the application. The subclasses here differ from it in four ways:
 
-* HTTP/2 is never spoken, be it upgraded to, assumed or negotiated: no client of a node gains from it, and
-  its streams would multiply every bound. Upgrades are ignored, as a server may (RFC 9110, 7.8).
-* a client that does not read its answer is given up, where hypercorn would wait for ever, even cancelled.
-* a body that the application does not read ends the connection after the answer, where hypercorn would wait
-  for ever for room in the application's queue. What is still on its way is read and dropped for a moment
-  first, or the client would see a reset instead of the answer (RFC 9112, 9.6).
-* what is no HTTP at all is answered in the one form of all failures.
+* HTTP/2 is never used, whether by upgrade, prior knowledge or negotiation. No client of a node gains from it,
+  and its streams would multiply every limit. Upgrades are ignored, as a server may do (RFC 9110, 7.8).
+* A client that does not read its response is disconnected. hypercorn would wait for ever, even if cancelled.
+* A body that the application does not read ends the connection after the response. hypercorn would wait for
+  ever for space in the application's queue. Data still in transit is first read and dropped for a moment, or
+  the client would see a reset instead of the response (RFC 9112, 9.6).
+* Input that is not HTTP gets the same JSON error body as every other failure.
 """
 
 import json
@@ -33,7 +33,7 @@ from wolfscale import logs
 log = logs.logger("wolfscale.api.connection")
 
 SEND_SECONDS: Final = 30.0
-"""A client must take the next piece of its answer within this."""
+"""A client must accept the next chunk of its response within this timeout."""
 _PIECE_BYTES: Final = 64 << 10
 _LINGER_SECONDS: Final = 2.0
 _LINGER_BYTES: Final = 16 << 20
@@ -48,7 +48,7 @@ _REASONS: Final = {
 
 
 def _problem(error: str, message: str) -> bytes:
-    """In the form of `wolfscale.api.problems`."""
+    """Encode an error body in the format of `wolfscale.api.problems`."""
     return json.dumps(
         {"error": error, "message": message, "field": None, "errno": None, "sqlstate": None}
     ).encode()
@@ -62,10 +62,10 @@ _PLAIN: Final = (
 
 
 class Http1(H11Protocol):
-    """Between h11 and the application."""
+    """This protocol handler passes HTTP/1.1 requests from h11 to the application."""
 
     async def _check_protocol(self, _event: h11.Request) -> None:
-        """Never change the protocol."""
+        """Ignore every request to switch to another protocol."""
 
     async def _create_stream(self, request: h11.Request) -> None:
         self.stream = HTTPStream(
@@ -112,7 +112,7 @@ class Http1(H11Protocol):
 
 
 class Connection(TCPServer):
-    """One client's connection, from its handshake to its end."""
+    """A connection serves one HTTP client, from the TLS handshake until the socket is closed."""
 
     def __init__(
         self,
@@ -126,15 +126,15 @@ class Connection(TCPServer):
         self._reading = trio.CancelScope()
         self._lingers = False
         self.idle_since: float | None = trio.current_time()
-        """When the last request ended, on trio's clock; None while one is answered."""
+        """The last request ended at this time on trio's clock; the value is None during a request."""
 
     async def run(self) -> None:
-        """Answer requests until the client or a bound ends it; closes the stream, raises nothing of it."""
+        """Serve requests until the client leaves or a limit is hit, then close the stream; raise nothing."""
         try:
             with self._whole:
                 await self._run()
         except* _GONE:
-            pass  # the client has gone, which is its right
+            pass  # the client has disconnected, which is not an error
         except* Exception as group:
             log.error("an HTTP connection failed", error=group.exceptions[0])
         finally:
@@ -142,7 +142,7 @@ class Connection(TCPServer):
                 await self._close()
 
     def drop(self) -> None:
-        """End it now."""
+        """End the connection immediately."""
         self._whole.cancel()
 
     async def _run(self) -> None:
@@ -187,7 +187,7 @@ class Connection(TCPServer):
         return False
 
     async def protocol_send(self, event: Event) -> None:
-        """Carry out what the protocol wants of the socket."""
+        """Handle an event from the HTTP protocol: send data, close, or update the idle state."""
         if isinstance(event, RawData):
             async with self.send_lock:
                 await self._send(event.data)
@@ -208,7 +208,7 @@ class Connection(TCPServer):
             await trio.lowlevel.checkpoint_if_cancelled()
 
     async def _linger(self) -> None:
-        """Say that nothing follows, and drop what still comes for a moment."""
+        """Send EOF, then read and drop the client's remaining data for a moment."""
         with trio.move_on_after(_LINGER_SECONDS):
             if isinstance(self.stream, trio.SocketStream):
                 await self.stream.send_eof()
@@ -226,11 +226,11 @@ class Connection(TCPServer):
 
 
 class Connections:
-    """All connections of one listener, no more than a bound.
+    """This class serves all connections of one listener, up to a limit.
 
     Args:
-        limit: how many. A further one takes the place of the one that has been idle for longest; where all
-            are busy it is closed at once.
+        limit: the maximum number of connections. A further connection replaces the one that has been idle
+            longest; if all are busy, the new one is closed at once.
     """
 
     def __init__(
@@ -248,8 +248,8 @@ class Connections:
         self._open: set[Connection] = set()
 
     async def serve(self, stream: trio.SocketStream | trio.SSLStream[trio.SocketStream]) -> None:
-        """Serve one client to its end."""
-        if len(self._open) >= self._limit and not self._make_room():
+        """Serve one client until its connection ends."""
+        if len(self._open) >= self._limit and not self._evict_idle():
             await trio.aclose_forcefully(stream)
             return
         connection = Connection(self._app, self._config, self._context, stream)
@@ -259,7 +259,7 @@ class Connections:
         finally:
             self._open.discard(connection)
 
-    def _make_room(self) -> bool:
+    def _evict_idle(self) -> bool:
         idle = [connection for connection in self._open if connection.idle_since is not None]
         if not idle:
             return False

@@ -1,7 +1,8 @@
-"""Stands before the routes: lets in who may, bounds what is read, and gives every answer its headers.
+"""The gate runs before the routes: it authorizes requests, limits their size, and adds response headers.
 
-Plain ASGI, since what wraps routes for asyncio does not run on trio. The routes see the caller's right as
-`request.state.scope`, and a body that has already arrived: no route waits for a client.
+It is plain ASGI, since the usual middleware needs asyncio and does not run on trio. The routes see the
+caller's scope as `request.state.scope`. They get a body that has already arrived, so no route waits for a
+client.
 """
 
 import json
@@ -26,31 +27,31 @@ log = logs.logger("wolfscale.api.gate")
 
 DEFAULT_BODY_BYTES: Final = 4 << 20
 HEADER_BYTES: Final = 32 << 10
-"""The longest request line and headers together."""
+"""The request line and the headers together may have at most this many bytes."""
 BODY_SECONDS: Final = 60.0
-"""A body must be here within this."""
+"""A request's body must arrive within this timeout."""
 _REFUSED_BODY_BYTES: Final = 64 << 10
 _REFUSED_BODY_SECONDS: Final = 2.0
-"""So much is read of a body that nobody wants, so that the client reads the answer instead of a reset."""
+"""A refused request's body is read up to these limits, so that the client gets the response, not a reset."""
 
 SECURITY_HEADERS: Final = (
-    # Nothing of ours is a script, style or frame of another site's page, whatever its browser would allow.
+    # No page of another site may load a response as a script, style or frame.
     ("cross-origin-resource-policy", "same-origin"),
     ("x-content-type-options", "nosniff"),
     ("x-frame-options", "DENY"),
     ("referrer-policy", "no-referrer"),
 )
-# The state of a moment: a cache that answered it later would lie.
+# Responses show the current state, so a cached one would be wrong.
 _CACHE = ("cache-control", "no-store")
 
 
 class Gate:
-    """An ASGI application in front of another one.
+    """The gate is an ASGI middleware that authorizes and limits requests before the application sees them.
 
     Args:
-        app: what answers those who are let in.
-        policy: who is.
-        body_bytes: the longest body.
+        app: the application that handles authorized requests.
+        policy: the access policy.
+        body_bytes: the maximum size of a request body.
     """
 
     def __init__(self, app: App, policy: AccessPolicy, *, body_bytes: int = DEFAULT_BODY_BYTES) -> None:
@@ -60,7 +61,7 @@ class Gate:
         self._refusals = RefusalLog()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answer one request."""
+        """Handle one ASGI call: check an HTTP request, pass lifespan events on, or close a WebSocket."""
         if scope["type"] == "http":
             await self._answer(scope, receive, send)
         elif scope["type"] == "lifespan":
@@ -80,7 +81,7 @@ class Gate:
         )
         decision = decide(asked, self._policy)
         if isinstance(decision, Granted):
-            await self._go_on(scope, headers, decision, receive, send)
+            await self._pass_to_app(scope, headers, decision, receive, send)
             return
         whole = await _discard(receive)
         ending = () if whole else (("connection", "close"),)
@@ -90,7 +91,7 @@ class Gate:
             self._refusals.note(asked, decision)
             await _send_problem(send, decision, ending)
 
-    async def _go_on(
+    async def _pass_to_app(
         self, scope: Scope, headers: Headers, granted: Granted, receive: Receive, send: Send
     ) -> None:
         length = headers.get("content-length", ("0",))[0]
@@ -119,7 +120,7 @@ class Gate:
                 finished = not message.get("more_body", False)
             await send(message)
 
-        # Routes know GET only; the server leaves out the body of an answer to HEAD.
+        # The routes know only GET; the server omits the body of a response to HEAD.
         asked = {**scope, "method": "GET" if scope["method"] == "HEAD" else scope["method"]}
         asked["state"] = {**scope.get("state", {}), "scope": granted.scope}
         try:
@@ -129,7 +130,7 @@ class Gate:
             if not started:
                 await _send_problem(send, _INTERNAL, granted.headers)
             elif not finished:
-                raise  # the server breaks the connection off: half an answer must not look whole
+                raise  # the server aborts the connection, so that half a response does not look complete
 
     async def _body(self, receive: Receive) -> bytes | Refused:
         body = bytearray()
@@ -187,7 +188,7 @@ def _headers(scope: Scope) -> dict[str, list[str]]:
 
 
 def _unusable_type(method: str, path: str, headers: Headers) -> Refused | None:
-    """Why a body cannot be taken for what its header says; a web page's form can send no JSON."""
+    """Return a refusal if a request's body is not declared as JSON, which a web page's form cannot do."""
     if is_safe(method) or rule_of(method, path) is None:
         return None
     given = headers.get("content-type", ("",))[0]
@@ -204,7 +205,7 @@ def _unusable_type(method: str, path: str, headers: Headers) -> Refused | None:
 
 
 async def _discard(receive: Receive) -> bool:
-    """Read the rest of a body that nobody wants; returns whether all of it came, within bounds."""
+    """Read and drop the rest of an unwanted body; return whether it ended within the limits."""
     read = 0
     with trio.move_on_after(_REFUSED_BODY_SECONDS):
         while read <= _REFUSED_BODY_BYTES:
@@ -218,7 +219,7 @@ async def _discard(receive: Receive) -> bool:
 
 
 def _replaying(body: bytes, receive: Receive) -> Receive:
-    """A `receive` that gives a body that has been read, and then what comes after it."""
+    """Return an ASGI `receive` that yields the body already read, and then the later messages."""
     given = False
 
     async def replay() -> Message:
@@ -234,7 +235,7 @@ def _replaying(body: bytes, receive: Receive) -> Receive:
 def _completed(
     headers: Iterable[tuple[bytes, bytes]], further: Sequence[tuple[str, str]]
 ) -> list[tuple[bytes, bytes]]:
-    """An answer's headers with those that every answer has; what a route has set stays."""
+    """Return a response's headers plus the standard ones; a header that the route has set is kept."""
     completed = list(headers)
     present = {name.lower() for name, _ in completed}
     for name, value in (*SECURITY_HEADERS, _CACHE):
@@ -245,7 +246,7 @@ def _completed(
 
 
 async def _send_problem(send: Send, refused: Refused, further: Sequence[tuple[str, str]] = ()) -> None:
-    # The form of `wolfscale.api.problems`.
+    # This is the error format of `wolfscale.api.problems`.
     problem = {
         "error": refused.error,
         "message": refused.message,

@@ -1,4 +1,4 @@
-"""Bodies read strictly and without loss: no digit dropped, no name twice, nothing that is nearly JSON."""
+"""Request bodies are parsed as strict JSON: no digit is lost, and duplicate names and NaN are refused."""
 
 import json
 from collections.abc import Callable, Coroutine
@@ -12,10 +12,10 @@ from wolfscale.api.problems import Problem
 
 
 def parse_json(body: bytes) -> Any:
-    """A body's JSON value; numbers with a fraction or an exponent become `Decimal`.
+    """Parse a body as JSON; numbers with a fraction or an exponent become `Decimal`.
 
     Raises:
-        Problem: 400, says where the text stops being JSON.
+        Problem: 400, with the place at which the body stops being JSON.
     """
     try:
         return json.loads(
@@ -60,10 +60,10 @@ class _StrictRequest(Request):
 
 
 class StrictJsonRoute(APIRoute):
-    """A route whose body is read by `parse_json`."""
+    """This route class parses request bodies with `parse_json` instead of FastAPI's parser."""
 
     def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
-        """The handler over a request that was parsed so, before FastAPI looks at it."""
+        """Return a handler that parses the body strictly before FastAPI validates it."""
         handle = super().get_route_handler()
 
         async def strict(request: Request) -> Response:

@@ -1,7 +1,7 @@
-"""The OpenAPI document: what FastAPI knows of the routes, and what the gate before them adds.
+"""This module completes FastAPI's OpenAPI document with the scopes and errors that the gate adds.
 
-The gate refuses for reasons that no route knows of, so FastAPI cannot know them either: rights, bodies,
-headers. They are added here from the same table that the gate reads.
+The gate refuses requests because of scopes, bodies and headers. No route declares those errors, so FastAPI
+cannot know them. They are added here, with the scopes from the same table that the gate reads.
 """
 
 import re
@@ -35,7 +35,7 @@ _ERRORS: Final[dict[str, tuple[str, str]]] = {
     "431": ("HeadersTooLarge", "The request's line and headers are too long."),
     "500": ("Failed", "The node failed to answer; its log says why."),
 }
-# What FastAPI writes when nobody says anything better.
+# These texts replace FastAPI's default response descriptions.
 _PLAIN_DESCRIPTIONS: Final = {
     "Successful Response": "The answer.",
     "Unprocessable Entity": "A part of the request is missing or wrong; `field` names it.",
@@ -44,12 +44,12 @@ _PLAIN_DESCRIPTIONS: Final = {
 _ATTRIBUTE = re.compile(r"(\w+): (.*)")
 _ALWAYS: Final = ("403", "431", "500")
 _WITH_TOKEN: Final = ("401",)
-# A body is read before any route sees the request, be it of use or not.
+# The gate reads a body before any route sees the request, whether or not the route needs it.
 _WITH_BODY: Final = ("408", "413", "415")
 
 
 def describe_api(app: FastAPI) -> None:
-    """Have the application's document say everything; it is made at the first request for it."""
+    """Make the application serve the completed OpenAPI document, which is built on first use."""
 
     def document() -> dict[str, Any]:
         if app.openapi_schema is None:
@@ -82,7 +82,7 @@ def _completed(document: dict[str, Any]) -> dict[str, Any]:
 def _complete_operation(operation: dict[str, Any], method: str, path: str) -> None:
     scope = needed_scope(method, path)
     operation["x-wolfscale-scope"] = scope.word
-    # An empty requirement: it goes without, from the node's own machine.
+    # The empty requirement means that a request from the node's own machine needs no token.
     operation["security"] = [{_SECURITY: []}, {}] if scope is not Scope.NOTHING else []
     statuses = [*_ALWAYS]
     if scope is not Scope.NOTHING:
@@ -91,8 +91,8 @@ def _complete_operation(operation: dict[str, Any], method: str, path: str) -> No
         statuses += _WITH_BODY
     responses = operation["responses"]
     for response in responses.values():
-        said = response.get("description")
-        response["description"] = _PLAIN_DESCRIPTIONS.get(said, said)
+        description = response.get("description")
+        response["description"] = _PLAIN_DESCRIPTIONS.get(description, description)
     if not operation.get("parameters") and "requestBody" not in operation:
         responses.pop("422", None)
     for status in statuses:
@@ -101,7 +101,7 @@ def _complete_operation(operation: dict[str, Any], method: str, path: str) -> No
 
 
 def _describe_fields(schema: dict[str, Any]) -> None:
-    """Move what a model's docstring says of each field to that field."""
+    """Move the description of each field from the model's docstring to that field's schema."""
     text, found, attributes = schema.get("description", "").partition("\nAttributes:\n")
     if not found:
         return

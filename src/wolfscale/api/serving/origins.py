@@ -1,12 +1,13 @@
-"""Where a request comes from: its socket, a proxy's headers, a browser's. Pure.
+"""These functions determine where a request comes from, by its socket and by proxy and browser headers.
 
-Three things can make a request from elsewhere look like one of this machine:
+Three things can make a request from elsewhere look local:
 
-* a reverse proxy here, whose connections all come from loopback. It says so in a header, which takes the
-  privilege of loopback away; it never gives one.
-* a page of another site in a browser here. The browser names the page's origin or says that it is another.
-* such a page whose name was made to point to 127.0.0.1 after it was loaded (DNS rebinding): the browser
-  takes both for one origin, but sends that name as Host. An attacker's name is never a literal address.
+* A reverse proxy on this machine connects from loopback. It adds a forwarding header, which removes the
+  privilege of loopback and never grants any.
+* A page of another site runs in a browser on this machine. The browser sends the page's origin, or marks the
+  request as cross-site.
+* Such a page has its name pointed to 127.0.0.1 after it was loaded (DNS rebinding). The browser takes both
+  for one origin, but sends that name as Host. An attacker's name is never a literal address.
 """
 
 import ipaddress
@@ -15,7 +16,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 Headers = Mapping[str, Sequence[str]]
-"""A request's headers by lower-case name, each with all values."""
+"""A request's headers are mapped from their lower-case names to all their values."""
 
 FORWARDING_HEADERS: Final = frozenset(
     {
@@ -34,7 +35,7 @@ FORWARDING_HEADERS: Final = frozenset(
         "cf-connecting-ip",
     }
 )
-"""What proxies add, standardized (RFC 7239) or not; any of them means that somebody else asks."""
+"""Proxies add these headers, standard (RFC 7239) or not; any of them marks a forwarded request."""
 
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 _HOST = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._-]+)(?::(\d{1,5}))?")
@@ -42,7 +43,7 @@ _ORIGIN = re.compile(r"(https?)://(.+)", re.IGNORECASE)
 
 
 def is_loopback(peer: str | None) -> bool:
-    """Whether a socket's peer address is this machine's own loopback."""
+    """Return whether a socket's peer address is a loopback address."""
     if peer is None:
         return False
     try:
@@ -54,12 +55,12 @@ def is_loopback(peer: str | None) -> bool:
 
 
 def is_forwarded(headers: Headers) -> bool:
-    """Whether a proxy has passed this request on for somebody else."""
+    """Return whether a proxy has forwarded the request for another client."""
     return not FORWARDING_HEADERS.isdisjoint(headers)
 
 
 def parse_host(text: str, scheme: str = "http") -> tuple[str, int] | None:
-    """A Host header as name (lower case, without brackets) and port; None when it is none."""
+    """Parse a Host header into name (lower case, without brackets) and port; return None if invalid."""
     match = _HOST.fullmatch(text)
     if match is None:
         return None
@@ -68,7 +69,7 @@ def parse_host(text: str, scheme: str = "http") -> tuple[str, int] | None:
 
 
 def parse_origin(text: str) -> tuple[str, str, int] | None:
-    """An origin as scheme, host and port; None for `null` and whatever else is no web page's."""
+    """Parse an origin into scheme, host and port; return None for `null` and other non-HTTP origins."""
     match = _ORIGIN.fullmatch(text)
     if match is None:
         return None
@@ -78,7 +79,7 @@ def parse_origin(text: str) -> tuple[str, str, int] | None:
 
 
 def is_known_host(text: str, names: Iterable[str]) -> bool:
-    """Whether a Host header is one that no attacker can have: an address, localhost, or this node's name."""
+    """Return whether a Host header is safe from DNS rebinding: an address, localhost, or this node's name."""
     host = parse_host(text)
     if host is None:
         return False
@@ -93,7 +94,7 @@ def is_known_host(text: str, names: Iterable[str]) -> bool:
 
 
 def foreign_origin(headers: Headers, scheme: str, allowed: Iterable[str]) -> str | None:
-    """The origin of the page that made this request, when it is neither the node's own nor allowed."""
+    """Return the request's Origin if it is neither the node's own nor an allowed one, else None."""
     [host, *_] = headers.get("host", ("",))
     own = parse_host(host, scheme)
     welcome = {parse_origin(origin) for origin in allowed}
@@ -107,10 +108,10 @@ def foreign_origin(headers: Headers, scheme: str, allowed: Iterable[str]) -> str
 
 
 def is_foreign_fetch(headers: Headers, *, safe: bool) -> bool:
-    """Whether a browser says that another site's page, and not its reader, makes this request.
+    """Return whether a browser marks the request as made by another site's page and not by the user.
 
-    A link that its reader follows is no such request, as long as it can change nothing (`safe`). Where
-    there is an Origin, that decides.
+    A link that the user follows does not count, as long as the request can change nothing (`safe`). If the
+    request has an Origin header, that header decides instead.
     """
     if "origin" in headers:
         return False

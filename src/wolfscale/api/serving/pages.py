@@ -1,4 +1,4 @@
-"""Pages that are whole in themselves: files of the package, answered under a strict policy."""
+"""This module serves the package's self-contained pages under a strict content security policy."""
 
 import hashlib
 from collections.abc import Mapping
@@ -9,7 +9,7 @@ from fastapi import APIRouter, Request, Response
 
 _TYPES: Final = {"html": "text/html", "css": "text/css", "js": "text/javascript", "svg": "image/svg+xml"}
 
-# Nothing is loaded from elsewhere, nothing inline runs, no text can become markup, nobody frames the page.
+# The policy forbids external resources, inline code, strings that become markup, and framing.
 POLICY: Final = "; ".join(
     (
         "default-src 'none'",
@@ -27,13 +27,13 @@ POLICY: Final = "; ".join(
 _HEADERS: Final = {
     "Content-Security-Policy": POLICY,
     "Cross-Origin-Opener-Policy": "same-origin",
-    # Asked for each time and answered with 304 while it is the same: an updated node shows at once.
+    # Browsers revalidate each time and get 304 while the file is unchanged, so an upgrade shows at once.
     "Cache-Control": "no-cache",
 }
 
 
 class _File:
-    """One file, read once."""
+    """A static file is read once and served from memory with an ETag."""
 
     def __init__(self, name: str, content: bytes) -> None:
         self._content = content
@@ -41,7 +41,7 @@ class _File:
         self._headers = {**_HEADERS, "ETag": f'"{hashlib.sha256(content).hexdigest()[:32]}"'}
 
     async def answer(self, request: Request) -> Response:
-        """200 with the file, or 304 to a browser that has it."""
+        """Respond with the file, or with 304 if the browser already has this version."""
         wanted = request.headers.get("if-none-match", "").split(",")
         if {self._headers["ETag"], "*"} & {tag.strip().removeprefix("W/") for tag in wanted}:
             return Response(status_code=304, headers=self._headers)
@@ -49,16 +49,16 @@ class _File:
 
 
 def is_page_file(name: str) -> bool:
-    """Whether a file is of a kind that pages are made of."""
+    """Return whether a file name has the extension of an HTML, CSS, JavaScript or SVG file."""
     return name.rpartition(".")[2] in _TYPES
 
 
 def page_routes(directory: str, paths: Mapping[str, str]) -> APIRouter:
-    """Routes for the files of a page.
+    """Return the routes that serve the files of a page.
 
     Args:
-        directory: below this package.
-        paths: where each file is answered, by its name.
+        directory: the page's directory within `wolfscale.api`.
+        paths: the URL path of each file, by the file's name.
     """
     routes = APIRouter()
     found = resources.files("wolfscale.api").joinpath(directory)

@@ -1,4 +1,4 @@
-"""Counts requests by route and status; an ASGI wrapper outside of everything that may refuse one."""
+"""This ASGI middleware counts requests by route and status, outside every layer that may refuse one."""
 
 import time
 from collections import Counter
@@ -8,15 +8,15 @@ from wolfscale.api.serving.scopes import rule_of
 from wolfscale.histogram import Histogram
 
 OTHER = "other"
-"""What stands for a path or a method that no route has: callers must not be able to make up labels."""
+"""This label replaces any path or method without a route, so that callers cannot invent labels."""
 
 
 class RequestCounts:
-    """What was asked and answered since the start.
+    """These counters record the HTTP requests since the node started.
 
     Attributes:
-        answers: how many, by method, route and status.
-        seconds: how long they took.
+        answers: the number of responses, by method, route and status.
+        seconds: a histogram of the requests' durations.
     """
 
     def __init__(self) -> None:
@@ -24,7 +24,7 @@ class RequestCounts:
         self.seconds = Histogram()
 
     def note(self, method: str, path: str, status: int, seconds: float) -> None:
-        """Count one answer."""
+        """Count one response and its duration."""
         rule = rule_of(method, path)
         route = (rule.method, rule.path) if rule is not None else (OTHER, OTHER)
         self.answers[(*route, status)] += 1
@@ -32,11 +32,11 @@ class RequestCounts:
 
 
 class CountedRequests:
-    """Passes requests on and counts their answers.
+    """This middleware passes requests on to an application and counts the responses.
 
     Args:
-        app: what answers.
-        counts: where they are counted.
+        app: the application that handles the requests.
+        counts: the counters to update.
     """
 
     def __init__(self, app: App, counts: RequestCounts) -> None:
@@ -44,7 +44,7 @@ class CountedRequests:
         self._counts = counts
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answer one request; a request that never got an answer's head counts as status 0."""
+        """Handle and count one request; a request whose response never started counts as status 0."""
         if scope["type"] != "http":
             await self._app(scope, receive, send)
             return

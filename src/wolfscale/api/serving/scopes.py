@@ -1,12 +1,11 @@
-"""Which requests need which right: one table for all routes. Pure.
+"""One table defines the scope that each route requires.
 
-`read` shows the cluster and its data, `write` changes rows, `admin` does whatever the database's owner may.
-A schema statement needs `admin`: what can create a table can as well drop one, and create an account or
-grant it everything, so that a token for it would be an administrator's under another name.
+`read` shows the cluster and its data, `write` changes rows, and `admin` does whatever the database's owner
+may. DDL needs `admin`: a caller that can create a table can also drop one, or create an account and grant it
+everything, so a token for DDL would be an administrator's token under another name.
 
-A request that stands in no row needs `read` when it can change nothing and `admin` when it could: the
-router then answers 404 or 405 to whoever may know. A test holds every route of the application to have
-a row of its own.
+A request that matches no rule needs `read` if its method is safe, and `admin` otherwise. The router then
+responds with 404 or 405, to authorized callers only. A test checks that every route has its own rule.
 """
 
 from dataclasses import dataclass
@@ -15,28 +14,28 @@ from typing import Final
 
 
 class Scope(IntEnum):
-    """What a caller may do; a greater one includes the smaller ones."""
+    """A scope is a caller's level of access; a greater scope includes the smaller ones."""
 
     NOTHING = 0
-    """Only what everybody may see."""
+    """The caller may use only the public routes."""
     READ = 1
     WRITE = 2
     ADMIN = 3
 
     @property
     def word(self) -> str:
-        """As it is written in a token file and in messages."""
+        """Return the scope's name as it is written in a token file and in messages."""
         return self.name.lower()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rule:
-    """One row of the table.
+    """A rule gives the scope that requests with one method and path require.
 
     Attributes:
-        method: of the request; HEAD counts as GET.
-        path: of the request; a `*` at its end stands for one further part.
-        scope: what the caller must have.
+        method: the HTTP method; HEAD counts as GET.
+        path: the URL path; a `*` at its end matches one further segment.
+        scope: the scope that the caller must have.
     """
 
     method: str
@@ -44,7 +43,7 @@ class Rule:
     scope: Scope
 
     def covers(self, method: str, path: str) -> bool:
-        """Whether the row speaks of this request."""
+        """Return whether this rule matches a request's method and path."""
         if method != self.method:
             return False
         if not self.path.endswith("/*"):
@@ -58,9 +57,9 @@ def _rules(scope: Scope, method: str, *paths: str) -> tuple[Rule, ...]:
 
 
 RULES: Final = (
-    # For load balancers, which hold no token: tells strangers nothing but yes, or why not.
+    # Load balancers hold no token. Without one, the response shows only the result and its reason.
     *_rules(Scope.NOTHING, "GET", "/health"),
-    # Pages without data: their scripts ask for it with the token that the reader gives them.
+    # These pages hold no data: their scripts fetch it with the token that the user enters.
     *_rules(Scope.NOTHING, "GET", "/", "/dashboard/assets/*", "/docs", "/docs/*", "/favicon.ico"),
     *_rules(Scope.READ, "GET", "/status", "/cluster", "/cluster/nodes", "/dashboard/data", "/metrics"),
     *_rules(Scope.READ, "GET", "/ids", "/openapi.json"),
@@ -73,18 +72,18 @@ _SAFE_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS"})
 
 
 def is_safe(method: str) -> bool:
-    """Whether a request of this method changes nothing (RFC 9110, 9.2.1)."""
+    """Return whether an HTTP method is safe, so that its requests change nothing (RFC 9110, 9.2.1)."""
     return method in _SAFE_METHODS
 
 
 def rule_of(method: str, path: str) -> Rule | None:
-    """The row that speaks of a request; None when there is none."""
+    """Return the rule that matches a request, or None if there is none."""
     asked = "GET" if method == "HEAD" else method
     return next((rule for rule in RULES if rule.covers(asked, path)), None)
 
 
 def needed_scope(method: str, path: str) -> Scope:
-    """What a request needs; see the module for those without a row."""
+    """Return the scope that a request needs; without a rule, `read` for safe methods and else `admin`."""
     rule = rule_of(method, path)
     if rule is not None:
         return rule.scope
