@@ -1,10 +1,8 @@
-"""What clients talk to: it speaks MariaDB's protocol, reads locally, and sends the rest to the leader.
+"""The proxy speaks MariaDB's protocol to clients, runs reads locally, and sends the rest to the leader.
 
-Knows the wire protocol (`wolfscale.mysql`) and what its node tells it over the control stream; knows nothing
-of Raft, logs or links. One session is one client connection, one connection to the local MariaDB and, from
-the first statement that is no plain read, one to the leader's.
+It knows the wire protocol (`wolfscale.mysql`) and what its node reports over the control stream, but nothing
+of Raft, logs or links. A session has one client connection and one connection to the local MariaDB. It opens
+a connection to the leader's MariaDB at the first statement that a replica cannot run.
 
-Each package imports only what stands below it here; each says itself which modules it has.
-
-Importing this package imports none of them.
+Importing this package imports none of its subpackages.
 """

@@ -33,7 +33,7 @@ MAY_ROLL_BACK = frozenset(
         Errno.XA_RBDEADLOCK,
     }
 )
-"""After these errors a transaction may be gone: lock wait, deadlock, snapshot conflict, interruption."""
+"""These errors may roll back a transaction: lock wait, deadlock, snapshot conflict, interruption."""
 _READ_ONLY = frozenset(
     {Errno.OPTION_PREVENTS_STATEMENT, Errno.CANT_EXECUTE_IN_READ_ONLY_TRANSACTION, Errno.READ_ONLY_MODE}
 )
@@ -45,13 +45,13 @@ class Decline(Enum):
     """A server declines a statement for one of these reasons, and another server can run it."""
 
     DEMOTED = auto()
-    """The server is about to stop being the leader."""
+    """The server is stepping down as leader."""
     EXPIRED_PASSWORD = auto()
-    """The account's password can be changed on the leader only, so this connection is of no more use."""
+    """The expired password can be changed on the leader only, so the local connection is not used again."""
     MISJUDGED = auto()
-    """The statement writes, although it was classified as a plain read."""
+    """The statement writes, although it was classified as read-only."""
     MISSING_SCHEMA = auto()
-    """Another node's client may just have created the schema."""
+    """The local server lacks the schema, which a client of another node may just have created."""
     MISSING_TABLE = auto()
     """A temporary table that a function or trigger created exists on the leader only."""
 
@@ -60,10 +60,10 @@ class Consequences(msgspec.Struct, frozen=True):
     """The consequences list what must be done before the client gets the end of a response.
 
     Attributes:
-        decline: why another server should run the statement instead; None: the response counts.
-        changes_session: the statement has set something, or left something on its connection.
+        decline: why another server should run the statement instead; None if the response stands.
+        changes_session: the statement has changed a setting, or left state on its connection.
         asks_transaction: the server must be asked whether a transaction is open, since an error does not say.
-        asks_gtid: the server must be asked for the GTID, since a result set has no room for it.
+        asks_gtid: the server must be asked for the GTID, since a result set cannot carry it.
         awaits_commit: the response carries a GTID that the log is not known to have committed.
     """
 
@@ -82,13 +82,13 @@ def consequences(
     *,
     has_writer: bool,
 ) -> Consequences:
-    """Decide what a response means.
+    """Decide what a complete response means for its session.
 
     Args:
-        connection: its tracker has seen the whole response.
-        statement: the classification of what was sent.
-        settings: the session, as it was before the statement.
-        views: who leads, and what is committed.
+        connection: the connection whose tracker has seen the whole response.
+        statement: the classification of the statement that was sent.
+        settings: the session's settings before the statement.
+        views: the current leader and the commit position.
         has_writer: the session has a connection to the leader.
     """
     tracker, facts = connection.tracker, settings.facts
@@ -102,7 +102,7 @@ def consequences(
         or (changes is not None and (changes.schema is not None or bool(changes.variables)))
         or (error is None and bool(status & _NO_BACKSLASH_ESCAPES) == settings.mode.backslash_escapes)
     )
-    # What ran before an error, in a procedure or among several statements, may have begun a transaction.
+    # Statements before the error, in a procedure or a multi-statement query, may have begun a transaction.
     asks_transaction = error is not None and (
         not statement.one_result
         or (facts.in_transaction and (statement.intent or error.errno in MAY_ROLL_BACK))
@@ -114,7 +114,7 @@ def consequences(
 
 
 def is_committed(writer: BackendConnection, gtid: str, progress: Progress) -> bool:
-    """Tell whether a majority is known to hold what the leader has written. No client gets an OK before."""
+    """Return whether a majority is known to hold the leader's write. No client gets an OK before that."""
     sequence = sequence_of(gtid)
     return (
         gtid == writer.last_gtid
@@ -126,9 +126,9 @@ def is_committed(writer: BackendConnection, gtid: str, progress: Progress) -> bo
 def decline_of(
     connection: BackendConnection, error: ServerError, view: View, *, has_writer: bool
 ) -> Decline | None:
-    """Return why another server should run what ended with an error, or None if the client gets the error."""
+    """Return why another server should run a failed statement, or None if the client gets the error."""
     if connection.leader:
-        # A leader that steps down is read-only, or its node has interrupted what took too long.
+        # A leader that steps down is read-only, or its node has interrupted a statement that took too long.
         interrupted_by_node = (
             is_interruption(error)
             and connection.interrupted < connection.used

@@ -1,4 +1,4 @@
-"""The sockets that clients connect to: the relay engine accepts, so that no task is woken for it."""
+"""The relay's event loop accepts client connections, so that no task is woken for an accept."""
 
 import errno
 import socket
@@ -15,22 +15,21 @@ from wolfscale.proxy.relay.relay import Relay
 log = logs.logger("wolfscale.proxy.entrance")
 
 RETRY_SECONDS = 0.1
-"""Between two attempts while the system lets no connection be accepted."""
-_NO_ROOM = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS})
+"""Accepting pauses this long when the system is out of descriptors or memory."""
+_OUT_OF_RESOURCES = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS})
 
 
 async def accept_clients(
     sockets: Sequence[socket.socket], engine: Relay, welcome: Callable[[NonblockingStream], None]
 ) -> None:
-    """Accept clients until cancelled; then close the sockets.
+    """Accept clients until cancelled, then close the listening sockets.
 
     Args:
-        sockets: listening already, non-blocking or not.
-        engine: runs.
-        welcome: has the client served.
-
+        sockets: the listening sockets, blocking or not.
+        engine: the running relay.
+        welcome: the callback that starts serving an accepted client.
     Raises:
-        OSError: a socket is none that clients can connect to.
+        OSError: one of the sockets cannot accept connections.
     """
     full = logs.Repetition()
 
@@ -38,9 +37,9 @@ async def accept_clients(
         try:
             accepted, _ = listening.accept()
         except (BlockingIOError, ConnectionError):
-            return  # another process has taken it, or the client changed its mind before its turn came
+            return  # another process accepted the connection, or the client has left
         except OSError as error:
-            if error.errno not in _NO_ROOM:
+            if error.errno not in _OUT_OF_RESOURCES:
                 raise
             if times := full.times(error.errno):
                 log.error(logs.REFUSED_BY_THE_SYSTEM, reason=error.strerror, times=times)

@@ -1,4 +1,4 @@
-"""Errors between a client and the cluster, with what the client is told."""
+"""This module defines the errors that the proxy itself sends to clients, with their messages."""
 
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.error_numbers import Errno
@@ -6,32 +6,33 @@ from wolfscale.mysql.errors import ServerError
 
 
 def is_of_demoted(error: ServerError) -> bool:
-    """Whether a leader refused a statement since it is about to stop being one.
+    """Return whether the leader refused a statement because it is stepping down.
 
-    A user's own read-only transaction gives 1792, and is nobody's business.
+    A client's own read-only transaction gives error 1792, which does not count.
     """
     return error.errno == Errno.OPTION_PREVENTS_STATEMENT and "read-only" in error.message
 
 
 def is_interruption(error: ServerError) -> bool:
-    """Whether a statement may have failed since it was interrupted.
+    """Return whether a statement may have failed because it was interrupted.
 
-    One that waits for a table's next AUTO_INCREMENT value fails with an error of its own then.
+    A statement that is interrupted while it waits for an AUTO_INCREMENT value fails with a different error.
     """
     return error.errno in (Errno.QUERY_INTERRUPTED, Errno.AUTOINC_READ_FAILED)
 
 
 class ProxyError(WolfScaleError):
-    """An error that the client is answered with.
+    """The proxy sends this error to the client in an ERR packet.
 
-    Drivers act on the SQLSTATE. Both Connector/Js and HikariCP take class 08 for a lost connection, and may
-    send statements again on another, so only an error that ends the session has it. HY000 is no way out for a
-    number that has class 08 in MariaDB: MySQL Connector/J replaces HY000 with the number's usual state.
+    Drivers act on the SQLSTATE. Both Connector/Js and HikariCP take class 08 for a lost connection and may
+    resend statements on another one, so only an error that ends the session has that class. HY000 does not
+    help with an error number that has class 08 in MariaDB: MySQL Connector/J replaces HY000 with the number's
+    usual state.
 
     Attributes:
         errno: the error number in the ERR packet.
-        sqlstate: five characters.
-        fatal: whether the session ends with it.
+        sqlstate: the five-character SQLSTATE.
+        fatal: the session ends after the error.
     """
 
     def __init__(self, errno: int, sqlstate: str, message: str, *, fatal: bool = False) -> None:
@@ -42,24 +43,24 @@ class ProxyError(WolfScaleError):
 
 
 class RefusedStatement(ProxyError):
-    """The statement would cut one server loose from the cluster, or cannot be executed on all of it."""
+    """The statement would make one server diverge from the cluster, or cannot run on all servers."""
 
 
 class OutcomeUnknown(ProxyError):
-    """The connection to the leader broke while a statement was on its way (1180, HY000).
+    """The connection to the leader broke while a statement was in flight (1180, HY000).
 
     The standard's states for an unknown outcome, 08007 and 40003, are in the classes of a lost connection and
     of a rollback, after which drivers and applications run the statement again.
     """
 
     def __init__(self, message: str) -> None:
-        # 1180 is the server's "error during COMMIT". 2013, "lost connection during query", is a client's own
-        # number: MariaDB's library takes an error with such a one for a malformed packet.
+        # 1180 is the server's "error during COMMIT". 2013, "lost connection during query", is a client-side
+        # number, and MariaDB's library treats a server error with such a number as a malformed packet.
         super().__init__(Errno.ERROR_DURING_COMMIT, "HY000", message)
 
 
 class ResponseLost(ProxyError):
-    """The leader was lost after it had committed, and its answer is not known (1180, HY000)."""
+    """The leader committed the statement, but was lost before its response arrived (1180, HY000)."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -71,7 +72,7 @@ class ResponseLost(ProxyError):
 
 
 class TransactionLost(ProxyError):
-    """The leader's connection was lost under an open transaction, which is rolled back (1213, 40001)."""
+    """The connection to the leader was lost, and its open transaction is rolled back (1213, 40001)."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -83,7 +84,7 @@ class TransactionLost(ProxyError):
 
 
 class DiagnosticsLost(ProxyError):
-    """What an earlier statement has left, such as warnings, was lost with its server (1213, 40001)."""
+    """An earlier statement's diagnostics, such as warnings, were lost with their server (1213, 40001)."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -95,9 +96,9 @@ class DiagnosticsLost(ProxyError):
 
 
 class CutInTwo(ProxyError):
-    """A statement of several steps was ended by a change of the leader, between two of them (1317, HY000).
+    """A leader change ended a procedure or multi-statement query between two statements (1317, HY000).
 
-    A part is committed, and MariaDB Connector/J reports the usual 70100 as a timeout that is worth a retry.
+    A part is committed, and MariaDB Connector/J would report the usual 70100 as a timeout worth a retry.
     """
 
     def __init__(self) -> None:
@@ -110,12 +111,12 @@ class CutInTwo(ProxyError):
 
 
 class NoLeader(ProxyError):
-    """No leader took the statement within the bound; nothing was executed.
+    """No leader took the statement within the timeout, and nothing was executed.
 
     Args:
-        waited_seconds: the bound.
-        last_failure: why the last attempt to reach one failed.
-        leads: whether there is one that takes writes, only not for this session.
+        waited_seconds: the timeout.
+        last_failure: why the last attempt to reach a leader failed.
+        leads: a writable leader exists, but this session cannot reach it.
     """
 
     def __init__(self, waited_seconds: float, last_failure: str = "", *, leads: bool = False) -> None:
@@ -135,7 +136,7 @@ class NoLeader(ProxyError):
 
 
 class DataTooOld(ProxyError):
-    """The server for reads may be staler than is allowed, and no leader took the read (1290, HY000)."""
+    """The server for reads may be staler than allowed, and no leader took the read (1290, HY000)."""
 
     def __init__(self, max_seconds: float) -> None:
         super().__init__(
@@ -148,7 +149,7 @@ class DataTooOld(ProxyError):
 
 
 class LeaderFull(ProxyError):
-    """The leader's MariaDB has had no room for another connection; nothing was executed (1040, HY014)."""
+    """The leader's MariaDB is at its connection limit, and nothing was executed (1040, HY014)."""
 
     def __init__(self, waited_seconds: float) -> None:
         super().__init__(
@@ -160,7 +161,7 @@ class LeaderFull(ProxyError):
 
 
 class SessionLost(ProxyError):
-    """What the session kept on the leader only (temporary tables, locks, user variables) died with it."""
+    """Session state that only the leader held (temporary tables, locks, user variables) was lost with it."""
 
     def __init__(self, what: str) -> None:
         super().__init__(
@@ -173,7 +174,7 @@ class SessionLost(ProxyError):
 
 
 class SettingsRefused(ProxyError):
-    """The leader's server refuses what the session has set elsewhere, and would at each statement (1927)."""
+    """The leader rejects settings that the session made elsewhere, and would at every statement (1927)."""
 
     def __init__(self, error: ServerError) -> None:
         super().__init__(
@@ -186,7 +187,7 @@ class SettingsRefused(ProxyError):
 
 
 class PasswordExpired(ProxyError):
-    """In MariaDB's own words (1820)."""
+    """The account's password has expired; the message is MariaDB's own (1820)."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -195,7 +196,7 @@ class PasswordExpired(ProxyError):
 
 
 class DivergingProgram(ProxyError):
-    """A stored program of the session has set what no session may, and was executed (1227)."""
+    """A stored program of the session has run and has set a variable that no session may set (1227)."""
 
     def __init__(self, names: str) -> None:
         super().__init__(
@@ -209,7 +210,7 @@ class DivergingProgram(ProxyError):
 
 
 class LoginNotRepeatable(ProxyError):
-    """The session's login was good for one connection, which is lost or is not the leader's (1927)."""
+    """The session's login was valid for one connection, which is lost or is not to the leader (1927)."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -222,21 +223,21 @@ class LoginNotRepeatable(ProxyError):
 
 
 class ConnectionKilled(ProxyError):
-    """Somebody has killed the session; told only to a session that has killed itself, as MariaDB does."""
+    """The session was killed. As in MariaDB, only a session that has killed itself gets this error."""
 
     def __init__(self) -> None:
         super().__init__(Errno.CONNECTION_KILLED, "70100", "Connection was killed", fatal=True)
 
 
 class QueryInterrupted(ProxyError):
-    """Somebody has killed the statement."""
+    """A KILL has interrupted the statement."""
 
     def __init__(self) -> None:
         super().__init__(Errno.QUERY_INTERRUPTED, "70100", "Query execution was interrupted")
 
 
 class ProxyStopping(ProxyError):
-    """The command was not run, since this proxy is about to end (1053, 08S01)."""
+    """The command was not run because this proxy is shutting down (1053, 08S01)."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -255,4 +256,4 @@ class BackendUnavailable(ProxyError):
 
 
 class ControlLost(WolfScaleError):
-    """The node at the other end of the control stream is gone or did not answer."""
+    """The node at the other end of the control stream is gone or did not respond."""

@@ -1,4 +1,4 @@
-"""Accepting clients: bounded in number, bounded in time until they are logged in."""
+"""The listener accepts clients, and limits their number and the time that they take to log in."""
 
 import contextlib
 import socket
@@ -44,16 +44,16 @@ log = logs.logger("wolfscale.proxy.listener")
 
 MAX_SESSIONS = 2000
 DRAIN_POLL_SECONDS = 0.02
-"""Between two looks at sessions that are to end."""
+"""A draining listener polls its remaining sessions this often."""
 MAX_LOGINS = 256
-"""Connections of one worker that are logging in at a time; more wait for their turn, up to the time-out."""
+"""A worker runs this many logins at a time; further clients wait, up to the login timeout."""
 
 
 class Listener:
-    """Serves clients on listening sockets.
+    """A listener serves the clients that connect to a worker's listening sockets.
 
     Attributes:
-        statistics: counters.
+        statistics: the worker's counters.
     """
 
     def __init__(
@@ -69,18 +69,18 @@ class Listener:
         acknowledged: Acknowledged | None = None,
         of_session: Callable[[], AbstractContextManager[Backends]] | None = None,
     ) -> None:
-        """Prepare.
+        """Create a listener that does not accept clients yet.
 
         Args:
-            backends: where the servers are.
-            limits: how long sessions wait.
-            max_sessions: clients that may be connected.
-            max_logins: of these, that may be logging in.
-            server_connections: to MariaDB, which they may hold while idle; 0: any number.
-            reuse_connections: a session may take over those of one that has ended.
-            tls: what clients are offered; None: nothing.
-            acknowledged: shared with the proxy's other processes; None: there are none.
-            of_session: each session's own backends, where not all read from the same server.
+            backends: the servers that sessions use.
+            limits: the timeouts and staleness limits of sessions.
+            max_sessions: how many clients may be connected.
+            max_logins: how many clients may be logging in at a time.
+            server_connections: how many MariaDB connections idle sessions may hold; 0 means no limit.
+            reuse_connections: a session may reuse the pooled connection of an ended session.
+            tls: the TLS that clients are offered; None offers no TLS.
+            acknowledged: the state shared with the proxy's other workers; None if there are no others.
+            of_session: a factory for each session's own backends, if sessions read from different servers.
         """
         self.statistics = Statistics()
         self._backends = backends
@@ -89,7 +89,7 @@ class Listener:
         self._max_sessions = max_sessions
         self._admission = Admission(max_sessions=max_sessions, max_logins=max_logins)
         self._server_connections = server_connections
-        # A proxy without a node has no server beside it.
+        # A standalone proxy has no local server whose connections it could pool.
         self._reuse_connections = reuse_connections and of_session is None
         self._worker = Worker(
             limits=limits or SessionLimits(),
@@ -108,7 +108,7 @@ class Listener:
         self._taken_ids: set[int] = set()
         self._accepting = trio.CancelScope()
         self._start: Callable[..., None]
-        """Starts a task, while `serve` lasts."""
+        """This callable starts a task while `serve` is running."""
 
     async def serve(
         self,
@@ -116,11 +116,11 @@ class Listener:
         *,
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
-        """Accept clients until cancelled, which closes all their sessions, or until `drain` has ended them.
+        """Accept clients until cancelled, which closes all sessions, or until `drain` has ended them.
 
         Args:
-            sockets: listening already, non-blocking or not.
-            task_status: started when clients may connect.
+            sockets: the listening sockets, blocking or not.
+            task_status: reports the start once clients may connect.
         """
         worker = self._worker
         async with trio.open_nursery() as nursery:
@@ -143,25 +143,25 @@ class Listener:
             nursery.cancel_scope.cancel()
 
     async def _confirmed_sequence(self) -> int:
-        # A proxy without a node asks now one, now another.
+        # A standalone proxy changes the node that it asks, so look the node up each time.
         return await self._backends.node.read_position()
 
     def drain(self) -> None:
-        """Take no more clients, and end each session as soon as nothing of it is under way."""
+        """Stop accepting clients, and end each session once it has no command or transaction in progress."""
         self._accepting.cancel()
 
     def _share_of_connections(self) -> float:
-        """How many connections this process's idle sessions may hold: by its part of the clients."""
+        """Return how many connections this worker's idle sessions may hold, by its share of the clients."""
         return self._server_connections * len(self._sessions) / max(1, self._worker.acknowledged.clients)
 
     def _all_sessions(self) -> list[Session]:
         return list(self._sessions.values())
 
     async def answer(self, name: str, arguments: dict[str, Any]) -> Any:
-        """Answer what the node asks about this worker's sessions.
+        """Respond to the node's request about this worker's sessions.
 
         Raises:
-            WolfScaleError: it asks what this worker does not know.
+            WolfScaleError: this worker does not know the request.
         """
         match name:
             case "kill":
@@ -189,7 +189,7 @@ class Listener:
         return Killed(done=sum(done), denied=len(meant) - len(allowed), waiting=len(done) - sum(done))
 
     def _welcome(self, stream: NonblockingStream) -> None:
-        """A client has been accepted."""
+        """Start a session for an accepted client, or turn the client away if there are too many."""
         try:
             client = Client(stream)
         except OSError:
@@ -220,7 +220,7 @@ class Listener:
                     self._sessions[client.id] = session = Session(client, logged_in, backends, self._worker)
                     await session.run()
         except Exception as error:
-            # A bug of ours: this session ends by it, and no other one does.
+            # This is a bug in the proxy. It ends this session and no other.
             self.statistics.sessions_failed += 1
             log.error("a session failed", error=error)
         finally:
@@ -238,7 +238,7 @@ class Listener:
         statistics.classified_anew = worker.classifier.misses
 
     async def _log_in(self, client: Client, backends: Backends) -> LoggedIn | None:
-        """Log a client in; None: it has been told why not."""
+        """Log a client in, or report the failure to the client and return None."""
         packets, seconds = client.packets, self._worker.limits.login_seconds
         try:
             with trio.fail_after(seconds):
@@ -282,7 +282,7 @@ async def _turn_away(client: PacketStream) -> None:
 async def _tell(
     client: PacketStream, errno: int, sqlstate: str, message: str, *, sequence: int | None = None
 ) -> None:
-    """Send an error to a client that is not logged in, if it still listens; then say that nothing follows."""
+    """Send an error to a client that is not logged in, if it still listens, and shut down sending."""
     with contextlib.suppress(ConnectionLost), trio.move_on_after(2):
         await client.write(build_error(errno, sqlstate, message), sequence=sequence)
         if isinstance(client.stream, NonblockingStream):

@@ -1,7 +1,7 @@
 """`route` decides where a statement runs and what it must wait for first.
 
 It is the only router: the relay, the session's task and WOLFSCALE EXPLAIN all call it. It reads the session
-and the cluster, and changes nothing. The relay carries a statement only if there is nothing to wait for.
+and the cluster, and changes nothing. The relay forwards a statement only if there is nothing to wait for.
 """
 
 from enum import Enum, auto
@@ -19,15 +19,18 @@ class Target(Enum):
     """A target names the connection of a session that takes a statement."""
 
     LOCAL = auto()
-    """The MariaDB server beside the node runs it."""
+    """The MariaDB server beside the node runs the statement."""
     LEADER = auto()
-    """Only the leader's server may run it."""
+    """Only the leader's server may run the statement."""
     FALLBACK = auto()
-    """The leader's server runs this read, unless the local one becomes able to while there is no leader."""
+    """The leader runs the read, unless the local server becomes able to while there is no leader."""
     PREVIOUS = auto()
-    """The server that ran the previous statement runs it."""
+    """The statement runs on the server that ran the previous statement."""
     EITHER = auto()
-    """The leader's server runs it if that connection is open, else the local one. The other is told later."""
+    """The statement runs on the leader if that connection is open, else locally.
+
+    Settings are replayed on the other connection later.
+    """
 
 
 class Wait(Enum):
@@ -35,13 +38,13 @@ class Wait(Enum):
 
     NOTHING = auto()
     APPLY = auto()
-    """The local server must apply what the session must see."""
+    """The local server must first apply the transactions that the session must see."""
     POSITION = auto()
-    """The leader must first say what that is, since the session has read there."""
+    """The session has read on the leader, so it must first fetch the leader's GTID position."""
     REPLICA = auto()
     """The session must first look for another replica, if it has a choice."""
     LEADER = auto()
-    """A leader must take writes."""
+    """The statement must wait until a leader takes writes."""
     SUCCESSOR = auto()
     """The next leader must take over: this one is stepping down, and the statement is hard to repeat."""
 
@@ -50,12 +53,12 @@ class Route(msgspec.Struct, frozen=True):
     """A route is the decision about one statement.
 
     Attributes:
-        target: the connection that takes it.
-        reason: why, for people.
-        wait: what must happen first.
+        target: the connection that takes the statement.
+        reason: the explanation that WOLFSCALE EXPLAIN shows.
+        wait: the event that must happen first.
         confirms: a majority must confirm the commit index before anything else, as for a strong read.
-        remark: continues `reason`. EXPLAIN fills in `{here}`, `{lag}` and `{required}`.
-        lags: the local server would run it if it were not too far behind.
+        remark: the continuation of `reason`. EXPLAIN fills in `{here}`, `{lag}` and `{required}`.
+        lags: the local server would run the statement if it were not too far behind.
     """
 
     target: Target
@@ -66,7 +69,7 @@ class Route(msgspec.Struct, frozen=True):
     lags: bool = False
 
 
-# Looking a member up in its enum costs as much as a rule.
+# Looking a member up in its enum costs as much as evaluating a routing rule.
 LOCAL, LEADER, FALLBACK, PREVIOUS, EITHER = Target
 NO_WAIT = Wait.NOTHING
 _READ = Kind.READ
@@ -86,11 +89,11 @@ def route(
     """Decide where a statement runs.
 
     Args:
-        statement: its classification.
-        facts: what its session has open.
-        consistency: what the session's reads must see.
-        views: who leads, and how far the local server is.
-        limits: how far that server may lag.
+        statement: the statement's classification.
+        facts: the session's open transactions, locks and the like.
+        consistency: the transactions that the session's reads must see.
+        views: the current leader, and the local server's applied position.
+        limits: how far the local server may lag.
     """
     view = views.current
     target, reason = _by_session(statement, facts)
@@ -125,7 +128,7 @@ def route(
 
 
 def wait_for_replica(consistency: SessionConsistency, applied_sequence: int) -> Wait:
-    """Decide what a session waits for before it may see the data of a server that has applied so much."""
+    """Decide what a session must wait for before it reads from a server at this applied position."""
     if consistency.now is Level.EVENTUAL:
         return NO_WAIT
     if consistency.leader_was_read:
@@ -143,7 +146,7 @@ def wait_for_leader(statement: Statement, facts: RoutingFacts, view: View) -> Wa
 
 
 def _by_session(statement: Statement, facts: RoutingFacts) -> tuple[Target, str]:
-    """Choose a target by the statement and its session alone, whatever the servers are doing."""
+    """Choose a target from the statement and its session alone, whatever the state of the servers."""
     kind = statement.kind
     if kind is _READ and facts.local_transaction:
         return LOCAL, "a read-only transaction is open on this node"
@@ -156,21 +159,21 @@ def _by_session(statement: Statement, facts: RoutingFacts) -> tuple[Target, str]
         return EITHER, "session settings hold on both connections"
     ends = statement.commit or statement.rollback
     if ends and facts.autocommit and not (facts.in_transaction or facts.next_transaction):
-        # Pools send one when they take a connection back. A session that only reads needs no leader for it.
+        # Pools send a ROLLBACK or COMMIT when a connection is returned. That must not need a leader.
         return EITHER, "no transaction is open that it could end"
     return LEADER, "only plain reads leave the leader"
 
 
 def _why_on_leader(read: Statement, facts: RoutingFacts) -> str:
-    """Return what keeps a session's read on the leader, or "" if nothing does."""
+    """Return why a session's read must stay on the leader, or "" if it need not."""
     if facts.next_transaction:
         return "the next transaction's properties are set, on the leader"
     if read.read_only_start and facts.isolation == SERIALIZABLE:
-        # Rows that are locked on a follower could not be changed by the log.
+        # Row locks on a follower would block the replication of changes to those rows.
         return "its reads lock rows, since the session is SERIALIZABLE"
     if facts.in_transaction:
         return "a transaction is open"
-    # Without autocommit a read begins a transaction that may go on to write. A read-only one may not.
+    # Without autocommit, a read begins a transaction that may go on to write, unless it is read-only.
     if not (facts.autocommit or read.read_only_start):
         return "autocommit is off"
     if int(facts.effects) & _PINNED:
@@ -193,7 +196,7 @@ def _why_not_local(view: View) -> str:
 
 
 def _is_hard_to_repeat(statement: Statement, facts: RoutingFacts) -> bool:
-    """Tell whether a statement may leave a transaction or a named lock open, or is a procedure or DDL."""
+    """Return whether a statement may leave a transaction or named lock open, or is a procedure or DDL."""
     return (
         statement.kind is Kind.TRANSACTION
         or statement.begins

@@ -1,35 +1,36 @@
-"""The counters of one worker."""
+"""Each proxy worker counts its sessions and statements."""
 
 from dataclasses import dataclass, fields
 
 
 @dataclass(slots=True)
 class Statistics:
-    """Counters of one worker, since its start.
+    """A worker keeps these counters from its start.
 
     Attributes:
-        sessions: open now.
-        sessions_total: accepted ever.
-        sessions_failed: ended by a bug of ours.
-        log_ins_failed: refused by MariaDB or broken off.
-        refused_connections: turned away because too many were open.
-        local_statements: run on the local MariaDB.
-        leader_statements: run on the leader's.
-        relayed_statements: of both, those that the relay engine carried without the session's task.
-        refused_statements: not let through.
-        programs_cut_loose: sessions ended since a stored program has set what no session may.
-        misjudged_reads: taken for plain reads, refused by the local MariaDB (1290, 1792), run on the leader.
-        local_failures: reads that the local MariaDB could not serve, run on the leader.
+        sessions: sessions that are open now.
+        sessions_total: sessions that were accepted.
+        sessions_failed: sessions that a bug in the proxy ended.
+        log_ins_failed: logins that MariaDB refused or that broke off.
+        refused_connections: clients turned away because too many were connected.
+        local_statements: statements run on the local MariaDB.
+        leader_statements: statements run on the leader's MariaDB.
+        relayed_statements: statements of either kind that the relay forwarded without the session's task.
+        refused_statements: statements that the proxy refused.
+        programs_cut_loose: sessions ended because a stored program set a forbidden variable.
+        misjudged_reads: statements classified as read-only that the local MariaDB refused (1290, 1792) and
+            the leader ran.
+        local_failures: reads that the local MariaDB could not serve and the leader ran.
         stale_reads: reads that gave up waiting for the local MariaDB and went to the leader.
-        lagging_reads: reads that went to the leader since the local MariaDB was too far behind, or too stale.
-        leader_connections: opened ever.
-        released_connections: closed while their sessions were idle, since the worker's held too many.
-        reused_connections: left by sessions that had ended, and taken over by others.
-        transactions_lost: told 1213 because the leader changed.
-        outcomes_unknown: told 1180.
-        outcomes_found: commits that a lost leader did not confirm, and the log did.
-        classified_from_cache: statements whose digest was known.
-        classified_anew: statements that were judged.
+        lagging_reads: reads that went to the leader because the local MariaDB lagged or was too stale.
+        leader_connections: connections opened to the leader.
+        released_connections: connections of idle sessions, closed because the worker held too many.
+        reused_connections: pooled connections that a new session took.
+        transactions_lost: transactions that got error 1213 because the leader changed.
+        outcomes_unknown: statements that got error 1180.
+        outcomes_found: commits that a lost leader did not confirm but that were found in the log.
+        classified_from_cache: statements whose digest was cached.
+        classified_anew: statements that had to be classified.
     """
 
     sessions: int = 0
@@ -56,5 +57,5 @@ class Statistics:
     classified_anew: int = 0
 
     def as_dict(self) -> dict[str, int]:
-        """All counters by name."""
+        """Return all counters by name."""
         return {item.name: getattr(self, item.name) for item in fields(self)}
