@@ -1,1 +1,1 @@
-"""One connection to MariaDB: requests on their way there, responses on their way back."""
+"""This package opens and pools connections to MariaDB, sends requests, and forwards the responses."""

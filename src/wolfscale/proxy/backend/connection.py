@@ -1,4 +1,4 @@
-"""A session's connection to one MariaDB server."""
+"""A backend connection links one session to one MariaDB server."""
 
 import contextlib
 import time
@@ -30,56 +30,59 @@ from wolfscale.proxy.rules.refusals import WATCHED_VARIABLES
 
 Rows = list[tuple[bytes | None, ...]]
 MAX_ROWS = 4096
-"""Of an answer to the proxy itself; more are read and dropped."""
+"""The proxy keeps this many rows of the result of its own query; further rows are read and dropped."""
 _QUERY = bytes((Command.QUERY,))
 RECEIVE_BYTES = 1 << 15
-"""One receive of a response: most fit, and a buffer of this size costs no trip to the kernel's allocator."""
+"""One receive reads this much: most responses fit, and the buffer needs no system call to allocate."""
 
 ROLLBACK = _QUERY + b"ROLLBACK AND NO CHAIN NO RELEASE"
-"""This ends a transaction and does no more, whatever `completion_type` says."""
+"""This command ends a transaction and does nothing else, whatever `completion_type` says."""
 _NOTHING = bytes((Command.STMT_CLOSE,)) + bytes(4)
-"""Closes a statement that does not exist. There is no answer, and ROW_COUNT() stays, which a ping makes 0."""
+"""This keepalive closes a nonexistent statement.
+
+It has no response, and unlike a ping it preserves ROW_COUNT().
+"""
 _QUIT = bytes((Command.QUIT,))
 _NO_PROFILING = _QUERY + b"SET profiling=0"
 _PROFILING = _QUERY + b"SET profiling=1"
 _ASK_AT_FIRST = tuple(_QUERY + sql for sql in (ASK_MISREPORTED, NO_ROWS, b"DO 0"))
-"""The last two leave FOUND_ROWS() and ROW_COUNT() as a new connection has them."""
+"""The last two of these queries reset FOUND_ROWS() and ROW_COUNT() to the values of a new connection."""
 _TIMEOUT_NAMES = frozenset(name.encode() for name in TIMEOUT_VARIABLES)
 _IN_TRANS = int(Status.IN_TRANS)
 
 
 class BackendConnection:
-    """A logged-in connection of one session.
+    """A backend connection is one session's logged-in connection to a MariaDB server.
 
     Attributes:
-        packets: the stream.
-        tracker: follows its responses; `tracker.status` is the newest status.
-        capabilities: those that hold on it.
-        connection_id: the server's id of it; 0 while its login is pending on the leader's node.
-        term: the term in which it was opened.
-        leader: whether it is the leader's, so that it takes writes.
-        applied_settings: the number of the newest entry of the session's journal that it has been told.
-        statement_ids: prepared statements, the client's id to this connection's.
-        types_sent: the parameter types that this connection knows, by the client's statement id.
-        deferred: commands that the client has had its OK for, and that go before anything else that is sent.
-        closed: it broke or was closed.
-        variables: the tracked session variables as last told.
-        timeouts: those of them that say how long it may be idle.
-        last_gtid: the newest GTID that it told.
-        last_insert_id: the newest insert id that it told.
-        given_insert_id: what the session has SET for its next insert (0: nothing), and `last_gtid` then.
-        committed_before: the newest GTID sequence that was known to be committed when it was sent the command
-            that is under way.
-        runs_again: what runs on it may have run on a former leader, see `second_runs`.
-        may_have_logged: since it told a GTID, a statement has failed that may have committed something, and
-            errors tell none.
-        may_have_run_programs: it has run more than plain reads, SETs and transaction control.
-        version: of its server.
-        used: when the last command on it began, by the monotonic clock.
-        interrupted: when a client last had its statement interrupted (KILL), by the same clock.
-        sandboxed: the account's password has expired, and only the leader is of use: there it can be changed.
-        profiles: its server profiles what runs on it, but for what is the proxy's own.
-        challenge: what the server has sent for mysql_native_password, if it has: it sends the same again.
+        packets: the packet stream to the server.
+        tracker: the response tracker; `tracker.status` is the newest server status.
+        capabilities: the capability flags in effect.
+        connection_id: the server's connection id; 0 while the login is pending on the leader's node.
+        term: the term in which the connection was opened.
+        leader: the server is the leader's, so the connection takes writes.
+        applied_settings: the number of the newest entry of the settings journal that was replayed here.
+        statement_ids: the server's id of each prepared statement, by the client's id.
+        types_sent: the parameter types that the server knows, by the client's statement id.
+        deferred: commands that the client already has an OK for; they are sent before any other command.
+        closed: the connection broke or was closed.
+        variables: the tracked session variables, as the server last reported them.
+        timeouts: the idle timeouts among those variables.
+        last_gtid: the newest GTID that the server reported.
+        last_insert_id: the newest insert id that the server reported.
+        given_insert_id: the INSERT_ID that the session has set (0 if none), and `last_gtid` at that time.
+        committed_before: the newest GTID sequence known to be committed when the current command was sent.
+        runs_again: the current statement may have run on a former leader; see `execution.second_runs`.
+        may_have_logged: a statement has failed since the last reported GTID. It may have committed something,
+            since an error reports no GTID.
+        may_have_run_programs: the connection has run more than read-only statements, SETs and transaction
+            control.
+        version: the server's version.
+        used: when the last command began, by the monotonic clock.
+        interrupted: when a client's KILL last interrupted a statement here, by the monotonic clock.
+        sandboxed: the account's password has expired, and can be changed on the leader only.
+        profiles: profiling is on; it is suspended for the proxy's own queries.
+        challenge: the server's mysql_native_password challenge, if known. COM_CHANGE_USER repeats it.
     """
 
     def __init__(
@@ -124,21 +127,21 @@ class BackendConnection:
 
     @property
     def committed_sequence(self) -> int:
-        """The newest GTID sequence that the leader has said is committed, with its answers; 0: none."""
+        """Return the newest committed GTID sequence that the leader sent with its responses, or 0."""
         return self._heads.committed_sequence if self._heads is not None else 0
 
     @property
     def is_pending(self) -> bool:
-        """Whether the leader's node has yet to respond to its login; see `remote_login`."""
+        """Return whether the leader's node has yet to respond to the login; see `remote_login`."""
         return not self.connection_id
 
     @property
     def in_transaction(self) -> bool:
-        """Whether a transaction is open on it."""
+        """Return whether a transaction is open on the connection."""
         return bool(self.tracker.status & _IN_TRANS)
 
     def is_passable(self, applied_settings: int) -> bool:
-        """Whether it knows the session's state and its socket may be used beside its stream."""
+        """Return whether the connection has the session's settings and the relay may use its raw socket."""
         return (
             not self.closed
             and not self.sandboxed
@@ -148,9 +151,9 @@ class BackendConnection:
         )
 
     def is_alive(self) -> bool:
-        """Whether the server has not ended it; to be asked while nothing is under way.
+        """Return whether the server has kept the connection open. No command may be in progress.
 
-        MariaDB ends what was idle for `wait_timeout` seconds while the session was busy on its other server.
+        MariaDB closes a connection that was idle for `wait_timeout` while the session used its other server.
         """
         if not self.closed and isinstance(self.packets.stream, NonblockingStream):
             try:
@@ -159,22 +162,22 @@ class BackendConnection:
                 return True
             except OSError:
                 pass
-            # Nothing was asked: it says that it closes, and perhaps why.
+            # No request is pending, so the server is closing the connection, perhaps with an error first.
             self.closed = True
         return not self.closed
 
     async def keep(self) -> None:
-        """Have the server hear of the session, while nothing is under way and nobody else sends anything."""
+        """Send a keepalive. No command may be in progress, and no other task may send meanwhile."""
         self.used = time.monotonic()
         if not self.send_at_once(_NOTHING):
             with contextlib.suppress(ConnectionLost):
                 await self.packets.command(_NOTHING)
 
     def send_at_once(self, command: bytes) -> bool:
-        """Send a command without an answer, while nothing is under way; false: its stream must be waited for.
+        """Send a command that has no response without waiting; return false if the stream cannot do that.
 
-        At once, since the relay engine may send something in any other moment. An idle connection has room;
-        that one is gone is found out by its next use.
+        No command may be in progress. The send must not wait, because the relay may use the socket at any
+        other moment. An idle connection has buffer space, and a broken one is noticed at its next use.
         """
         stream = self.packets.stream
         if not isinstance(stream, NonblockingStream):
@@ -190,19 +193,19 @@ class BackendConnection:
         log_in: Callable[[], Awaitable[None]] | None = None,
         identity: bytes | None = None,
     ) -> None:
-        """Have it track what the proxy needs to know and, beside the leader, refuse changes of data.
+        """Turn on the session tracking that the proxy needs, and make a non-leader connection read-only.
 
-        Also needed after COM_RESET_CONNECTION and COM_CHANGE_USER, which undo it.
+        COM_RESET_CONNECTION and COM_CHANGE_USER undo this setup, so it must be repeated after them.
 
         Args:
-            settings: further commands, sent with it.
-            log_in: reads the rest of a login whose packets are queued, so that all goes at once.
-            identity: what a pooled connection had before this login.
+            settings: further commands to send in the same round trip.
+            log_in: a function that reads the responses to a queued login, which shares that round trip.
+            identity: the identity that a pooled connection had before this login.
 
         Raises:
-            ServerError: the server refused, which no account is denied: an unusual server; or the password of
-                a pooled connection's account has expired.
-            ConnectionLost: it is gone, or has another identity now.
+            ServerError: the server refused the setup. That needs no privilege, so either the server is
+                unusual or the password of a pooled connection's account has expired.
+            ConnectionLost: the connection broke, or its identity has changed.
         """
         self.profiles = False
         self.deferred = ()
@@ -213,7 +216,7 @@ class BackendConnection:
                 commands if self.reports_each_option else (*commands, *_ASK_AT_FIRST), log_in=log_in
             )
         except ServerError as error:
-            # Before an expired password is changed, MariaDB takes SET only.
+            # Until an expired password is changed, MariaDB accepts only SET.
             if error.errno != Errno.MUST_CHANGE_PASSWORD or identity is not None:
                 raise
         else:
@@ -226,7 +229,7 @@ class BackendConnection:
         self.types_sent.clear()
 
     def for_next_session(self) -> "BackendConnection":
-        """The same connection, of which nothing is known that a session leaves; this one is used no more."""
+        """Return a replacement for this object that has the same stream and none of the session's state."""
         again = BackendConnection(
             self.packets,
             capabilities=self.capabilities,
@@ -241,15 +244,15 @@ class BackendConnection:
 
     @property
     def reports_each_option(self) -> bool:
-        """Whether what it tells of variables is all that has changed; else see `ask_misreported`."""
+        """Return whether the server reports every changed variable by name; if not, see `ask_misreported`."""
         return REPORTS_EACH_OPTION.is_in(self.version)
 
     async def ask_misreported(self) -> tuple[dict[bytes, bytes], bytes | None, bytes | None]:
-        """Learn what the server has perhaps told as a change of `autocommit`.
+        """Query the variables whose change the server may have reported as a change of `autocommit`.
 
         Returns:
-            The variables with the values that it would have told, then FOUND_ROWS() and ROW_COUNT(), which
-            this query changes.
+            The changed variables as the server should have reported them, then FOUND_ROWS() and ROW_COUNT(),
+            which this query overwrites.
 
         Raises: as `run`.
         """
@@ -257,7 +260,7 @@ class BackendConnection:
         return self.keep_misreported(row), row[0], row[1]
 
     def keep_misreported(self, row: Sequence[bytes | None]) -> dict[bytes, bytes]:
-        """Keep what an answer to `ASK_MISREPORTED` says; the variables that are others than were known."""
+        """Store the variables from the result of `ASK_MISREPORTED`, and return the ones that changed."""
         changed = {
             name: value
             for name, value in misreported_variables(row).items()
@@ -267,10 +270,10 @@ class BackendConnection:
         return changed
 
     async def ask(self, query: bytes) -> tuple[bytes | None, ...]:
-        """The one row of a question between the client's statements, whose newest status stays.
+        """Run a one-row query between the client's statements, preserving the status, and return the row.
 
         Args:
-            query: as `wolfscale.mysql.own_queries.select` builds it.
+            query: a query built by `wolfscale.mysql.own_queries.select`.
 
         Raises: as `run`.
         """
@@ -282,21 +285,21 @@ class BackendConnection:
         return row
 
     async def run(self, commands: Iterable[bytes], definitions: list[Column] | None = None) -> Rows:
-        """Run commands of the proxy's own, all sent at once; the rows of the last.
+        """Run the proxy's own commands in one round trip, and return the rows of the last command.
 
         Args:
-            commands: theirs.
-            definitions: gets those of the columns, one result's after another's.
+            commands: the payloads to send.
+            definitions: a list that receives the column definitions of all results, in order.
 
         Raises:
-            ServerError: the first error of any of them.
-            ConnectionLost: it is gone, and closed now.
+            ServerError: a command failed; the first error is raised.
+            ConnectionLost: the connection broke, and is closed now.
         """
-        answers = await self.run_all(commands, definitions)
-        return answers[-1] if answers else []
+        results = await self.run_all(commands, definitions)
+        return results[-1] if results else []
 
     def take_deferred(self) -> bytes:
-        """The packets of what was postponed, for whoever sends a command beside the stream."""
+        """Remove the deferred commands and return their packets, for a caller that uses the raw socket."""
         deferred, self.deferred = self.deferred, ()
         return b"".join([packet(payload, 0) for payload in deferred])
 
@@ -307,14 +310,14 @@ class BackendConnection:
         *,
         log_in: Callable[[], Awaitable[None]] | None = None,
     ) -> list[Rows]:
-        """The same; the rows of each. For `log_in` see `setup`."""
+        """Run commands as `run` does, and return the rows of each. For `log_in` see `setup`."""
         self.used = time.monotonic()
         deferred, self.deferred = self.deferred, ()
         queued = [*deferred, *commands]
         if self.profiles:
-            # A statement is listed if profiling was on from its beginning to its end.
+            # SHOW PROFILES lists a statement only if profiling was on from its beginning to its end.
             queued = [_NO_PROFILING, *queued, _PROFILING]
-        answers: list[Rows] = []
+        results: list[Rows] = []
         failure: ServerError | None = None
         try:
             for payload in queued:
@@ -322,14 +325,14 @@ class BackendConnection:
             if log_in is None:
                 await self.packets.flush()
             else:
-                # A server that turns the client's address away has said so by now, and reads no more.
+                # A server that rejects the client's host has already sent its error and stopped reading.
                 with contextlib.suppress(ConnectionLost):
                     await self.packets.flush()
                 await log_in()
             for payload in queued:
-                answers.append(await self._read_response(payload[0], definitions))
+                results.append(await self._read_response(payload[0], definitions))
                 failure = failure or self.tracker.error
-                if failure is not None and len(answers) <= len(deferred):
+                if failure is not None and len(results) <= len(deferred):
                     raise ConnectionLost(f"a statement that was to be executed is not: {failure.message}")
         except (ConnectionLost, RemoteProtocolError) as error:
             await self.abort()
@@ -339,7 +342,7 @@ class BackendConnection:
             raise
         if failure is not None:
             raise failure
-        return answers[len(deferred) + 1 : -1] if self.profiles else answers[len(deferred) :]
+        return results[len(deferred) + 1 : -1] if self.profiles else results[len(deferred) :]
 
     async def _read_response(self, command: int, definitions: list[Column] | None = None) -> Rows:
         tracker = self.tracker
@@ -365,52 +368,52 @@ class BackendConnection:
         return rows
 
     def note_changes(self, passing: frozenset[bytes] = frozenset()) -> dict[bytes, bytes]:
-        """Keep the tracked variables that the last response told.
+        """Store the tracked variables that the last response reported.
 
         Args:
-            passing: those whose values held for the statement only.
+            passing: the variables to ignore, because their values held for that statement only.
 
         Returns:
-            What was kept, by the names that the server told.
+            The stored variables, under the names that the server reported.
         """
         if self.tracker.changes is None:
             return {}
-        told = self.tracker.changes.variables
-        lasting = {name: value for name, value in told.items() if name not in passing}
+        reported = self.tracker.changes.variables
+        lasting = {name: value for name, value in reported.items() if name not in passing}
         self.keep_variables(lasting)
-        if b"autocommit" in told and not self.reports_each_option:
+        if b"autocommit" in reported and not self.reports_each_option:
             for name in CHECKS:
-                self.variables.pop(name.encode(), None)  # perhaps it was one of these
+                self.variables.pop(name.encode(), None)  # the change may have been to one of these
         return lasting
 
     def keep_variables(self, told: Mapping[bytes, bytes]) -> None:
-        """Keep variables as they are told."""
+        """Store reported variables, and update the idle timeouts from them."""
         self.variables.update(by_usual_names(told))
         if not _TIMEOUT_NAMES.isdisjoint(told):
             self.timeouts = Timeouts.of(self.variables)
 
     @property
     def forbidden_changes(self) -> frozenset[bytes]:
-        """The variables that nobody may set and a stored program has set on it."""
+        """Return the forbidden variables that a stored program has set on this connection."""
         return WATCHED_VARIABLES.intersection(self.variables)
 
     async def value(self, expression: str) -> bytes | None:
-        """Ask for the value of an expression, as text in UTF-8.
+        """Query the value of an expression, and return it as UTF-8 text.
 
         Raises:
-            ServerError: its error.
-            ConnectionLost: it is gone.
+            ServerError: the query failed.
+            ConnectionLost: the connection broke.
         """
         [[value]] = await self.run((_QUERY + select(expression),))
         return value
 
     async def abort(self) -> None:
-        """Close at once; also when cancelled."""
+        """Close the connection at once, even if the calling task is cancelled."""
         self.closed = True
         await self.packets.aclose_forcefully()
 
     def close(self) -> None:
-        """Say good-bye and close, where its stream is a `NonblockingStream`."""
+        """Send COM_QUIT and close the connection, whose stream must be a `NonblockingStream`."""
         stream = self.packets.stream
         assert isinstance(stream, NonblockingStream)
         if not self.closed:
@@ -419,7 +422,7 @@ class BackendConnection:
         stream.close(farewell=not stream.torn_if_cancelled)
 
     async def quit(self) -> None:
-        """Say good-bye and close."""
+        """Send COM_QUIT and close the connection."""
         if isinstance(self.packets.stream, NonblockingStream):
             self.close()
             return

@@ -1,4 +1,4 @@
-"""What a login has left, to open the session's other connections with."""
+"""The proxy keeps a client's credentials after its login, to open the session's other connections."""
 
 import msgspec
 
@@ -6,18 +6,18 @@ from wolfscale.mysql.handshake import HandshakeResponse
 
 
 class Credentials(msgspec.Struct, frozen=True, kw_only=True):
-    """What opens another connection as the client's user.
+    """Credentials let the proxy open another connection as the client's user.
 
     Attributes:
-        response: the client's answer at login, capabilities already reduced to what the proxy supports.
+        response: the client's handshake response, with only the capabilities that the proxy supports.
         sha1_password: SHA1(password); None for an account without one.
-        proxy_header: tells the server the client's address.
-        client_capabilities: those that hold between client and proxy.
-        clear_password: the password, where the client has shown it.
-        reopens: whether another connection can be opened with them.
-        tls: whether the account is let in under TLS only, so that its connections need it too.
-        leader_only: why the session runs on the leader alone; empty: it does not.
-        challenge: the newest one of mysql_native_password that the client was sent, 20 bytes.
+        proxy_header: the PROXY header that gives the server the client's address.
+        client_capabilities: the capability flags in effect between client and proxy.
+        clear_password: the password, if the client sent it in clear text.
+        reopens: these credentials are enough to open another connection.
+        tls: the account requires TLS, so its backend connections need TLS too.
+        leader_only: why the session runs on the leader alone; empty if it does not.
+        challenge: the newest 20-byte mysql_native_password challenge that the client was sent.
     """
 
     response: HandshakeResponse

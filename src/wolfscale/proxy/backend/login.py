@@ -1,4 +1,4 @@
-"""Logins of a session's further connections, with what its client has proved."""
+"""These functions log in on a session's further connections, with the credentials of its client."""
 
 import contextlib
 import functools
@@ -25,10 +25,10 @@ from wolfscale.proxy.backend.pool import PooledConnection
 from wolfscale.proxy.backend.server_tls import begin_tls
 
 CLEAR_TEXT = frozenset({"dialog", "mysql_clear_password"})
-"""Client plugins whose answer is the password itself, ended by a NUL byte."""
+"""These client plugins send the password itself, terminated by a NUL byte."""
 
 _LAST_OF_LOGIN = 0xFF
-"""The last collation that the login packet's one byte can name; COM_CHANGE_USER has two."""
+"""The handshake response has one byte for the collation id, so higher ids need COM_CHANGE_USER."""
 
 
 async def log_in(
@@ -37,35 +37,35 @@ async def log_in(
     """Log in as the client's user on a stream whose PROXY header has been sent.
 
     Raises:
-        ServerError: the server refused: the account or its password has changed meanwhile.
+        ServerError: the server refused, because the account or its password has changed meanwhile.
         ConnectionLost: the server went away.
-        RemoteProtocolError: it speaks another protocol, or wants another plugin.
+        RemoteProtocolError: the server speaks another protocol, or wants another plugin.
     """
     packets = PacketStream(stream, receive_bytes=RECEIVE_BYTES)
     try:
         greeting = parse_greeting(await packets.read())
         response = credentials.response
-        # Capabilities that this server lacks would change the packets under the client's feet.
+        # Without one of the client's capabilities, this server would send packets in another format.
         missing = response.capabilities & ~greeting.capabilities & ~int(Capability.MYSQL)
         if missing & ~int(Capability.CONNECT_WITH_DB | Capability.CONNECT_ATTRS):
             raise RemoteProtocolError(f"the server {greeting.server_version} lacks capabilities {missing:#x}")
         sha1 = credentials.sha1_password
-        answer = scramble(sha1, greeting.salt) if sha1 else b""
+        auth_response = scramble(sha1, greeting.salt) if sha1 else b""
         encrypted = await begin_tls(packets, greeting, response) if credentials.tls else 0
         is_named_later = response.collation > _LAST_OF_LOGIN
-        answered = HandshakeResponse(
+        handshake_response = HandshakeResponse(
             capabilities=response.capabilities | encrypted,
             user=response.user,
-            answer=answer,
+            answer=auth_response,
             database=b"",
             plugin=NATIVE_PASSWORD.encode(),
             max_packet_bytes=response.max_packet_bytes,
             collation=UTF8MB4_GENERAL_CI if is_named_later else response.collation,
             attributes=response.attributes,
         )
-        # A server that turns the client's address away has said so by now, and reads no more.
+        # A server that rejects the client's host has already sent its error and stopped reading.
         with contextlib.suppress(ConnectionLost):
-            await packets.write(build_handshake_response(answered))
+            await packets.write(build_handshake_response(handshake_response))
         await _finish(packets, credentials)
         if is_named_later:
             await _change_user(packets, credentials)
@@ -88,17 +88,17 @@ async def log_in(
 async def log_in_again(
     spare: PooledConnection, credentials: Credentials, *, database: bytes = b""
 ) -> tuple[BackendConnection, bytes]:
-    """Log in on a pooled connection.
+    """Log in on a pooled connection with COM_CHANGE_USER.
 
     Args:
-        spare: fits the client.
-        credentials: the client's.
-        database: its default schema, in the client's character set; empty: none.
+        spare: a pooled connection that fits the client.
+        credentials: the client's credentials.
+        database: the default schema, in the client's character set; empty for none.
 
     Returns:
-        The connection, and the OK packet that the login ended in.
+        The connection, and the OK packet that ended the login.
 
-    Raises: as `log_in`, and `ConnectionLost` where it is not as a new one would be; it is closed then.
+    Raises: as `log_in`, and `ConnectionLost` if the connection differs from a new one. It is closed then.
     """
     packets, challenge, sha1 = spare.connection.packets, spare.connection.challenge, credentials.sha1_password
     again = spare.connection.for_next_session()
@@ -112,12 +112,12 @@ async def log_in_again(
 
     try:
         if challenge and sha1:
-            # All goes at once, which saves two round trips.
+            # The server repeats its challenge, so everything can go at once, which saves two round trips.
             queue_change_user(packets, _change_of_user(credentials), sha1, challenge)
         else:
             ok, again.challenge = await _change_user(packets, credentials)
         if database:
-            # Not with COM_CHANGE_USER, after whose failure the server sleeps for a second.
+            # The schema is not sent in COM_CHANGE_USER, after whose failure the server sleeps for a second.
             packets.queue(bytes((Command.INIT_DB,)) + database, sequence=0)
         settings = _of_login(credentials.response.capabilities)
         await again.setup(settings, log_in=read_login, identity=spare.identity)
@@ -129,7 +129,7 @@ async def log_in_again(
 
 @functools.lru_cache(maxsize=16)
 def _of_login(capabilities: int) -> tuple[bytes, ...]:
-    """What a client's options have a server set when it logs in, but not at COM_CHANGE_USER."""
+    """Build the SETs for client options that a server applies at login but not at COM_CHANGE_USER."""
     options = (
         (Capability.IGNORE_SPACE, b"sql_mode=CONCAT(@@sql_mode,',IGNORE_SPACE')"),
         (Capability.INTERACTIVE, b"wait_timeout=@@interactive_timeout"),
@@ -140,7 +140,7 @@ def _of_login(capabilities: int) -> tuple[bytes, ...]:
 
 
 def _change_of_user(credentials: Credentials) -> ChangeUser:
-    """COM_CHANGE_USER without an answer, so that the server sends its challenge."""
+    """Build a COM_CHANGE_USER without an auth response, so that the server sends its challenge."""
     response = credentials.response
     return ChangeUser(
         user=response.user,
@@ -151,28 +151,28 @@ def _change_of_user(credentials: Credentials) -> ChangeUser:
 
 
 async def _change_user(packets: PacketStream, credentials: Credentials) -> tuple[bytes, bytes]:
-    """Become the client; as `_finish`."""
+    """Log in as the client's user with COM_CHANGE_USER, and return the result of `_finish`."""
     await packets.command(_change_of_user(credentials).build())
     return await _finish(packets, credentials)
 
 
 async def _finish(packets: PacketStream, credentials: Credentials) -> tuple[bytes, bytes]:
-    """Answer what a server asks, up to its OK.
+    """Respond to the server's auth switch, if it sends one, and read the OK packet.
 
     Returns:
-        That, and the server's challenge, if it has sent one for a native password.
+        The OK packet, and the mysql_native_password challenge if the server sent one.
     """
     payload = await packets.read()
     challenge = b""
     if payload[:1] == bytes((EOF_HEADER,)):
         switch = parse_auth_switch(payload)
         challenge = switch.salt if switch.plugin == NATIVE_PASSWORD else b""
-        await packets.write(_answer_to(switch, credentials))
+        await packets.write(_auth_response_to(switch, credentials))
         payload = await packets.read()
     return expect_ok(payload), challenge
 
 
-def _answer_to(switch: AuthSwitch, credentials: Credentials) -> bytes:
+def _auth_response_to(switch: AuthSwitch, credentials: Credentials) -> bytes:
     if switch.plugin == NATIVE_PASSWORD:
         sha1 = credentials.sha1_password
         return scramble(sha1, switch.salt) if sha1 else b""

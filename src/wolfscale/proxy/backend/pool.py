@@ -1,8 +1,16 @@
-"""The pool of connections to the MariaDB beside the node whose sessions have ended.
+"""The pool keeps ended sessions' connections to the local MariaDB for reuse.
 
-A new connection costs a thread of the server's and the wait for its greeting. So an ended session's
-connection is reset and kept for some seconds. It serves only the same account from the same address, which
-logs in on it again (`wolfscale.mysql.session_reset`).
+A new connection costs a server thread and the wait for a greeting. So an ended session's connection is reset
+and kept for a few seconds. It serves only the same account from the same address, which logs in on it again.
+docs/security.md gives the rule, which rests on three checks:
+
+* The session has run only commands and statements that a reset is known to undo (`state.reuse`).
+* At the session's end, the connection is reset and checked for state that stored programs can leave beyond a
+  reset (`wolfscale.mysql.session_reset`). The list there comes from the source of MariaDB 10.11 and 11.8, and
+  must be reviewed for each new series.
+* After the next login, the server confirms the same `user@host` and the limits of a new connection.
+
+Nothing is pooled if the server has `init_connect`, which it runs for new connections only.
 """
 
 import math
@@ -25,24 +33,24 @@ from wolfscale.proxy.cluster.processes import SPARE
 from wolfscale.proxy.cluster.view import View
 
 MAX_ENTRIES = 64
-"""Of one worker."""
+"""A worker pools at most this many connections."""
 LOCAL_SECONDS = 2.0
-"""How long a connection is kept."""
+"""A connection stays in the pool this long."""
 MAX_LOCAL = 16
-"""From one address."""
+"""A worker pools at most this many connections for one client address."""
 STEP_SECONDS = 1.0
-"""Between two looks for those that nobody has taken."""
+"""The pool checks for expired connections this often."""
 RESET_SECONDS = 1.0
 
 
 class PooledConnection(msgspec.Struct, frozen=True):
-    """A connection, and whose it was.
+    """A pooled connection records the account that used it last.
 
     Attributes:
-        connection: nothing is under way on it.
-        credentials: of its last session.
-        identity: what the next login must not change.
-        until: how long it is kept, by the monotonic clock.
+        connection: the idle connection.
+        credentials: the credentials of its last session.
+        identity: the account and limits, which the next login must not change.
+        until: when the connection expires, by the monotonic clock.
     """
 
     connection: BackendConnection
@@ -51,18 +59,18 @@ class PooledConnection(msgspec.Struct, frozen=True):
     until: float
 
     def fits(self, response: HandshakeResponse) -> bool:
-        """Tell whether a client has the same user name, and the options that no login can change."""
+        """Return whether a client has the same user name, and the capabilities that no login can change."""
         last = self.credentials.response
-        # Whether a login names a schema: COM_CHANGE_USER has room for one in any case.
+        # CONNECT_WITH_DB may differ, because COM_CHANGE_USER always has a field for the schema.
         different = (last.capabilities ^ response.capabilities) & ~Capability.CONNECT_WITH_DB
         return last.user == response.user and not different
 
 
 class ConnectionPool:
-    """Those of one worker.
+    """A connection pool keeps the connections of one worker's ended sessions for reuse.
 
     Attributes:
-        taken: how many have been taken over.
+        taken: how many connections were reused.
     """
 
     def __init__(self) -> None:
@@ -72,16 +80,16 @@ class ConnectionPool:
         self._runs = False
 
     async def keep(self, connection: BackendConnection, credentials: Credentials) -> bool:
-        """Reset a connection on which nothing is under way, and keep it; false: the caller must close it.
+        """Reset an idle connection and pool it; return false if the caller must close it instead.
 
         Args:
-            connection: the session's.
-            credentials: its client's. Under TLS a connection is not worth keeping.
+            connection: the ended session's connection.
+            credentials: its client's credentials. A connection with TLS is not worth pooling.
         """
         key = _host(credentials.proxy_header)
-        if not self._make_room(connection, credentials, key):
+        if not self._make_space(connection, credentials, key):
             return False
-        # Counted while it is being reset, so that the bound holds.
+        # Count the connection during its reset too, so that the limit holds.
         self._count += 1
         ended = None
         try:
@@ -98,53 +106,56 @@ class ConnectionPool:
         self._count += 1
         return True
 
-    def _make_room(self, connection: BackendConnection, credentials: Credentials, key: bytes) -> bool:
-        """Whether one can be kept; where there are too many, in place of one that its like cannot use."""
+    def _make_space(self, connection: BackendConnection, credentials: Credentials, key: bytes) -> bool:
+        """Return whether a connection can be pooled, evicting another one if necessary.
+
+        A full pool evicts the address's oldest connection if that has another user or other capabilities.
+        """
         if not self._runs or connection.closed or not connection.tracker.done:
             return False
         if not isinstance(connection.packets.stream, NonblockingStream) or credentials.tls:
             return False
-        spares = self._spare.get(key, deque())
-        if self._count < MAX_ENTRIES and len(spares) < MAX_LOCAL:
+        of_host = self._spare.get(key, deque())
+        if self._count < MAX_ENTRIES and len(of_host) < MAX_LOCAL:
             return True
-        if not spares or spares[0].fits(credentials.response):
+        if not of_host or of_host[0].fits(credentials.response):
             return False
         self._count -= 1
-        spares.popleft().connection.close()
+        of_host.popleft().connection.close()
         return True
 
     def has_local(self, proxy_header: bytes) -> bool:
-        """Whether `take_local` may find one."""
+        """Return whether the pool has a connection for the client's address."""
         return bool(self._spare.get(_host(proxy_header)))
 
     def take_local(
         self, proxy_header: bytes, response: HandshakeResponse, view: View
     ) -> PooledConnection | None:
-        """Take a connection to the server beside the node for a client that logs in; None: there is none."""
+        """Take a pooled connection that fits a client that is logging in, or return None."""
         key, leads = _host(proxy_header), view.is_leader and view.writable
         found, gone = None, []
-        # The newest, so that the others can go when fewer are needed.
-        for spare in reversed(self._spare.get(key, ())):
-            if spare.connection.term != view.term or not spare.connection.is_alive():
-                gone.append(spare)
-            elif spare.connection.leader is leads and spare.fits(response):
-                found = spare
+        # Take the newest connection, so that the others expire when fewer are needed.
+        for pooled in reversed(self._spare.get(key, ())):
+            if pooled.connection.term != view.term or not pooled.connection.is_alive():
+                gone.append(pooled)
+            elif pooled.connection.leader is leads and pooled.fits(response):
+                found = pooled
                 break
         self.taken += found is not None
-        for spare in gone if found is None else (*gone, found):
-            self._spare[key].remove(spare)
+        for pooled in gone if found is None else (*gone, found):
+            self._spare[key].remove(pooled)
             self._count -= 1
-        for spare in gone:
-            spare.connection.close()
+        for pooled in gone:
+            pooled.connection.close()
         return found
 
     def described(self) -> list[dict[str, str]]:
-        """Rows as those of sessions, by the leader's own ids: so that no list takes them for somebody's."""
+        """Describe pooled leader connections as session rows, so that process lists can leave them out."""
         return [
             {
-                "Id": str(spare.connection.connection_id),
-                "User": spare.credentials.response.user_name,
-                "Host": client_address(spare.credentials.proxy_header),
+                "Id": str(pooled.connection.connection_id),
+                "User": pooled.credentials.response.user_name,
+                "Host": client_address(pooled.credentials.proxy_header),
                 "Db": "",
                 "Command": "Sleep",
                 "Time": "0",
@@ -152,16 +163,16 @@ class ConnectionPool:
                 "Info": "",
                 "Runs_on": "",
                 "Connected_seconds": "0",
-                "Leader_id": str(spare.connection.connection_id),
+                "Leader_id": str(pooled.connection.connection_id),
                 SPARE: "yes",
             }
-            for spares in self._spare.values()
-            for spare in spares
-            if spare.connection.leader
+            for of_host in self._spare.values()
+            for pooled in of_host
+            if pooled.connection.leader
         ]
 
     async def run(self) -> None:
-        """Have some, and close those that nobody takes, until cancelled; then all."""
+        """Keep the pool open and close expired connections until cancelled; then close all of them."""
         self._runs = True
         try:
             while True:
@@ -172,11 +183,11 @@ class ConnectionPool:
             self._close_until(math.inf)
 
     def _close_until(self, moment: float) -> None:
-        for key, spares in list(self._spare.items()):
-            while spares and spares[0].until <= moment:
+        for key, of_host in list(self._spare.items()):
+            while of_host and of_host[0].until <= moment:
                 self._count -= 1
-                spares.popleft().connection.close()
-            if not spares:
+                of_host.popleft().connection.close()
+            if not of_host:
                 del self._spare[key]
 
 

@@ -1,11 +1,17 @@
-"""A login at another node's MariaDB server, which that node runs on the proxy's behalf.
+"""The leader's node logs in to its MariaDB server on behalf of another node's proxy.
 
-The proxy sends a `LoginRequest` and may send the session's first statement right behind it. The leader's node
-logs in over its unix socket and restores the session's settings. Only then does it relay anything to MariaDB,
-so after a refusal the statement has reached no server.
+The proxy sends a `LoginRequest` and may send the session's first statement right behind it, so a first write
+costs one round trip plus the commit's. The leader's node logs in over its unix socket and restores the
+session's settings. It relays nothing to MariaDB until all of that has succeeded, and only if it leads in the
+term that the request names. So after a refusal the statement has reached no server, and the session repeats
+login, settings and statement step by step, which is the only way that reports errors.
+
+A statement behind a pending login is in flight, and its outcome may stay unknown if the leader falls silent.
+`app.proxies.leader_links.MAX_PIPELINED` limits their number. A leader of an older release only relays bytes;
+the proxy then runs `login.log_in` across the link.
 
 The request and the response are one packet each, in MessagePack. Nodes of different releases exchange them:
-fields keep their names, and new ones need defaults.
+fields keep their names, and new fields need defaults.
 """
 
 from collections.abc import Mapping, Sequence
@@ -27,7 +33,7 @@ from wolfscale.proxy.cluster.node_backends import StreamOpener
 from wolfscale.proxy.cluster.view import View, Views
 
 TERM_SECONDS = 1.0
-"""Other nodes may hear that this one leads before this process does."""
+"""A login waits this long for the requested term: other nodes may hear of it before this process does."""
 LOGIN_SECONDS = 10.0
 _MessageT = TypeVar("_MessageT")
 
@@ -36,8 +42,8 @@ class LoginRequest(msgspec.Struct, frozen=True, kw_only=True):
     """A proxy asks for a connection with its client's `Credentials`.
 
     Attributes:
-        term: the only term in which the node may open it. A lost response is looked up in that term's log.
-        settings: the commands that must succeed before the statement that follows; None: none follows.
+        term: the only term in which the node may log in. A lost response is looked up in that term's log.
+        settings: the commands that must succeed before the pipelined statement; None if none follows.
     """
 
     term: int
@@ -54,7 +60,7 @@ class LoginRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Accepted(msgspec.Struct, frozen=True, kw_only=True, tag="accepted"):
-    """The connection is open; the fields are those of its `BackendConnection`."""
+    """The leader's node has opened the connection; the fields are copied from its `BackendConnection`."""
 
     connection_id: int
     server_version: str
@@ -63,7 +69,7 @@ class Accepted(msgspec.Struct, frozen=True, kw_only=True, tag="accepted"):
 
 
 class Refused(msgspec.Struct, frozen=True, kw_only=True, tag="refused"):
-    """No connection is open. The error is MariaDB's, or with `errno` 0 the node's."""
+    """The leader's node has opened no connection. The error is MariaDB's, or the node's if `errno` is 0."""
 
     errno: int = 0
     sqlstate: str = ""
@@ -114,7 +120,7 @@ def login_request(credentials: Credentials, term: int, settings: Sequence[bytes]
 
 
 def pending_connection(stream: trio.abc.Stream, credentials: Credentials, term: int) -> BackendConnection:
-    """Make the connection of a stream on which the request was sent; `finish_login` must follow."""
+    """Wrap a stream on which a login request was sent in a connection; `finish_login` must follow."""
     return BackendConnection(
         PacketStream(stream, receive_bytes=RECEIVE_BYTES),
         capabilities=credentials.response.capabilities,
@@ -127,11 +133,11 @@ def pending_connection(stream: trio.abc.Stream, credentials: Credentials, term: 
 
 
 async def finish_login(connection: BackendConnection, statement: bytes | None = None) -> None:
-    """Read the response to a pending connection's request; the connection is closed if that fails.
+    """Read the response to a pending login, and close the connection if the login fails.
 
     Args:
-        connection: its login is pending.
-        statement: a command to send first, whose response follows that of the login.
+        connection: the connection whose login is pending.
+        statement: a command to send first, whose response follows the login's response.
 
     Raises:
         RemoteLoginRefused: the statement has not run.
@@ -163,15 +169,15 @@ async def finish_login(connection: BackendConnection, statement: bytes | None = 
 async def serve_login(
     peer: PacketStream, views: Views, open_server: StreamOpener
 ) -> tuple[bytes, BackendConnection | None]:
-    """Read a proxy's request and log in for it.
+    """Read a proxy's login request, and log in to the local MariaDB on its behalf.
 
     Args:
-        peer: the proxy's stream; what follows the request stays unread.
-        views: tell whether this node leads.
-        open_server: opens a stream to this node's MariaDB, with a PROXY header.
+        peer: the stream from the proxy; the bytes after the request stay unread.
+        views: the views that show whether this node leads.
+        open_server: a function that opens a stream to this node's MariaDB, with a PROXY header.
 
     Returns:
-        The packet of the response, and the connection unless the response is a refusal.
+        The response packet, and the connection unless the response is a refusal.
 
     Raises:
         ConnectionLost, RemoteProtocolError: the proxy has sent no request.

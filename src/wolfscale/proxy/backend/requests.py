@@ -1,4 +1,4 @@
-"""A client's command on its way to a server: what makes its bytes, and how often it can be sent."""
+"""A request builds the bytes of a client's command for a server, and knows whether it can be resent."""
 
 from typing import Protocol
 
@@ -9,55 +9,55 @@ from wolfscale.proxy.errors import ProxyError
 
 
 class Request(Protocol):
-    """A command that can be sent to either connection."""
+    """A request is a command that can be sent on either connection of a session."""
 
     @property
     def command(self) -> int:
-        """Its first byte."""
+        """Return the command byte."""
         ...
 
     @property
     def whole(self) -> bool:
-        """Whether its response, which is short, is to be handed over in one piece."""
+        """Return whether the response is short and must be collected in one piece."""
         ...
 
     @property
     def once(self) -> bool:
-        """Whether it can be sent one time only: nobody has kept it."""
+        """Return whether the command can be sent only once, because the proxy does not keep it."""
         ...
 
     @property
     def cut_short(self) -> bool:
-        """Whether the server it was sent to has certainly not got all of it."""
+        """Return whether the server has certainly not received the whole command."""
         ...
 
     def on_response(self, connection: BackendConnection, data: bytes | bytearray) -> bytes | bytearray:
-        """The last chunk of its response, seen and perhaps changed before the client gets it."""
+        """Inspect the last chunk of the response, and return the bytes that the client gets for it."""
         ...
 
     async def payload_for(self, connection: BackendConnection) -> bytes:
-        """Its payload for this connection, which is made ready for it first.
+        """Make the connection ready for the command, and return the payload to send on it.
 
         Raises:
-            ServerError: the connection cannot be made ready (a statement does not prepare there).
+            ServerError: the connection cannot be made ready (a statement fails to prepare there).
         """
         ...
 
     async def send(self, connection: BackendConnection, payload: bytes) -> bool:
-        """Send the payload that was made for this connection; false if it broke before it had all of it.
+        """Send the payload built for this connection; return false if the connection broke before the end.
 
         Raises:
-            ConnectionLost: it broke, and has perhaps got all of it.
+            ConnectionLost: the connection broke, and the server may have received the whole command.
         """
         ...
 
 
 class CommandCutShort(ConnectionLost):
-    """The connection broke before it had the whole command, which was not executed then."""
+    """The connection broke before the server had the whole command, so the command was not executed."""
 
 
 class NotExecuted(ProxyError):
-    """A command that only its client can send again was certainly not executed (1213, 40001)."""
+    """A command that only its client can resend was certainly not executed (1213, 40001)."""
 
     def __init__(self, why: str, *, rolled_back: bool = False) -> None:
         also = ", and the transaction is rolled back" if rolled_back else ""
@@ -69,7 +69,7 @@ class NotExecuted(ProxyError):
 
 
 class TextRequest:
-    """A command whose bytes are the same for every connection."""
+    """A text request is a command whose bytes are the same for every connection."""
 
     __slots__ = ("_payload", "command")
 
@@ -82,14 +82,14 @@ class TextRequest:
         self.command = payload[0]
 
     def on_response(self, connection: BackendConnection, data: bytes | bytearray) -> bytes | bytearray:
-        """The chunk as it is."""
+        """Return the last chunk of the response unchanged."""
         return data
 
     async def payload_for(self, connection: BackendConnection) -> bytes:
-        """The payload as it is."""
+        """Return the payload unchanged."""
         return self._payload
 
     async def send(self, connection: BackendConnection, payload: bytes) -> bool:
-        """Send it."""
+        """Send the payload as one command."""
         await connection.packets.command(payload)
         return True

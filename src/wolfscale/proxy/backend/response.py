@@ -1,7 +1,8 @@
-"""Carrying one response from a back end to the client: the hot loop, kept small so that it can be replaced.
+"""This module forwards one response from a backend to the client.
 
-All of a response but its last chunk is sent on as it comes. The last chunk is handed back, because an OK may
-leave only when the log holds what it promises.
+It is the hot loop, and is kept small so that it can be replaced. Every chunk but the last is sent as it
+arrives. The last chunk is returned to the caller, because an OK may be sent only after the log has committed
+the transaction.
 """
 
 from wolfscale.mysql.constants import MAX_PACKET_PAYLOAD, Capability, Status
@@ -13,7 +14,7 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import CommandCutShort
 
 FILE_PART_BYTES = 1 << 16
-"""Of a client's file, so much is in memory at most."""
+"""At most this much of a LOAD DATA LOCAL file is in memory at a time."""
 _HEADER = 4
 _CURSOR_EXISTS = int(Status.CURSOR_EXISTS)
 _CURSOR_OR_MORE = _CURSOR_EXISTS | int(Status.MORE_RESULTS_EXISTS)
@@ -21,17 +22,17 @@ _STATE_CHANGED = int(Status.SESSION_STATE_CHANGED)
 
 
 class ClientGone(Exception):
-    """The client's side broke while a response was on its way; the session ends."""
+    """The client's connection broke during a response, which ends the session."""
 
 
 class PartlySent(Exception):
-    """The back end broke when part of its response had reached the client: no error packet fits now."""
+    """The backend broke after part of its response had reached the client, so no error packet can follow."""
 
 
 class Rewriter:
-    """Takes session tracking out of one response, for a client that did not ask for it.
+    """A rewriter removes session tracking from one response, for a client that did not ask for it.
 
-    Works on packets, whatever the chunks; only OK and EOF packets are rebuilt, and they are small.
+    It works on packets, however the bytes are chunked, and rebuilds only the small OK and EOF packets.
     """
 
     __slots__ = (
@@ -53,13 +54,13 @@ class Rewriter:
         opens_cursor: bool = False,
         fetches: bool = False,
     ) -> None:
-        """Begin a response.
+        """Begin to rewrite a response.
 
         Args:
-            capabilities: those of the connection to the server.
-            client_capabilities: the client's.
-            opens_cursor: it is that to an execution that asks for a cursor.
-            fetches: it is that to COM_STMT_FETCH, which begins with rows.
+            capabilities: the capability flags of the connection to the server.
+            client_capabilities: the client's capability flags.
+            opens_cursor: the command is a COM_STMT_EXECUTE that asks for a cursor.
+            fetches: the command is COM_STMT_FETCH, whose response begins with rows.
         """
         self._capabilities = capabilities
         self._opens_cursor = opens_cursor
@@ -71,7 +72,7 @@ class Rewriter:
         self._definitions = 0
 
     def feed(self, data: bytes | bytearray) -> bytes:
-        """The same bytes with these packets rebuilt; an unfinished packet is kept for the next time."""
+        """Return the data with OK and EOF packets rebuilt, keeping an incomplete packet for the next call."""
         data = self._rest + bytes(data)
         parts: list[bytes] = []
         position, end = 0, len(data)
@@ -131,12 +132,12 @@ def _column_count(payload: bytes) -> int:
 def without_tracking(
     connection: BackendConnection, data: bytes | bytearray, client_capabilities: int
 ) -> bytes | bytearray:
-    """The last chunk of a response of one result, for a client that does not track its session.
+    """Remove session tracking from the last chunk of a response that has a single result.
 
     Args:
-        connection: its tracker has seen the response.
-        data: the chunk.
-        client_capabilities: the client's, which have EOF packets.
+        connection: the connection whose tracker has seen the response.
+        data: the last chunk.
+        client_capabilities: the client's capability flags, which must not include DEPRECATE_EOF.
     """
     if len(data) > 10 and data[4] == 0 and len(data) == _HEADER + (data[0] | data[1] << 8 | data[2] << 16):
         return _ok_without_tracking(bytes(data), connection.capabilities, client_capabilities)
@@ -147,26 +148,26 @@ def without_tracking(
 
 
 def _ok_without_tracking(raw: bytes, received_with: int, sent_with: int) -> bytes:
-    """What `rewrite_ok` does, for a packet with its header."""
+    """Apply `rewrite_ok` to an OK packet that includes its header."""
     return packet(rewrite_ok(raw[_HEADER:], received_with, sent_with), raw[3])
 
 
 def _eof_without_tracking(data: bytes, received_with: int, sent_with: int) -> bytes:
-    """What `rewrite_ok` does, for bytes that end with an EOF packet: its last two are the status."""
+    """Clear SESSION_STATE_CHANGED in data that ends with an EOF packet, whose last two bytes are status."""
     if not (received_with ^ sent_with) & Capability.SESSION_TRACK:
         return data
     return b"%b%c" % (data[:-1], data[-1] & ~(_STATE_CHANGED >> 8))
 
 
 def without_error(data: bytes | bytearray, error: ServerError) -> tuple[bytes, int] | None:
-    """Take away the error that a response ends with.
+    """Remove the error packet from the end of a response.
 
     Args:
         data: the response's last chunk.
-        error: which one.
+        error: the error that the response ends with.
 
     Returns:
-        What stands before it, and its packet's number; None: it began in an earlier chunk.
+        The bytes before the error packet and its sequence number, or None if it began in an earlier chunk.
     """
     start = data.rfind(bytes((ERROR_HEADER,)) + error.errno.to_bytes(2, "little") + b"#") - _HEADER
     if start < 0 or int.from_bytes(data[start : start + 3], "little") != len(data) - start - _HEADER:
@@ -183,25 +184,25 @@ async def relay_response(
     first: bytes | bytearray | None = None,
     sent: bool = False,
 ) -> tuple[bytes | bytearray, bool]:
-    """Pass a response on up to its last chunk.
+    """Forward a response to the client, except for its last chunk.
 
     Args:
-        backend: its tracker has begun the command.
-        client: gets the bytes.
-        rewriter: for a client that does not track sessions; None passes bytes as they are.
-        whole: hand everything back in one piece, for short responses that are to be changed.
-        first: a chunk that tracker and rewriter have been fed already.
-        sent: whether the client has seen something of the response.
+        backend: the connection whose tracker has begun the command.
+        client: the stream that gets the response.
+        rewriter: the rewriter for a client without session tracking; None forwards the bytes unchanged.
+        whole: return the response in one piece, for a short response that the caller will change.
+        first: a chunk that the tracker and the rewriter have already been fed.
+        sent: the client has already received part of the response.
 
     Returns:
-        The last chunk, not sent yet, and whether anything has been sent before it. A request for a file of
-        the client's does not count: an answer of any kind fits behind the file.
+        The unsent last chunk, and whether anything was sent before it. A LOAD DATA LOCAL file request does
+        not count, because any kind of response may follow the file.
 
     Raises:
-        ConnectionLost: the back end is gone and the client has seen nothing of the response.
-        PartlySent: likewise, but it has seen part of it.
-        RemoteProtocolError: the back end sent nonsense; to be treated the same.
-        ClientGone: the client is.
+        ConnectionLost: the backend is gone, and the client has received nothing of the response.
+        PartlySent: the backend is gone, and the client has received part of the response.
+        RemoteProtocolError: the backend broke the protocol; treat it as gone.
+        ClientGone: the client is gone.
     """
     tracker = backend.tracker
     collected = bytearray()
@@ -235,21 +236,21 @@ async def _receive(backend: BackendConnection, rewriter: Rewriter | None, *, sen
         raise
     end = backend.tracker.feed(data)
     if end < len(data):
-        # Nobody asked for more: the server says that it closes, and why. That is for no one to read.
+        # Extra bytes are the server's error before it closes the connection. The client must not get them.
         data = data[:end]
         backend.closed = True
     return data if rewriter is None else rewriter.feed(data)
 
 
 async def _relay_file(backend: BackendConnection, client: PacketStream) -> None:
-    """LOAD DATA LOCAL: the client's packets up to an empty one, passed on as they come.
+    """Forward the client's LOAD DATA LOCAL packets as they arrive, up to the empty packet.
 
-    When the back end is lost the rest is read all the same: what follows it is the client's next command.
+    If the backend is lost, the rest of the file is still read, because the client's next command follows it.
 
     Raises:
-        CommandCutShort: it was lost before it had the end, so that it has loaded nothing.
-        ConnectionLost: it was lost, and perhaps had the end.
-        ClientGone: the client was.
+        CommandCutShort: the backend was lost before the end of the file, so it has loaded nothing.
+        ConnectionLost: the backend was lost, and may have received the end of the file.
+        ClientGone: the client is gone.
     """
     lost: ConnectionLost | None = None
     continued = False
@@ -272,7 +273,7 @@ async def _relay_file(backend: BackendConnection, client: PacketStream) -> None:
             raise CommandCutShort("the connection broke in the middle of the client's file") from lost
         if data:
             lost = lost or await _send(backend, data)
-        # An empty packet after a full one ends that one only.
+        # An empty packet after a full one ends only that payload, not the file.
         if not length and not continued:
             break
         continued = length == MAX_PACKET_PAYLOAD

@@ -1,4 +1,4 @@
-"""TLS towards a MariaDB server: for accounts that it lets in under TLS only."""
+"""The proxy uses TLS towards MariaDB for accounts that require it, since MariaDB checks its own side."""
 
 import ssl
 
@@ -13,7 +13,7 @@ from wolfscale.net.tls import TlsSocket
 
 
 def _unverified() -> ssl.SSLContext:
-    """Towards a server that is reached over its own unix socket, or over a link that has proved itself."""
+    """Return a TLS context that verifies nothing: the path is a unix socket or an authenticated link."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
@@ -21,13 +21,13 @@ def _unverified() -> ssl.SSLContext:
 
 
 async def begin_tls(packets: PacketStream, greeting: Greeting, response: HandshakeResponse) -> int:
-    """Continue with a server under TLS, if it can: for accounts that MariaDB lets in so only.
+    """Switch a server connection to TLS if the server supports it, for an account that requires TLS.
 
     Returns:
-        The capability that the response must carry then; 0 without TLS.
+        The capability flag to add to the handshake response, or 0 without TLS.
 
     Raises:
-        ConnectionLost: the server is gone, or the handshake failed.
+        ConnectionLost: the server is gone, or the TLS handshake failed.
     """
     if not greeting.capabilities & Capability.SSL:
         return 0

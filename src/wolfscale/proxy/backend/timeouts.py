@@ -1,11 +1,11 @@
-"""The time-outs after which MariaDB ends an idle connection (pure)."""
+"""This module computes when MariaDB closes an idle connection. It does no I/O."""
 
 from collections.abc import Mapping
 
 import msgspec
 
 WAIT_TIMEOUT = 28800
-"""MariaDB's own default of wait_timeout, where a server has not told it."""
+"""MariaDB's default `wait_timeout` applies until a server has reported its value."""
 TIMEOUT_VARIABLES = (
     *("wait_timeout", "idle_transaction_timeout"),
     *("idle_readonly_transaction_timeout", "idle_write_transaction_timeout"),
@@ -13,10 +13,10 @@ TIMEOUT_VARIABLES = (
 
 
 class Timeouts(msgspec.Struct, frozen=True):
-    """A session's, in seconds; 0 for none of the three about transactions.
+    """A session has these idle timeouts, in seconds. A transaction timeout of 0 is disabled.
 
     Attributes:
-        session: wait_timeout; a session that logs in as interactive begins with interactive_timeout in it.
+        session: wait_timeout, which starts as interactive_timeout for an interactive client.
         transaction: idle_transaction_timeout.
         reading: idle_readonly_transaction_timeout.
         writing: idle_write_transaction_timeout.
@@ -29,7 +29,7 @@ class Timeouts(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, variables: Mapping[bytes, bytes]) -> "Timeouts":
-        """From what a server has told."""
+        """Read the timeouts from the variables that a server has reported."""
         session, *others = TIMEOUT_VARIABLES
         return cls(
             int(variables.get(session.encode(), WAIT_TIMEOUT)),
@@ -37,9 +37,9 @@ class Timeouts(msgspec.Struct, frozen=True):
         )
 
     def limits(self, *, in_transaction: bool) -> tuple[int, int]:
-        """The least and the most that may hold now.
+        """Return the shortest and the longest idle timeout that may apply now.
 
-        They differ where it counts whether the open transaction has written, which only its server knows.
+        They differ if it matters whether the open transaction has written, which only its server knows.
         """
         if not in_transaction:
             return self.session, self.session
@@ -48,6 +48,6 @@ class Timeouts(msgspec.Struct, frozen=True):
         return min(reading, writing), max(reading, writing)
 
     def next_after(self, idle_seconds: float) -> float:
-        """The first of all of them that is longer than this, whatever is open; the last if none is."""
+        """Return the shortest of the four timeouts that exceeds `idle_seconds`, or else the longest."""
         times = sorted({self.session, self.transaction, self.reading, self.writing} - {0})
         return next((time for time in times if time > idle_seconds), times[-1])

@@ -1,4 +1,4 @@
-"""The variables that servers report to the proxy, and the question for those that no answer tells (pure)."""
+"""Servers report these session variables to the proxy, which queries the ones that they misreport."""
 
 import functools
 from collections.abc import Mapping, Sequence
@@ -9,24 +9,24 @@ from wolfscale.proxy.backend.timeouts import TIMEOUT_VARIABLES
 from wolfscale.proxy.rules.refusals import WATCHED_VARIABLES
 
 TRACKED_VARIABLES = "autocommit,character_set_client,character_set_connection,character_set_results,time_zone"
-"""MariaDB's own default of session_track_system_variables."""
+"""MariaDB's default `session_track_system_variables` lists these variables."""
 CHANGES_OF_COMMITS = frozenset({b"completion_type", b"pseudo_thread_id"})
-"""What a COMMIT also does, and whose its transaction is called in the log."""
+"""These variables change what a COMMIT also does, and which connection the binlog names for it."""
 CHECKS = (
     *("check_constraint_checks", "foreign_key_checks", "sql_big_selects", "sql_safe_updates"),
     *("explicit_defaults_for_timestamp", "unique_checks"),
 )
-"""Switches for what statements may do, which share their storage with `autocommit` too."""
+"""These switches restrict what statements may do, and share their storage with `autocommit`."""
 LEFT_BY_PROGRAMS = (
     *("auto_increment_increment", "auto_increment_offset", "default_week_format", "div_precision_increment"),
     *("group_concat_max_len", "lc_time_names", "sql_select_limit", "collation_connection"),
     *("innodb_lock_wait_timeout", "lock_wait_timeout"),
     *CHECKS,
 )
-"""What a statement computes or may do depends on them. A procedure may set them for its caller, and the next
-leader has to be told.
+"""These variables affect what a statement computes or may do.
 
-Not `max_statement_time`: SET STATEMENT would be answered with another status.
+A procedure may set them for its caller, so they must be replayed on the next leader. `max_statement_time` is
+left out, because tracking it would change the status in the response to SET STATEMENT.
 """
 _OURS = ",".join(
     (
@@ -44,12 +44,12 @@ _TRACKED = frozenset(
 )
 
 MISREPORTED_VARIABLES = frozenset({"SQL_AUTO_IS_NULL", "SKIP_REPLICATION"})
-"""Some versions tell them as `autocommit`, like `CHECKS`. They have to be known after each SET."""
+"""Some versions report these variables as `autocommit`, like `CHECKS`. They must be known after each SET."""
 _MISREPORTED = ("skip_replication", "sql_auto_is_null", *CHECKS)
 ASK_MISREPORTED = select("FOUND_ROWS()", "ROW_COUNT()", *(f"@@{name}+0" for name in _MISREPORTED))
-"""Asks for them, and for what this query changes."""
+"""This query reads the misreported variables, and the FOUND_ROWS() and ROW_COUNT() that it overwrites."""
 
-# A server that lacks one of them refuses the whole list. This one runs on whichever leads later.
+# A server that lacks one variable refuses the whole list, and any later leader may run this statement.
 _ENGINE_UNTIL = STORAGE_ENGINE.until[0] if STORAGE_ENGINE.until else ""
 _ISOLATION_SINCE = ".".join(map(str, TRANSACTION_VARIABLES.since))
 KEEP_TRACKING = (
@@ -58,22 +58,22 @@ KEEP_TRACKING = (
     f"IF(VERSION()<'{_ENGINE_UNTIL}','storage_engine',NULL),"
     f"IF(VERSION()<'{_ISOLATION_SINCE}','tx_isolation','transaction_isolation')))"
 ).encode()
-"""Run after a client's own SET of that variable."""
+"""This statement restores the proxy's tracking after a client sets `session_track_system_variables`."""
 
 
 @functools.lru_cache(maxsize=16)
 def setup_statement(version: Version, *, read_only: bool) -> bytes:
-    """What a connection begins with, so that its server tells what the proxy needs to know.
+    """Build the SET that makes a new connection report the variables that the proxy tracks.
 
     Args:
-        version: the server's.
-        read_only: it takes no changes of data.
+        version: the server's version.
+        read_only: also make the session's transactions read-only.
     """
-    # By the name that causes no warning: the client would be shown it.
+    # Use the name that causes no deprecation warning, which the client would see.
     prefix = "transaction" if TRANSACTION_VARIABLES.is_in(version) else "tx"
     engine = ",storage_engine" if STORAGE_ENGINE.is_in(version) else ""
     tracked = f"{TRACKED_VARIABLES},{_OURS}{engine},{prefix}_isolation"
-    # Setting these to themselves makes the server tell them once, since it tells changes only.
+    # The server reports only changes, so set these variables to themselves to have them reported once.
     sql = (
         f"SET SESSION session_track_system_variables='{tracked}', "
         "sql_mode=@@sql_mode, character_set_client=@@character_set_client, "
@@ -87,24 +87,24 @@ def setup_statement(version: Version, *, read_only: bool) -> bytes:
 
 
 def is_tracked(name: str) -> bool:
-    """Tell whether servers report each change of a variable, by any of its names."""
+    """Return whether servers report each change of a variable, given by any of its names."""
     return name.lower() in _TRACKED
 
 
 def by_usual_names(told: Mapping[bytes, bytes]) -> dict[bytes, bytes]:
-    """Variables by one name each; the server tells one that has two by that which was set."""
+    """Rename variables to their usual names; the server reports an aliased one by the name that was set."""
     return {_USUAL_NAMES.get(name, name): value for name, value in told.items()}
 
 
 def misreported_variables(row: Sequence[bytes | None]) -> dict[bytes, bytes]:
-    """The variables in an answer to `ASK_MISREPORTED`, as a server would tell them.
+    """Return the variables in the result of `ASK_MISREPORTED`, as a server would report them.
 
-    `skip_replication` is among them only if it is on, since nobody may set it.
+    `skip_replication` is included only if it is on, since no session may set it.
     """
-    told = {
+    reported = {
         name.encode(): b"ON" if value == b"1" else b"OFF"
         for name, value in zip(_MISREPORTED, row[2:], strict=True)
     }
-    if told[b"skip_replication"] == b"OFF":
-        del told[b"skip_replication"]
-    return told
+    if reported[b"skip_replication"] == b"OFF":
+        del reported[b"skip_replication"]
+    return reported

@@ -1,7 +1,15 @@
-"""Long commands: their beginning is judged, and the rest goes from the client to the server as it comes.
+"""A long command is classified by its beginning, and the rest is streamed from client to server.
 
-What stands in memory is the beginning and one chunk, however long the command is. So it can be sent once
-only: a leader that is lost in the middle of it has not carried it out, and the client has to send it again.
+Only the beginning and one chunk are in memory, however long the command is. So the command can be sent only
+once: a leader that is lost in the middle of it has not executed it, and the client gets error 1213 and must
+resend it. A planned demotion lets such commands finish, like open transactions.
+
+MariaDB begins no command before it has the last byte. So when `LongStatementScanner` finds a second
+statement, the session ends before the last packet is sent, and nothing is executed. MariaDB also ignores KILL
+QUERY while it reads a command.
+
+A command that fits into one packet, or must be classified whole (SET, PREPARE, several statements), is kept
+in memory instead. That costs twice its length, and three times for COM_STMT_PREPARE.
 """
 
 import mmap
@@ -18,16 +26,16 @@ from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.sql.scanner import LongStatementScanner
 
 HEAD_BYTES = 1 << 20
-"""The beginning that is kept. A shorter command is read whole."""
+"""The proxy keeps this much of the beginning of a long command. A shorter command is read whole."""
 MAX_COMMAND_BYTES = 64 << 20
-"""A command that cannot be judged by its beginning stands in memory, up to this length."""
+"""A command that cannot be classified by its beginning is kept in memory, up to this length."""
 MAX_UPLOAD_BYTES = DEFAULT_MAX_PAYLOAD_BYTES
-"""No server takes more; a client that sends on is not read from any longer."""
+"""No server accepts a longer command, so the proxy stops reading from a client that sends more."""
 CHUNK_BYTES = 1 << 16
 
 
 class SeveralStatements(ProxyError):
-    """A long text may hold more than the statement that it begins with."""
+    """A streamed query may hold more statements than the one that it begins with."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -40,7 +48,7 @@ class SeveralStatements(ProxyError):
 
 
 class CommandTooLong(ProxyError):
-    """A command that cannot be judged by its beginning is too long to be kept (1153)."""
+    """A command that cannot be classified by its beginning is too long to keep in memory (1153)."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -53,7 +61,7 @@ class CommandTooLong(ProxyError):
 
 
 class EndlessCommand(ProxyError):
-    """A command is longer than any server takes (1153, as MariaDB says it)."""
+    """A command is longer than any server accepts (1153, with MariaDB's message)."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -65,12 +73,12 @@ class EndlessCommand(ProxyError):
 
 
 class Upload:
-    """One long command, of which the client has sent the beginning.
+    """An upload is a long command of which only the beginning has been read from the client.
 
     Attributes:
-        head: its first `HEAD_BYTES`.
-        continued: it takes more than one packet, so that its length is unknown until its last packet comes.
-        cut_short: the server it was sent to has certainly not got all of it, and has not carried it out.
+        head: the first `HEAD_BYTES` of the command.
+        continued: the command spans several packets, so its length is unknown until the last one arrives.
+        cut_short: the server has certainly not received the whole command, and has not executed it.
     """
 
     __slots__ = ("_announced", "_begun", "_client", "_left", "_more", "continued", "cut_short", "head")
@@ -78,12 +86,12 @@ class Upload:
     def __init__(self, client: PacketStream, head: bytes, length: int) -> None:
         self._client = client
         self._left = length - len(head)
-        """Bytes of the packet under way that were not read yet."""
+        """This many bytes of the current packet are still unread."""
         self._more = self.continued = length == MAX_PACKET_PAYLOAD
-        """Whether another packet follows it."""
+        """This flag is true if another packet follows the current one."""
         self._announced = length
         self._begun = False
-        """Whether it was sent, as far as it may be."""
+        """This flag is true once sending has begun, since the command can be sent only once."""
         self.cut_short = False
         self.head = head
 
@@ -101,13 +109,13 @@ class Upload:
         return cls(client, bytes(head), length)
 
     async def collect(self) -> bytes:
-        """The whole command.
+        """Read the rest of the command into memory, and return the whole command.
 
         Raises:
-            CommandTooLong: it is longer than `MAX_COMMAND_BYTES`; `drain` goes on from there.
+            CommandTooLong: the command exceeds `MAX_COMMAND_BYTES`; `drain` can skip the rest.
             ClientGone: the client is gone.
         """
-        # What grows in the heap stays there; these pages go back when they are copied.
+        # A grown heap does not shrink, but these pages return to the system once they are copied.
         with mmap.mmap(-1, MAX_COMMAND_BYTES) as pages:
             pages.write(self.head)
             while chunk := await self._next():
@@ -117,10 +125,10 @@ class Upload:
             return pages[: pages.tell()]
 
     async def drain(self) -> None:
-        """Read what is left of it, for nothing.
+        """Read and discard the rest of the command.
 
         Raises:
-            EndlessCommand: it is longer than any server takes.
+            EndlessCommand: the command is longer than any server accepts.
             ClientGone: the client is gone.
         """
         while await self._next():
@@ -129,19 +137,19 @@ class Upload:
     async def send(
         self, connection: BackendConnection, head: bytes, scan: LongStatementScanner | None = None
     ) -> bool:
-        """Pass it on.
+        """Stream the command from the client to a server.
 
         Args:
-            connection: gets it; closed if this raises, since it has got a part.
-            head: in the place of its own, at most a packet longer, and not shorter.
-            scan: of a text; has read the beginning.
+            connection: the destination. It is closed on an exception, since it has received a part.
+            head: the replacement for `self.head`; not shorter, and at most one packet longer.
+            scan: the scanner for a COM_QUERY, which has already read the beginning.
 
         Returns:
-            Whether the server has got all of it. If it has not it may still have said why.
+            True if the server has received the whole command. Otherwise it may still have sent an error.
 
         Raises:
-            SeveralStatements: the scan says so.
-            EndlessCommand: it is longer than any server takes.
+            SeveralStatements: the scanner has found a second statement.
+            EndlessCommand: the command is longer than any server accepts.
             ClientGone: the client is gone.
         """
         assert not self._begun
@@ -159,14 +167,14 @@ class Upload:
     async def _send(self, sender: "_Sender", held: bytes, scan: LongStatementScanner | None) -> None:
         number = 0
         while True:
-            # Every packet but the last is full, so its length is known before what follows is.
+            # Every packet but the last is full, so a packet's length is known before its content is.
             size = min(len(held) + self._left, MAX_PACKET_PAYLOAD)
-            room, number, data = size - len(held), number + 1, header(size, number) + held
-            while room:
+            missing, number, data = size - len(held), number + 1, header(size, number) + held
+            while missing:
                 await sender.send(data)
-                data = await self._scanned(room, scan)
-                room -= len(data)
-            # The end of the last packet is the end of the command, if it leaves.
+                data = await self._scanned(missing, scan)
+                missing -= len(data)
+            # If this is the last packet, the next send may complete the command.
             self.cut_short = size == MAX_PACKET_PAYLOAD
             await sender.send(data)
             held = b""
@@ -177,8 +185,8 @@ class Upload:
             if self._more:
                 await self._begin_packet()
 
-    async def _scanned(self, most: int, scan: LongStatementScanner | None) -> bytes:
-        chunk = await self._chunk(most)
+    async def _scanned(self, max_bytes: int, scan: LongStatementScanner | None) -> bytes:
+        chunk = await self._chunk(max_bytes)
         if scan is not None:
             scan.feed(chunk.decode("latin-1"))
             if scan.several:
@@ -186,7 +194,7 @@ class Upload:
         return chunk
 
     async def _next(self) -> bytes:
-        """The next chunk; empty at the end."""
+        """Read the next chunk of the command, or return b"" at its end."""
         while not self._left:
             if not self._more:
                 return b""
@@ -204,9 +212,9 @@ class Upload:
             self._left, self._more = 0, False
             raise EndlessCommand
 
-    async def _chunk(self, most: int) -> bytes:
+    async def _chunk(self, max_bytes: int) -> bytes:
         try:
-            chunk = await self._client.read_part(min(most, CHUNK_BYTES))
+            chunk = await self._client.read_part(min(max_bytes, CHUNK_BYTES))
         except (ConnectionLost, RemoteProtocolError) as error:
             raise ClientGone from error
         self._left -= len(chunk)
@@ -214,7 +222,7 @@ class Upload:
 
 
 class LongRequest:
-    """A request whose payload is an upload's beginning; it can be sent once."""
+    """A long request sends a command's beginning and then streams its upload, so it can be sent only once."""
 
     __slots__ = ("_request", "_scan", "_upload", "command")
 
@@ -222,12 +230,12 @@ class LongRequest:
     once = True
 
     def __init__(self, request: Request, upload: Upload, scan: LongStatementScanner | None = None) -> None:
-        """Put a request before the rest of an upload.
+        """Combine a request for a command's beginning with the rest of its upload.
 
         Args:
-            request: gives the beginning, as the connection is to get it.
-            upload: the rest.
-            scan: of a text; has read the beginning.
+            request: the request that builds the beginning for a connection.
+            upload: the rest of the command.
+            scan: the scanner for a COM_QUERY, which has already read the beginning.
         """
         self._request = request
         self._upload = upload
@@ -235,23 +243,23 @@ class LongRequest:
         self.command = request.command
 
     def on_response(self, connection: BackendConnection, data: bytes | bytearray) -> bytes | bytearray:
-        """As the request has it."""
+        """Pass the response's last chunk to the wrapped request, and note if the server disconnects."""
         error = connection.tracker.error
         if error is not None and error.errno == Errno.NET_PACKET_TOO_LARGE:
-            connection.closed = True  # MariaDB closes it, as it would have to read to the command's end
+            connection.closed = True  # MariaDB disconnects rather than read the rest of the command
         return self._request.on_response(connection, data)
 
     @property
     def cut_short(self) -> bool:
-        """See `Upload`."""
+        """Return whether the server has certainly not received the whole command."""
         return self._upload.cut_short
 
     async def payload_for(self, connection: BackendConnection) -> bytes:
-        """The beginning for this connection."""
+        """Return the beginning of the command, built for this connection."""
         return await self._request.payload_for(connection)
 
     async def send(self, connection: BackendConnection, payload: bytes) -> bool:
-        """Send the beginning and the rest; false if the connection broke before it had all.
+        """Send the beginning and stream the rest; return false if the connection broke before the end.
 
         Raises: see `Upload.send`.
         """
@@ -259,7 +267,7 @@ class LongRequest:
 
 
 class _Sender:
-    """Sends until the server is lost: the client's rest is read all the same, so that it hears an answer."""
+    """A sender drops data once the server is lost: the client reads no response until it has sent all."""
 
     __slots__ = ("_server", "lost")
 
