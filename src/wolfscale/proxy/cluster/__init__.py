@@ -1,1 +1,1 @@
-"""The cluster as the proxy knows it: told by its node, or asked."""
+"""This package holds the proxy's knowledge of the cluster, which its node pushes or returns on request."""

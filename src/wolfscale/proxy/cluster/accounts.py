@@ -1,9 +1,10 @@
-"""MariaDB's accounts as a proxy must know them: who logs in by what, and what a login has proved.
+"""This module parses MariaDB's accounts and checks a client's auth response against them, without I/O.
 
-A proxy is not asked by MariaDB, it asks: after a login that the server accepted, whether the client itself
-has proved anything. On the server's unix socket, where the proxy sits, the plugin `unix_socket` would take
-*the proxy's* operating system user for the client's; so a login through an account that has such a method
-counts only with a proof that the proxy can check. Pure.
+After a server has accepted a login, the proxy checks that the client itself has authenticated. The proxy
+connects on the server's unix socket, where the `unix_socket` plugin would take *the proxy's* operating system
+user for the client's. So an account with such a method, even as one of several, needs an auth response that
+the proxy can verify. The server's OK is enough only if no method of the account checks the socket, as with
+PAM.
 """
 
 import base64
@@ -24,16 +25,16 @@ PARSEC = "parsec"
 _KEY_BYTES = 32
 _CHALLENGE_BYTES = 32
 _SOCKET_PLUGINS = frozenset({"unix_socket", "auth_socket", "named_pipe"})
-"""Server plugins that look at who is at the other end of the server's own socket."""
+"""These server plugins authenticate the operating system user at the other end of the server's socket."""
 
 
 @dataclass(frozen=True, slots=True)
 class Method:
-    """One way to log in to an account.
+    """A method is one way to log in to an account.
 
     Attributes:
-        plugin: the server's plugin.
-        stored: what it has stored: a hash, a public key, a name.
+        plugin: the server's authentication plugin.
+        stored: the authentication string: a hash, a public key or a name.
     """
 
     plugin: str
@@ -42,14 +43,14 @@ class Method:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Account:
-    """An account.
+    """An account describes how one `user@host` of mysql.global_priv logs in.
 
     Attributes:
-        user: its name; empty for the anonymous one.
-        host: where from.
-        methods: ways to log in, tried in this order.
-        tls: whether MariaDB takes it under TLS only (REQUIRE SSL, X509, SUBJECT ...).
-        certificate: whether it must show a certificate.
+        user: the user name; empty for the anonymous account.
+        host: the host pattern.
+        methods: the authentication methods, in the order in which the server tries them.
+        tls: the account requires TLS (REQUIRE SSL, X509, SUBJECT ...).
+        certificate: the account requires a client certificate.
     """
 
     user: str
@@ -60,19 +61,19 @@ class Account:
 
     @property
     def trusts_the_socket(self) -> bool:
-        """Whether MariaDB may have taken the proxy's operating system user for the client's."""
+        """Return whether MariaDB may have taken the proxy's operating system user for the client's."""
         return any(method.plugin in _SOCKET_PLUGINS for method in self.methods)
 
 
 @dataclass(slots=True)
 class AuthResponse:
-    """The last challenge and what the client answered to it.
+    """An auth response pairs the last challenge of a login with the client's response to it.
 
     Attributes:
         salt: the challenge.
-        answer: what the client said to it.
-        plugin: the *client's* plugin that said it.
-        answers: how many times the client was asked, the login packet's answer not counted.
+        answer: the client's response.
+        plugin: the *client* plugin that made the response.
+        answers: how many responses the client has sent, not counting the one in its handshake response.
     """
 
     salt: bytes
@@ -82,14 +83,14 @@ class AuthResponse:
 
 
 class Authenticated(msgspec.Struct, frozen=True):
-    """What is certain after a login.
+    """A successful authentication leaves the proxy with these secrets.
 
     Attributes:
-        sha1_password: SHA1(password), where it is known.
-        reopens: whether that, or an account without a password, opens the session's other connections.
-        clear_password: the password, where the client has shown it.
-        password_hash: what the account's plugin makes of the password, on the client's side too; empty where
-            there is none, or the client has no use for it.
+        sha1_password: SHA1(password), if it is known.
+        reopens: the proxy can open further connections, because it has a secret or the account needs none.
+        clear_password: the password, if the client sent it in clear text.
+        password_hash: the plugin's hash of the password, which the client can compute too; empty if there is
+            none or the client has no use for it.
     """
 
     sha1_password: bytes | None
@@ -99,9 +100,9 @@ class Authenticated(msgspec.Struct, frozen=True):
 
 
 def parse_accounts(rows: Iterable[Mapping[str, Any]]) -> tuple[Account, ...]:
-    """Accounts from rows of mysql.global_priv: `user`, `host`, and `priv` as JSON text.
+    """Parse accounts from rows of mysql.global_priv, which have `user`, `host`, and `priv` as JSON.
 
-    What is no JSON object is left out: MariaDB takes no login there either.
+    A row whose `priv` is not a JSON object is skipped, since MariaDB accepts no login for it either.
     """
     found = []
     for row in rows:
@@ -109,7 +110,7 @@ def parse_accounts(rows: Iterable[Mapping[str, Any]]) -> tuple[Account, ...]:
             privileges = msgspec.json.decode(str(row["priv"]))
         except msgspec.DecodeError:
             continue
-        # A role is no account, though it stands among them: it would look like one without a password.
+        # Roles are stored in the same table, and would look like accounts without a password.
         if isinstance(privileges, dict) and not privileges.get("is_role"):
             found.append(_account(str(row["user"]), str(row["host"]), privileges))
     return tuple(found)
@@ -136,13 +137,13 @@ def _account(user: str, host: str, privileges: Mapping[str, Any]) -> Account:
 
 
 def matched(accounts: Sequence[Account], current_user: str) -> tuple[Account, ...]:
-    """The account that CURRENT_USER() names, if it is among them."""
+    """Return the account that CURRENT_USER() names, if it is among the given accounts."""
     user, _, host = current_user.rpartition("@")
     return tuple(item for item in accounts if item.user == user and item.host == host)
 
 
 def proven(accounts: Sequence[Account], proof: AuthResponse) -> Authenticated | None:
-    """What the client's last answer proves against what is stored; None: nothing that can be checked here."""
+    """Verify the client's last auth response against the accounts; return None if it cannot be verified."""
     if proof.plugin == NATIVE_PASSWORD:
         for stored in _stored(accounts, NATIVE_PASSWORD):
             if not proof.answer:
@@ -173,7 +174,7 @@ def _stored(accounts: Sequence[Account], plugin: str) -> Iterable[str]:
 
 
 def _decoded(text: str) -> bytes:
-    """The bytes that an account's base64 without padding stands for; empty where it is none."""
+    """Decode the unpadded base64 of an authentication string, or return b"" if it is invalid."""
     try:
         return base64.b64decode(text + "=" * (-len(text) % 4), validate=True)
     except ValueError:
@@ -181,10 +182,10 @@ def _decoded(text: str) -> bytes:
 
 
 def _parsec_key(stored: str) -> tuple[bytes, bytes]:
-    """What an account of parsec has: how the password becomes its key, as that is sent, and the public key.
+    """Return a parsec account's key derivation parameters in wire format, and its public key.
 
     Args:
-        stored: `P`, a digit for the rounds, the salt and the public key, with colons between them.
+        stored: `P` and a digit for the rounds, the salt, and the public key, separated by colons.
     """
     kind, _, rest = stored.partition(":")
     salt, _, key = rest.partition(":")
@@ -194,12 +195,12 @@ def _parsec_key(stored: str) -> tuple[bytes, bytes]:
 
 
 def is_signed(key: bytes, challenge: bytes, signature: bytes) -> bool:
-    """Whether a challenge is signed with an account's private key.
+    """Return whether a challenge is signed with an account's private key.
 
     Args:
-        key: its public key, 32 bytes.
-        challenge: what was to be signed.
-        signature: 64 bytes.
+        key: the account's 32-byte public key.
+        challenge: the bytes that the client had to sign.
+        signature: the 64-byte Ed25519 signature.
     """
     if len(key) != _KEY_BYTES:
         return False

@@ -1,50 +1,49 @@
-"""The newest write that any session of one proxy was told is committed, for those of all its processes.
+"""A proxy's workers share the newest write that any of them has acknowledged to a client.
 
-A client that has heard OK on one connection may read on another, which another process may serve: so the
-number is in memory that the processes share before the OK leaves, and each read looks there.
-
-It also counts the clients of each process, since the bound on them is the whole proxy's.
+A client that got an OK on one connection may read on another, which another worker may serve. So the GTID
+sequence is written to shared memory before the OK is sent, and each read checks it there. The same memory
+counts each worker's clients, since the limit on clients applies to the whole proxy.
 """
 
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
 
 
 class Acknowledged:
-    """One process's view of it."""
+    """A worker reads and writes the shared acknowledged positions and client counts through this object."""
 
     __slots__ = ("_clients", "_place", "_sequences")
 
     def __init__(self, numbers: SharedNumbers | None = None, place: int = 0) -> None:
-        """Begin with no clients.
+        """Attach a worker that has no clients yet.
 
         Args:
-            numbers: shared with the other processes; None: this one is the only one.
-            place: this process's; no other has it at the same time.
+            numbers: the memory shared with the other workers; None if this is the only worker.
+            place: this worker's slot, which no other worker has at the same time.
         """
         numbers = numbers or SharedNumbers()
         self._sequences, self._clients = numbers.acknowledged, numbers.clients
         self._place = place
-        # A process that ended could not say so.
+        # A worker that died in this slot could not reset its count.
         self._clients[place] = 0
 
     @property
     def clients(self) -> int:
-        """How many clients all processes have."""
+        """Return the number of clients of all workers together."""
         return sum(self._clients)
 
     def count_clients(self, own: int) -> None:
-        """This process has so many now."""
+        """Publish this worker's current number of clients."""
         self._clients[self._place] = own
 
     def note(self, sequence: int) -> None:
-        """This process is about to tell a client that everything up to this GTID sequence is committed."""
+        """Publish a committed GTID sequence that this worker is about to acknowledge to a client."""
         if sequence > self._sequences[self._place]:
             self._sequences[self._place] = sequence
 
     def newest(self) -> int:
-        """The newest GTID sequence that a client was told of."""
+        """Return the newest GTID sequence that any worker has acknowledged to a client."""
         return max(self._sequences)
 
     def lower(self, sequence: int) -> None:
-        """Take back what this process has noted beyond a GTID sequence: its cluster is gone."""
+        """Lower this worker's acknowledged position to a GTID sequence, because later writes are gone."""
         self._sequences[self._place] = min(self._sequences[self._place], sequence)

@@ -1,4 +1,17 @@
-"""The servers of a session, and the nodes that are asked about them."""
+"""`Backends` is the interface through which a session reaches its servers and their nodes.
+
+In a standalone proxy, each session has its own `Backends` and `views`
+(`app.standalone_proxy.session_backends`). The node that the session reads from is then "this node" to the
+whole package, and these rules hold:
+
+* Only the session's task chooses that node, before a local read, so the views and the local connection always
+  belong to the same node. When the node must no longer be read from, its view has `database_ready` false or
+  `crowded` true, and the relay leaves the next read to the task.
+* The proxy closes a lost node's streams itself, since a silent machine would not. Reads without a response
+  run again. The node's views still name the leader, which a session may be waiting for.
+* After a move, the session asks what a majority has committed, because the former server may have shown more
+  than it had reported.
+"""
 
 from typing import Protocol
 
@@ -10,66 +23,67 @@ from wolfscale.proxy.cluster.view import Views
 
 
 class Backends(Protocol):
-    """Chooses and opens the servers of a session."""
+    """A backends object chooses the servers of a session and opens streams to them."""
 
     @property
     def views(self) -> Views:
-        """What the cluster looks like."""
+        """Return the session's views of the cluster."""
         ...
 
     @property
     def node(self) -> NodeLink:
-        """The node that answers for the cluster.
+        """Return the node that handles requests about the cluster.
 
         Raises:
-            ControlLost: there is none now.
+            ControlLost: no node is connected now.
         """
         ...
 
     @property
     def reading_node(self) -> NodeLink | None:
-        """The node whose MariaDB the session reads from; None: it reads from the leader's, or has lost it."""
+        """Return the node whose MariaDB serves the reads; None if it is lost or reads go to the leader."""
         ...
 
     def reselect_reader(self) -> bool:
-        """Choose another server for a session's reads if the present one does not serve or is crowded.
+        """Choose another server for the session's reads if the current one does not serve or is crowded.
 
-        Only a proxy without a MariaDB beside it can: then `views` and everything local are that server's.
+        Only a standalone proxy has a choice. `views` and everything "local" then refer to the new server.
 
         Returns:
-            Whether it is another one, so that what is open on the former is of no use.
+            True if the server has changed, so that a connection to the former one is of no use.
         """
         ...
 
     def reject_reader(self) -> bool:
-        """The server for a session's reads has failed: choose another; false: there is none."""
+        """Replace the session's server for reads after it has failed; return false if there is no other."""
         ...
 
     async def open_local(self, proxy_header: bytes) -> trio.abc.Stream:
-        """A stream to the MariaDB beside the node, the PROXY header already sent.
+        """Open a stream to the local MariaDB, and send the PROXY header.
 
         Raises:
-            OSError: it cannot be reached.
+            OSError: the server cannot be reached.
         """
         ...
 
     async def open_log(self, request: LogRequest) -> trio.abc.Stream:
-        """A stream of the committed log, as MariaDB sends its binary log.
+        """Open a stream of the committed log, in the format in which MariaDB sends its binary log.
 
         Raises:
-            OSError: no node can be reached that has it.
+            OSError: no node that has the log can be reached.
         """
         ...
 
     async def request_login(self, request: bytes, *, pipelined: bool) -> trio.abc.Stream | None:
-        """Ask the leader's node to log in to its MariaDB; the stream brings its response and the connection.
+        """Ask the leader's node to log in to its MariaDB.
 
         Args:
-            request: see `remote_login`.
-            pipelined: the caller would rather send a statement than wait for the response.
+            request: the packet that `remote_login.login_request` built.
+            pipelined: the caller wants to send a statement without waiting for the response.
 
         Returns:
-            None if that node takes no such request, as in older releases: see `open_leader`.
+            The stream that brings the response and then serves as the connection. None if the node is of an
+            older release that takes no such request; use `open_leader` then.
 
         Raises:
             OSError: the leader cannot be reached.
@@ -77,7 +91,7 @@ class Backends(Protocol):
         ...
 
     async def open_leader(self, proxy_header: bytes) -> trio.abc.Stream:
-        """A stream to the leader's MariaDB, which gets the PROXY header first.
+        """Open a stream to the leader's MariaDB, and send the PROXY header.
 
         Raises:
             OSError: the leader cannot be reached.

@@ -1,7 +1,7 @@
-"""A session's socket to the leader, which says with each answer how far the log is committed.
+"""A session's channel to the leader carries the log's commit position with each response.
 
-So an answer need not wait until this node has heard from the log that a majority holds what it tells of. The
-leader puts a head before everything that its MariaDB sends. The other direction is as MariaDB has it.
+So a response need not wait until this node learns from the log that a majority holds its transaction. The
+leader puts a header before everything that its MariaDB sends. Bytes towards the leader are unchanged.
 """
 
 import struct
@@ -14,20 +14,20 @@ _HEAD_BYTES = _HEAD.size
 
 
 def confirmed(data: bytes, committed_sequence: int) -> bytes:
-    """What the leader's MariaDB has sent, with its head.
+    """Prefix bytes from the leader's MariaDB with a header that holds the commit position.
 
     Args:
-        data: some bytes.
-        committed_sequence: the newest GTID sequence that was committed in the leader's term when they came.
+        data: the bytes from MariaDB.
+        committed_sequence: the newest GTID sequence committed in the leader's term when the bytes arrived.
     """
     return _HEAD.pack(committed_sequence, len(data)) + data
 
 
 class Heads:
-    """Takes the heads out of a stream (sans-IO).
+    """This parser removes the leader's commit-position headers from a stream. It does no I/O.
 
     Attributes:
-        committed_sequence: what the newest one said.
+        committed_sequence: the GTID sequence in the newest header.
     """
 
     __slots__ = ("_beginning", "_left", "committed_sequence")
@@ -35,17 +35,17 @@ class Heads:
     def __init__(self) -> None:
         self.committed_sequence = 0
         self._beginning = b""
-        """Of a head that has not come whole."""
+        """These bytes are the beginning of a header that is still incomplete."""
         self._left = 0
-        """Bytes that belong to the newest head."""
+        """This many bytes of the newest header's data have yet to arrive."""
 
     def feed(self, data: bytes) -> bytes:
-        """What MariaDB has sent of these bytes; perhaps nothing."""
+        """Strip the headers from received bytes, and return MariaDB's own bytes, which may be none."""
         if not self._left and not self._beginning and len(data) > _HEAD_BYTES:
             committed, size = _HEAD.unpack_from(data)
             if size == len(data) - _HEAD_BYTES:
                 self.committed_sequence = committed
-                return data[_HEAD_BYTES:]  # one whole answer, as nearly always
+                return data[_HEAD_BYTES:]  # one whole response, as nearly always
         parts, data = [], self._beginning + data
         self._beginning = b""
         while data:
@@ -62,7 +62,7 @@ class Heads:
 
 
 class ConfirmedChannel(Channel):
-    """A channel of a shared link that takes the heads out of what it receives."""
+    """This channel of a shared link strips the commit-position headers from the data that it receives."""
 
     __slots__ = ("heads",)
 
@@ -71,7 +71,7 @@ class ConfirmedChannel(Channel):
         self.heads = Heads()
 
     def recv(self, size: int) -> bytes:
-        """As `Channel`."""
+        """Receive bytes as `Channel.recv` does, without the commit-position headers."""
         while data := Channel.recv(self, size):  # `super()` would cost as much as the rest
             if data := self.heads.feed(data):
                 break
@@ -79,6 +79,6 @@ class ConfirmedChannel(Channel):
 
 
 def heads_of(stream: object) -> Heads | None:
-    """What the leader says with its answers on a stream; None: nothing."""
+    """Return the parser of a stream's commit-position headers, or None if the stream has no headers."""
     sock = stream.socket if isinstance(stream, NonblockingStream) else None
     return sock.heads if isinstance(sock, ConfirmedChannel) else None

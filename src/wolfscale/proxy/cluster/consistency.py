@@ -1,4 +1,4 @@
-"""Consistency of local reads: by default they see the writes of all of the node's sessions."""
+"""Consistency levels decide what a local read must see: by default, the writes of all the node's sessions."""
 
 from enum import StrEnum
 
@@ -6,45 +6,45 @@ from wolfscale.proxy.cluster.acknowledged import Acknowledged
 
 
 class Level(StrEnum):
-    """Levels of consistency: how much a read must have seen."""
+    """A consistency level says which writes a read must see."""
 
     NODE = "node"
-    """What any session of the same proxy was told is committed, and whatever this one has seen already."""
+    """A read sees all writes that the same proxy has acknowledged, and all that its session has seen."""
     SESSION = "session"
-    """The session's own writes, and whatever it has seen already."""
+    """A read sees its session's own writes, and all that the session has seen."""
     EVENTUAL = "eventual"
-    """Whatever the local server has applied."""
+    """A read sees whatever the local server has applied."""
     STRONG = "strong"
-    """Everything that was committed anywhere when the read began, confirmed by a majority."""
+    """A read sees everything that was committed when it began, as confirmed by a majority."""
     LEADER = "leader"
-    """What the leader's own server shows: no read is local."""
+    """Every read runs on the leader's server."""
 
 
 def sequence_of(gtid: str) -> int:
-    """The sequence number of a GTID like "0-7-42"; 0 when the text is anything else."""
+    """Return the sequence number of a GTID such as "0-7-42", or 0 if the string is not a GTID."""
     _, _, last = gtid.rpartition("-")
     return int(last) if last.isdecimal() else 0
 
 
 class SessionConsistency:
-    """The session's lower bound for local reads.
+    """This object tracks the GTID position that the local server must reach before a session reads there.
 
     Attributes:
-        required: the GTID sequence that the local MariaDB must have applied for this session's sake.
-        leader_was_read: a leader-side statement may have shown commits newer than `required`, whose numbers
-            are not known; the next local read asks the leader for its position first.
-        level: the session's.
-        hint: one statement's own level; None where it has none.
+        required: the newest GTID sequence that this session has written or seen.
+        leader_was_read: a statement on the leader may have shown commits newer than `required`, whose numbers
+            are unknown. The next local read asks the leader for its position first.
+        level: the session's consistency level.
+        hint: the current statement's own level; None if it has none.
     """
 
     __slots__ = ("_acknowledged", "_default", "hint", "leader_was_read", "level", "required")
 
     def __init__(self, default: Level = Level.NODE, acknowledged: Acknowledged | None = None) -> None:
-        """Begin a session.
+        """Begin to track a new session.
 
         Args:
-            default: its level until it chooses another.
-            acknowledged: the proxy's; None: this session is its only one.
+            default: the session's level until it chooses another.
+            acknowledged: the proxy's acknowledged writes; None if this is its only session.
         """
         self._acknowledged = acknowledged or Acknowledged()
         self.required = 0
@@ -55,24 +55,24 @@ class SessionConsistency:
 
     @property
     def now(self) -> Level:
-        """The level that holds for the statement under way."""
+        """Return the consistency level of the current statement."""
         return self.hint or self.level
 
     def choose(self, level: Level | None) -> None:
-        """The session chooses a level; None goes back to the default."""
+        """Set the session's consistency level; None restores the default."""
         self.level = level or self._default
 
     @property
     def bound(self) -> int:
-        """The GTID sequence that the local MariaDB must have applied for a read that begins now."""
+        """Return the GTID sequence that the local MariaDB must have applied for a read that begins now."""
         if self.now is Level.NODE:
             return max(self.required, self._acknowledged.newest())
         return self.required
 
     def on_written(self, sequence: int) -> None:
-        """The session's own write got this sequence, and its client is told so from now on.
+        """Record the GTID sequence of the session's own write, which is about to be acknowledged.
 
-        All that the session saw before came earlier in the log.
+        Everything that the session saw before comes earlier in the log.
         """
         self._acknowledged.note(sequence)
         if sequence > self.required:
@@ -80,25 +80,25 @@ class SessionConsistency:
         self.leader_was_read = False
 
     def on_leader_read(self, committed_sequence: int) -> None:
-        """A leader-side statement ended without a GTID of its own.
+        """Record that a statement on the leader ended without a GTID of its own.
 
         Args:
-            committed_sequence: what the log had committed as far as this node knows: the least it showed.
+            committed_sequence: the commit position that this node knows; the leader showed at least that.
         """
         if committed_sequence > self.required:
             self.required = committed_sequence
         self.leader_was_read = True
 
     def on_never_applied(self, committed_sequence: int) -> None:
-        """A server has waited in vain for what the proxy has acknowledged.
+        """Stop requiring acknowledged writes that a read has waited for in vain and that are not in the log.
 
         Args:
-            committed_sequence: what the log has committed as far as this node knows: what is beyond that is
-                given up, since no leader can supply it, or the cluster was founded anew.
+            committed_sequence: the commit position that this node knows. Later writes are given up, since no
+                leader can supply them or the cluster was bootstrapped anew.
         """
         self._acknowledged.lower(committed_sequence)
 
     def on_position(self, sequence: int) -> None:
-        """The leader told its position, or nobody can any more and this is the best that is known."""
+        """Require the leader's position, or the best known position if the leader cannot be asked."""
         self.required = max(self.required, sequence)
         self.leader_was_read = False

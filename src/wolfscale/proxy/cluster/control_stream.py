@@ -1,8 +1,8 @@
-"""The stream between a proxy worker and its node: views one way, requests and replies both.
+"""The control stream links a proxy worker to its node: the node pushes views, and both send requests.
 
-Frames are a length (4 bytes, big endian) and a msgpack message. The node pushes a view at once and whenever
-it has changed, newest wins; the worker asks what `ControlClient` has methods for. A stream that ends is the
-worker's end too: without a node it knows nothing.
+A frame is a length (4 bytes, big endian) and a msgpack message. The node pushes a view at once and after each
+change, and the newest view wins. The worker's requests are the methods of `ControlClient`. The worker exits
+when the stream ends, since it knows nothing of the cluster without a node.
 """
 
 import contextlib
@@ -28,10 +28,10 @@ from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
 
 MAX_FRAME_BYTES = 1 << 24
-"""Much more than the list of all sessions of a cluster, with what they run."""
+"""A frame may be this long, which is far more than the list of a cluster's sessions and statements."""
 REQUEST_TIMEOUT_S = 10.0
 MAX_REQUESTS = 4096
-"""Requests that one worker may have under way; the node reads no further until one is answered."""
+"""A worker may have this many requests pending; the node stops reading until it has responded to one."""
 _NEED_A_LEADER = frozenset(
     {
         "read_position",
@@ -43,22 +43,22 @@ _NEED_A_LEADER = frozenset(
         "intent_end",
     }
 )
-"""Requests that a node which is cut off does not let wait."""
+"""A node that is cut off from the leader fails these requests instead of letting them wait."""
 
 
 class PushedView(msgspec.Struct, frozen=True, tag="view"):
-    """Node to proxy: the newest view, and the worker's place among those that follow the node."""
+    """The node sends a worker its newest view, and the worker's slot among those that follow the node."""
 
     view: View
     place: int = 0
 
 
 class ProgressMade(msgspec.Struct, frozen=True, tag="progress"):
-    """Node to a proxy that shares its memory and waits for news there: look again."""
+    """The node notifies a waiting worker that the positions in their shared memory have advanced."""
 
 
 class ControlRequest(msgspec.Struct, frozen=True, tag="request"):
-    """A request, either way."""
+    """The worker or the node calls a function of the other end by name."""
 
     id: int
     name: str
@@ -66,7 +66,7 @@ class ControlRequest(msgspec.Struct, frozen=True, tag="request"):
 
 
 class ControlReply(msgspec.Struct, frozen=True, tag="reply"):
-    """The reply to a request: its result, or the reason why there is none."""
+    """A reply carries the result of a request, or the reason why the request failed."""
 
     id: int
     result: Any = None
@@ -98,11 +98,11 @@ class _Frames(CallStream[Message]):
 
 
 Handler = Callable[[str, dict[str, Any]], Awaitable[Any]]
-"""Carries out a request by its name and arguments."""
+"""A handler executes a control request, given its name and arguments."""
 
 
 class Caller(PendingCalls[ControlReply]):
-    """Requests to the other end, any number at a time."""
+    """A caller sends requests to the other end of a control stream, any number at a time."""
 
     def __init__(self, frames: _Frames, other: str) -> None:
         super().__init__()
@@ -110,11 +110,12 @@ class Caller(PendingCalls[ControlReply]):
         self._other = other
 
     async def request(self, name: str, **arguments: Any) -> Any:
-        """Ask.
+        """Send a request to the other end, and return its result.
+
+        This is a trio checkpoint. A request that is cancelled may still be executed.
 
         Raises:
-            ControlLost: the other end is gone, did not answer in time, or answered with an error. A
-                checkpoint; a request that is cancelled may still be executed.
+            ControlLost: the other end is gone, did not respond in time, or responded with an error.
         """
         if self._closed:
             raise ControlLost(f"the {self._other} is gone")
@@ -139,19 +140,19 @@ async def _answer(frames: _Frames, handler: Handler | None, request: ControlRequ
 
 
 class ControlClient:
-    """The proxy's end of the control stream: a `NodeLink`.
+    """The control client is the proxy's end of the control stream, and implements `NodeLink`.
 
     Attributes:
-        views: what the node pushes.
-        handler: answers what the node asks.
+        views: the views that the node pushes.
+        handler: the function that executes the node's requests.
     """
 
     def __init__(self, stream: trio.abc.Stream, progress: Progress | None = None) -> None:
-        """Prepare; nothing is read yet.
+        """Create the client; nothing is read until `run`.
 
         Args:
-            stream: to the node.
-            progress: in memory that is shared with the node; None: the views have the numbers.
+            stream: the stream to the node.
+            progress: the positions in memory shared with the node; None if the views carry them.
         """
         self.views = Views(progress=progress)
         self.handler: Handler | None = None
@@ -163,7 +164,7 @@ class ControlClient:
         self.views.on_waits_for_server = self._follow_requests.want
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Read until the node closes; started once the first view is here.
+        """Read the stream until the node closes it. The task counts as started once the first view arrives.
 
         Raises:
             ControlLost: the stream ended or broke.
@@ -199,39 +200,39 @@ class ControlClient:
                 nursery.start_soon(self._answer, message)
 
     async def _answer(self, request: ControlRequest) -> None:
-        # A stream that breaks meanwhile is noticed where it is read.
+        # The task that reads the stream notices if it breaks meanwhile.
         with contextlib.suppress(ControlLost):
             await _answer(self._frames, self.handler, request)
 
     async def request(self, name: str, **arguments: Any) -> Any:
-        """Ask the node; see `Caller.request`."""
+        """Send a request to the node, and return its result; see `Caller.request`."""
         return await self._caller.request(name, **arguments)
 
     async def accounts(self, user: str) -> Sequence[Account]:
-        """All accounts that a client of this name may be logged in to."""
+        """Return all accounts that a client with this user name may be logged in to."""
         return parse_accounts(await self.request("accounts", user=user))
 
     async def intent_begin(self, connection_id: int, *, term: int) -> None:
-        """Have the leader's node put its intent mark on disk before a statement that is no plain DML.
+        """Have the leader's node write its intent mark to disk before a statement other than ordinary DML.
 
         Args:
-            connection_id: the leader session's, by which `intent_end` names it again.
-            term: that leader's.
+            connection_id: the id of the connection to the leader, by which `intent_end` names the mark.
+            term: that leader's term.
         """
         await self._marks.begin(connection_id, term)
 
     async def intent_end(self, connection_id: int, *, term: int, finished: bool) -> None:
-        """Say that the statement has ended.
+        """Report that the statement under an intent mark has ended.
 
         Args:
-            connection_id: as given to `intent_begin`.
-            term: likewise.
-            finished: whether the leader's MariaDB answered; if not, the statement may still be running.
+            connection_id: the connection id that was given to `intent_begin`.
+            term: the term that was given to `intent_begin`.
+            finished: the leader's MariaDB has responded; otherwise the statement may still be running.
         """
         await self._marks.end(connection_id, term, finished=finished)
 
     async def members(self) -> list[dict[str, str]]:
-        """The cluster's members, one row each: column names to text."""
+        """Return one row for each member of the cluster, as strings by column name."""
         result = await self.request("members")
         return [{str(name): str(value) for name, value in row.items()} for row in result]
 
@@ -244,16 +245,16 @@ class ControlClient:
         )
 
     async def settings(self) -> list[dict[str, str]]:
-        """The global variables that clients have set for the cluster, one row each."""
+        """Return one row for each global variable that clients have set for the cluster."""
         result = await self.request("settings")
         return [{str(name): str(value) for name, value in row.items()} for row in result]
 
     async def kill(self, call: KillCall) -> Killed:
-        """Kill sessions of the whole cluster."""
+        """Kill the matching sessions anywhere in the cluster."""
         return msgspec.convert(await self.request("kill", call=msgspec.to_builtins(call)), Killed)
 
     async def interrupt(self, connection_id: int, *, leader: bool, term: int, connection: bool) -> bool:
-        """Have a MariaDB interrupt a connection of this proxy's; see `NodeLink.interrupt`."""
+        """Have MariaDB interrupt one of this proxy's connections; see `NodeLink.interrupt`."""
         return bool(
             await self.request(
                 "interrupt", connection_id=connection_id, leader=leader, term=term, connection=connection
@@ -261,37 +262,37 @@ class ControlClient:
         )
 
     async def is_applying_blocked(self) -> bool:
-        """Whether the MariaDB beside the node cannot apply the log because a session holds a lock."""
+        """Return whether a session's lock keeps the local MariaDB from applying the log."""
         return bool(await self.request("is_applying_blocked"))
 
     async def sessions(self) -> list[dict[str, str]]:
-        """The sessions of the node's proxies, one row each."""
+        """Return one row for each session of the node's proxies."""
         result = await self.request("sessions")
         return [{str(name): str(value) for name, value in row.items()} for row in result]
 
     async def processes(self) -> Processes:
-        """The sessions of the whole cluster, as information_schema.PROCESSLIST shows them."""
+        """Return the sessions of the whole cluster, as information_schema.PROCESSLIST would show them."""
         return msgspec.convert(await self.request("processes"), Processes)
 
     async def read_position(self) -> int:
-        """The GTID sequence up to which everything was committed when a majority confirmed the leader."""
+        """Return the committed GTID sequence, after a majority has confirmed the leader."""
         return int(await self.request("read_position"))
 
     async def is_written(self, *, term: int, sequence: int) -> bool:
-        """Whether the group that a former leader wrote is committed."""
+        """Return whether an event group that a former leader wrote is committed."""
         return bool(await self.request("is_written", term=term, sequence=sequence))
 
     async def groups_written(
         self, *, term: int, thread_id: int, after: int, definition: bool
     ) -> Sequence[WrittenGroup] | None:
-        """What one connection to a former leader's MariaDB has committed; see `NodeLink.groups_written`."""
-        # An older node would find that connection 0 has written nothing; it refuses the other name.
+        """Return the groups that a connection to a former leader committed; see `NodeLink.groups_written`."""
+        # An older node would report that connection 0 wrote nothing; it refuses the second name instead.
         name = "groups_written" if thread_id else "groups_written_by_unknown"
         groups = await self.request(name, term=term, thread_id=thread_id, after=after, definition=definition)
         return msgspec.convert(groups, list[WrittenGroup] | None)
 
     async def take_ids(self, count: int) -> list[int]:
-        """This many new snowflake ids of the node, 1 to `id_requests.MAX_IDS`, ascending."""
+        """Return `count` new snowflake ids from the node, ascending; at most `id_requests.MAX_IDS`."""
         return await self._id_requests.take(count)
 
     async def _ask_for_ids(self, count: int) -> list[int]:
@@ -309,20 +310,20 @@ async def serve_control(
     callers: set[Caller] | None = None,
     pause_seconds: float = 0.0,
 ) -> None:
-    """The node's end: push views and answer requests until the worker is gone.
+    """Serve the node's end of a control stream: push views and execute requests until the worker is gone.
 
     Args:
-        stream: to one worker; closed on return.
-        views: updated by the node.
-        handler: carries out a request; what it raises as `WolfScaleError` or `OSError` is told to the worker,
-            anything else is a bug and ends the node.
-        place: the worker's among those that follow the node.
-        process: its place in the memory that it shares with the node; None: it shares none.
-        callers: what asks the worker is in there while it lives.
-        pause_seconds: after each view, before the next one; what changes meanwhile is told in one.
+        stream: the stream to one worker, which is closed on return.
+        views: the views that the node updates.
+        handler: the function that executes a request. A `WolfScaleError` or `OSError` is sent to the worker;
+            any other exception is a bug and ends the node.
+        place: the worker's slot among those that follow the node.
+        process: the worker's slot in the memory that it shares with the node; None if it shares none.
+        callers: a set that holds the `Caller` for this worker while the worker lives.
+        pause_seconds: the minimum time between two views; changes in between are sent as one view.
 
     Raises:
-        ControlLost: the worker sent what is no message, or the stream broke.
+        ControlLost: the worker sent an invalid message, or the stream broke.
     """
     frames = _Frames(stream)
     limit = trio.CapacityLimiter(MAX_REQUESTS)
@@ -331,16 +332,16 @@ async def serve_control(
     async def push() -> None:
         sent: View | None = None
         progress = views.progress
-        told = (0, 0)
+        notified = (0, 0)
         while True:
             now = progress.committed_sequence, progress.applied_sequence
             if views.current != sent:
-                sent, told = views.current, now
+                sent, notified = views.current, now
                 await frames.send(PushedView(sent, place))
                 if pause_seconds:
                     await trio.sleep(pause_seconds)
-            elif process is not None and told != now and progress.is_awaited(process):
-                told = now
+            elif process is not None and notified != now and progress.is_awaited(process):
+                notified = now
                 await frames.send(ProgressMade())
             else:
                 await views.changes.wait()

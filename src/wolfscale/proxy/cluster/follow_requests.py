@@ -1,7 +1,7 @@
-"""Asking the node to follow its MariaDB closely, while sessions wait for what that has yet to apply.
+"""A worker asks its node to poll the local MariaDB closely while sessions wait for it to catch up.
 
-Closely means that it asks after each transaction how far the server is, which costs both of them as much as
-applying a small one.
+The node then queries the server's position after each transaction, which costs both of them as much as
+applying a small transaction.
 """
 
 import contextlib
@@ -13,14 +13,14 @@ from wolfscale.changes import Changes
 from wolfscale.proxy.errors import ControlLost
 
 AGAIN_SECONDS = 0.25
-"""Between two requests while there are such sessions; the node does what it is asked for longer than that."""
+"""The request is repeated this often while sessions wait; the node honours it for longer than that."""
 
 
 class FollowRequests:
-    """One worker's.
+    """This object throttles one worker's requests for close polling of the local MariaDB.
 
     Args:
-        ask: asks the node; raises `ControlLost` when it cannot.
+        ask: a function that sends the request to the node, or raises `ControlLost`.
     """
 
     def __init__(self, ask: Callable[[], Awaitable[object]]) -> None:
@@ -29,12 +29,12 @@ class FollowRequests:
         self._wanted = False
 
     def want(self) -> None:
-        """A session waits."""
+        """Note that a session is waiting for the local MariaDB."""
         self._wanted = True
         self._changes.notify()
 
     async def run(self) -> None:
-        """Ask when it is needed, until cancelled."""
+        """Send the request whenever sessions are waiting, until cancelled."""
         while True:
             await self._changes.wait_until(lambda: self._wanted)
             self._wanted = False

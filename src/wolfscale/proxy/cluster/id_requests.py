@@ -1,6 +1,6 @@
-"""Asking the node for ids on behalf of many sessions: one request at a time, for all who wait by then.
+"""A worker fetches ids from its node in batches: one request at a time, for all sessions that wait.
 
-An id is given when the request is answered, so whoever asks after another has got an id gets a greater one.
+No id is fetched ahead of need, so a session that asks after another has got its id gets a greater one.
 """
 
 from collections import deque
@@ -11,11 +11,11 @@ import trio
 from wolfscale.proxy.errors import ControlLost
 
 MAX_IDS = 4096
-"""The most ids that one request asks for."""
+"""One request asks for at most this many ids."""
 
 
 class _Wanted:
-    """One who waits; woken when it has its answer, or to make the next request."""
+    """A waiting session is woken when its ids have arrived, or when it must send the next request."""
 
     __slots__ = ("answer", "count", "woken")
 
@@ -26,10 +26,10 @@ class _Wanted:
 
 
 class IdRequests:
-    """Gathers those who want ids.
+    """This object batches the sessions' requests for ids.
 
     Args:
-        ask: gets that many from the node, ascending; raises `ControlLost` when there are none.
+        ask: a function that gets a number of ascending ids from the node, or raises `ControlLost`.
     """
 
     def __init__(self, ask: Callable[[int], Awaitable[list[int]]]) -> None:
@@ -38,10 +38,10 @@ class IdRequests:
         self._asking = False
 
     async def take(self, count: int) -> list[int]:
-        """This many ids, 1 to `MAX_IDS`, ascending.
+        """Return `count` new ids in ascending order; `count` is between 1 and `MAX_IDS`.
 
         Raises:
-            ControlLost: there are none now; says why.
+            ControlLost: no ids are available now; the message says why.
         """
         wanted = _Wanted(count)
         self._waiting.append(wanted)
@@ -61,7 +61,7 @@ class IdRequests:
         return wanted.answer
 
     async def _ask_for_those_who_wait(self) -> None:
-        """One request; a cancelled one leaves those others waiting for the next."""
+        """Send one request for the waiting sessions. If it is cancelled, the others wait for the next one."""
         asked: list[_Wanted] = []
         total = 0
         for wanted in self._waiting:

@@ -1,10 +1,10 @@
-"""Decides when a proxy is cut off from its cluster: pure, observations and times in."""
+"""This module decides from observations and their times when a proxy is cut off from its cluster."""
 
 import enum
 
 
 class Contact(enum.IntEnum):
-    """How near a leader is; greater is nearer."""
+    """A contact says how close the proxy is to reaching a leader; a greater value is closer."""
 
     MINORITY = enum.auto()
     """No leader is known, and too few voters are connected to elect one."""
@@ -16,13 +16,13 @@ class Contact(enum.IntEnum):
 
 
 class Isolation:
-    """Measures for how long no leader has been in reach.
+    """This timer measures how long no leader has been reachable.
 
-    The time begins anew whenever the contact improves, so that statements wait for the election or the
-    connection that follows when a partition heals.
+    It restarts whenever the contact improves, so that statements wait for the election or the connection that
+    follows when a partition heals.
 
     Args:
-        seconds: after so many the proxy is cut off.
+        seconds: the time after which the proxy counts as cut off.
     """
 
     def __init__(self, seconds: float) -> None:
@@ -31,7 +31,7 @@ class Isolation:
         self._since = 0.0
 
     def note(self, contact: Contact, now: float) -> bool:
-        """Take the contact of this moment, by any clock in seconds; return whether the proxy is cut off."""
+        """Record the contact at `now`, in seconds of any clock, and return whether the proxy is cut off."""
         if contact > self._contact or self._contact is Contact.LEADER:
             self._since = now
         self._contact = contact

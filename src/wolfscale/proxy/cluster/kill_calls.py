@@ -1,19 +1,19 @@
-"""The messages of a KILL between workers and nodes."""
+"""Workers and nodes exchange these messages to execute a KILL."""
 
 import msgspec
 
 
 class KillCall(msgspec.Struct, frozen=True, kw_only=True):
-    """The sessions to kill, on their way from worker to node, between nodes, and from node to worker.
+    """A kill call names the sessions to kill. It travels from worker to node, between nodes, and to workers.
 
     Attributes:
-        connection: whether sessions end, not only their statements.
-        by: the name that the caller has logged in by.
-        privileged: whether it may kill sessions of others.
-        id: the session's.
-        leader_id: its connection's on the leader's MariaDB.
-        user: all sessions of this name.
-        except_session: not this one, which has asked; `but` in the message.
+        connection: end the sessions, not only their statements.
+        by: the caller's user name.
+        privileged: the caller may kill other users' sessions.
+        id: the id of the session to kill.
+        leader_id: the connection id of that session on the leader's MariaDB.
+        user: the user name whose sessions are all to be killed.
+        except_session: the caller's own session, which is skipped; the field is `but` on the wire.
     """
 
     connection: bool
@@ -26,12 +26,12 @@ class KillCall(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Killed(msgspec.Struct, frozen=True, kw_only=True):
-    """The result of a KILL: numbers of sessions.
+    """The result of a KILL counts the matching sessions by outcome.
 
     Attributes:
-        done: killed.
-        denied: somebody else's.
-        waiting: they commit, and have not ended within the bound.
+        done: sessions that were killed.
+        denied: sessions that belong to another user.
+        waiting: sessions that are committing and have not finished within the timeout.
     """
 
     done: int = 0
@@ -39,7 +39,7 @@ class Killed(msgspec.Struct, frozen=True, kw_only=True):
     waiting: int = 0
 
     def __add__(self, other: "Killed") -> "Killed":
-        """Both together."""
+        """Add the counts of two results."""
         return Killed(
             done=self.done + other.done,
             denied=self.denied + other.denied,
@@ -48,5 +48,5 @@ class Killed(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def found(self) -> bool:
-        """Whether there was any."""
+        """Return whether the KILL matched any session."""
         return bool(self.done or self.denied or self.waiting)

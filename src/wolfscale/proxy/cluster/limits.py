@@ -1,4 +1,4 @@
-"""How long sessions wait, and how old what they read may be."""
+"""Session limits set how long sessions wait, and how stale their reads may be."""
 
 from dataclasses import dataclass, field
 
@@ -7,25 +7,25 @@ from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.staleness import Staleness
 
 DRAIN_SECONDS = 5.0
-"""For statements and transactions that are under way when a proxy is told to stop."""
+"""A proxy that is stopping gives running statements and transactions this long to finish."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SessionLimits:
-    """How long a session waits, and how old what it reads may be.
+    """These limits set how long a session waits, and how stale its reads may be.
 
     Attributes:
-        leader_seconds: for a writable leader, before a statement is refused.
-        replica_seconds: for the local MariaDB to apply what a read must see, before the leader answers it.
-        open_seconds: for a connection to open and log in.
-        login_seconds: for the client to log in.
-        apply_seconds: for the local MariaDB to go on applying, before a read-only transaction that stands in
-            its way is rolled back.
-        fence_seconds: after a change of term, for the old leader's answer to a statement in flight.
-        outcome_seconds: after the leader's connection broke, for the leader to be seen to be gone.
-        consistency: how much a session's reads must have seen, until it chooses otherwise.
-        max_lag: transactions that the local MariaDB may be behind and still serve reads; 0: any number.
-        staleness: how old its data may be.
+        leader_seconds: the wait for a writable leader, after which a statement is refused.
+        replica_seconds: the wait for the local MariaDB to catch up, after which the leader runs the read.
+        open_seconds: the timeout for opening a backend connection and logging in on it.
+        login_seconds: the timeout for a client's login.
+        apply_seconds: how long a read-only transaction may block replication to the local MariaDB before it
+            is rolled back.
+        fence_seconds: the wait for the old leader's response to a statement in flight when the term changes.
+        outcome_seconds: the wait for the term to end after the connection to the leader broke.
+        consistency: a session's consistency level until it chooses another.
+        max_lag: how many transactions the local MariaDB may lag and still serve reads; 0 means no limit.
+        staleness: the limit on the age of the local MariaDB's data.
     """
 
     leader_seconds: float = 30.0
@@ -40,5 +40,5 @@ class SessionLimits:
     staleness: Staleness = field(default_factory=Staleness)
 
     def exceeds_max_lag(self, progress: Progress) -> bool:
-        """Tell whether the local MariaDB lacks more transactions than `max_lag` allows."""
+        """Return whether the local MariaDB lacks more transactions than `max_lag` allows."""
         return self.max_lag > 0 and progress.committed_sequence - progress.applied_sequence > self.max_lag

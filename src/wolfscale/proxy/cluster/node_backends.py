@@ -1,7 +1,7 @@
-"""The servers of a proxy that runs beside a node.
+"""This module implements `Backends` for a proxy that runs beside a node.
 
-How a stream to the leader's MariaDB is opened is given by the caller (`StreamOpener`), since that is the
-node's knowledge.
+The caller supplies the function that opens a stream to the leader's MariaDB (`StreamOpener`), since only the
+node knows how to do that.
 """
 
 from collections.abc import Awaitable, Callable
@@ -18,21 +18,21 @@ from wolfscale.proxy.cluster.view import View, Views
 
 _StreamT = TypeVar("_StreamT")
 StreamOpener = Callable[[View, bytes], Awaitable[trio.abc.Stream]]
-"""Opens a stream to a server, given the newest view and a PROXY header that the server must get first."""
+"""A stream opener connects to a server, given the newest view and the PROXY header to send first."""
 LoginRequester = Callable[[View, bytes, bool], Awaitable[trio.abc.Stream | None]]
-"""Does what `Backends.request_login` says, given the newest view."""
+"""A login requester implements `Backends.request_login`, given the newest view."""
 
 
 async def open_local_socket(view: View, proxy_header: bytes) -> trio.abc.Stream:
-    """The MariaDB beside the node, by the socket that the view names.
+    """Open a stream to the local MariaDB, through the unix socket that the view names.
 
     Raises:
-        OSError: it cannot be reached.
+        OSError: the server cannot be reached.
     """
     if view.database_socket is None:
         raise OSError("this node has no MariaDB of its own")
     stream = await open_unix_stream(view.database_socket)
-    # MariaDB greets without it, and wants to know it before the answer.
+    # MariaDB greets without the header, and needs it only before the handshake response.
     stream.send_first(proxy_header)
     return stream
 
@@ -41,7 +41,7 @@ async def open_in_term(views: Views, open_stream: Callable[[View], Awaitable[_St
     """Open a stream to the leader of the newest view, unless its term ends first.
 
     Raises:
-        OSError: it has ended, or the leader cannot be reached.
+        OSError: the term has ended, or the leader cannot be reached.
     """
     with views.while_term_lasts():
         return await open_stream(views.current)
@@ -50,14 +50,14 @@ async def open_in_term(views: Views, open_stream: Callable[[View], Awaitable[_St
 
 @dataclass(slots=True)
 class ControlledBackends:
-    """`Backends` by what the node pushes over the control stream.
+    """These backends follow the views that the node pushes over the control stream.
 
     Attributes:
-        node: the stream's client, running.
-        local: opens the MariaDB beside the node.
-        leader: opens the leader's through a peer link.
-        log: opens the node's log, asked for with an encoded `LogRequest`.
-        login: asks the leader's node for a login.
+        node: the running client of the control stream.
+        local: the opener for the local MariaDB.
+        leader: the opener for the leader's MariaDB, through a peer link.
+        log: the opener for the node's log, which takes an encoded `LogRequest`.
+        login: the function that asks the leader's node for a login.
     """
 
     node: ControlClient
@@ -68,28 +68,28 @@ class ControlledBackends:
 
     @property
     def views(self) -> Views:
-        """What the node pushes."""
+        """Return the views that the node pushes."""
         return self.node.views
 
     @property
     def reading_node(self) -> ControlClient:
-        """The same: reads run on the MariaDB beside it."""
+        """Return the proxy's own node, whose MariaDB serves the reads."""
         return self.node
 
     def reselect_reader(self) -> bool:
-        """There is one MariaDB beside the node."""
+        """Return false, since the node's own MariaDB is the only server for local reads."""
         return False
 
     def reject_reader(self) -> bool:
-        """There is one MariaDB beside the node."""
+        """Return false, since no other server can replace the node's own MariaDB."""
         return False
 
     async def open_local(self, proxy_header: bytes) -> trio.abc.Stream:
-        """A stream to the MariaDB beside the node."""
+        """Open a stream to the local MariaDB."""
         return await self.local(self.views.current, proxy_header)
 
     async def open_log(self, request: LogRequest) -> trio.abc.Stream:
-        """The committed log of the node."""
+        """Open a stream of the node's committed log."""
         return await self.log(self.views.current, msgspec.msgpack.encode(request))
 
     async def request_login(self, request: bytes, *, pipelined: bool) -> trio.abc.Stream | None:
@@ -97,5 +97,5 @@ class ControlledBackends:
         return await open_in_term(self.views, lambda view: self.login(view, request, pipelined))
 
     async def open_leader(self, proxy_header: bytes) -> trio.abc.Stream:
-        """A stream to the leader's MariaDB."""
+        """Open a stream to the leader's MariaDB."""
         return await open_in_term(self.views, lambda view: self.leader(view, proxy_header))

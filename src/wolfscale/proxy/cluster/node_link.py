@@ -1,6 +1,6 @@
-"""The questions that the proxy asks a node.
+"""`NodeLink` lists the RPCs that the proxy sends to a node.
 
-A new one is a method here and in `control_stream.ControlClient`, and a case where the node answers
+A new RPC needs a method here and in `control_stream.ControlClient`, and a case in the node's handler
 (`app.proxies.workers`).
 """
 
@@ -14,26 +14,26 @@ from wolfscale.proxy.cluster.processes import Processes
 
 
 class NodeLink(Protocol):
-    """A node that answers the proxy."""
+    """A node link sends the proxy's RPCs to a node."""
 
     async def accounts(self, user: str) -> Sequence[Account]:
-        """All accounts that a client of this name may be logged in to: those of the name, and anonymous ones.
+        """Return the accounts that a client may be logged in to: those with its name, and anonymous ones.
 
         Raises:
-            ControlLost: they cannot be read now.
+            ControlLost: the accounts cannot be read now.
         """
         ...
 
     async def intent_begin(self, connection_id: int, *, term: int) -> None:
-        """Make the mark of this term's leader durable before a statement that is no plain DML."""
+        """Make the intent mark of this term's leader durable before a statement other than ordinary DML."""
         ...
 
     async def intent_end(self, connection_id: int, *, term: int, finished: bool) -> None:
-        """That statement has ended; `finished` is false when nobody saw its end."""
+        """Report that the marked statement has ended; `finished` is false if its end was not seen."""
         ...
 
     async def members(self) -> Sequence[Mapping[str, str]]:
-        """The cluster's members, one row each: column names to text.
+        """Return one row for each member of the cluster, as strings by column name.
 
         Raises:
             ControlLost: the node is gone.
@@ -41,10 +41,10 @@ class NodeLink(Protocol):
         ...
 
     async def read_position(self) -> int:
-        """The GTID sequence up to which everything was committed when a majority confirmed the leader.
+        """Return the committed GTID sequence, after a majority has confirmed the leader.
 
         Raises:
-            ControlLost: nobody confirmed it.
+            ControlLost: no majority has confirmed the leader.
         """
         ...
 
@@ -54,101 +54,101 @@ class NodeLink(Protocol):
         """Give the leader's values of global variables to every node, now and at each later start.
 
         Args:
-            term: in which the leader's MariaDB has taken them.
-            names: variables that have got a value.
-            defaults: variables that shall be as each server's own configuration says again.
-            user: who has set them.
+            term: the term in which the leader's MariaDB accepted the values.
+            names: the variables that were given a value.
+            defaults: the variables that return to each server's own configuration.
+            user: the user who set them.
 
         Raises:
-            ControlLost: it is not known that the cluster keeps them.
+            ControlLost: the cluster is not known to have stored the values.
         """
         ...
 
     async def settings(self) -> Sequence[Mapping[str, str]]:
-        """The global variables that clients have set for the cluster, one row each: column names to text.
+        """Return one row of strings for each global variable that clients have set for the cluster.
 
         Raises:
-            ControlLost: the node cannot tell.
+            ControlLost: the node cannot list the variables.
         """
         ...
 
     async def kill(self, call: KillCall) -> Killed:
-        """Kill sessions of the whole cluster.
+        """Kill the matching sessions anywhere in the cluster.
 
         Raises:
-            ControlLost: it was perhaps not done.
+            ControlLost: the KILL may not have been executed.
         """
         ...
 
     async def interrupt(self, connection_id: int, *, leader: bool, term: int, connection: bool) -> bool:
-        """Have a MariaDB interrupt what one of this proxy's connections runs; false: it commits, and was not.
+        """Have MariaDB interrupt one of this proxy's connections; return false if it is committing.
 
         Args:
-            connection_id: MariaDB's own.
-            leader: it is the leader's MariaDB, not the one beside the node.
-            term: in which the connection was opened.
-            connection: whether MariaDB ends the connection too.
+            connection_id: MariaDB's own id of the connection.
+            leader: the connection is to the leader's MariaDB, not the local one.
+            term: the term in which the connection was opened.
+            connection: end the connection, not only its statement.
 
         Raises:
-            ControlLost: it was perhaps not done.
+            ControlLost: the statement may not have been interrupted.
         """
         ...
 
     async def is_applying_blocked(self) -> bool:
-        """Whether the local MariaDB cannot apply the log because a session holds a lock.
+        """Return whether a session's lock keeps the local MariaDB from applying the log.
 
         Raises:
-            ControlLost: the node cannot tell.
+            ControlLost: the node cannot find out.
         """
         ...
 
     async def sessions(self) -> Sequence[Mapping[str, str]]:
-        """The sessions of this node's proxies, one row each: column names to text.
+        """Return one row for each session of this node's proxies, as strings by column name.
 
         Raises:
-            ControlLost: the node cannot tell.
+            ControlLost: the node cannot list the sessions.
         """
         ...
 
     async def processes(self) -> Processes:
-        """The sessions of the whole cluster, as information_schema.PROCESSLIST shows them.
+        """Return the sessions of the whole cluster, as information_schema.PROCESSLIST would show them.
 
         Raises:
-            ControlLost: the node cannot tell.
+            ControlLost: the node cannot list the sessions.
         """
         ...
 
     async def is_written(self, *, term: int, sequence: int) -> bool:
-        """Whether the group of this GTID sequence that a former leader wrote is committed.
+        """Return whether the event group that a former leader wrote at this GTID sequence is committed.
 
         Raises:
-            ControlLost: the node cannot tell (yet).
+            ControlLost: the node does not know, or not yet.
         """
         ...
 
     async def groups_written(
         self, *, term: int, thread_id: int, after: int, definition: bool
     ) -> Sequence[WrittenGroup] | None:
-        """What one connection to a former leader's MariaDB has committed.
+        """Return the event groups that one connection to a former leader's MariaDB has committed.
 
         Args:
-            term: that leader's.
-            thread_id: MariaDB's id of the connection; 0: it is not known, so any group may be its own.
-            after: a committed GTID sequence; only what follows it counts.
-            definition: it can only have written a definition (DDL).
+            term: that leader's term.
+            thread_id: MariaDB's id of the connection; 0 if it is unknown, so that any group may match.
+            after: a committed GTID sequence; only later groups count.
+            definition: the connection can only have written DDL.
 
         Returns:
-            The groups in order; None: nobody can tell.
+            The groups in log order, or None if the log cannot show which are the connection's.
 
         Raises:
-            ControlLost: the node cannot tell (yet).
+            ControlLost: the node does not know, or not yet.
         """
         ...
 
     async def take_ids(self, count: int) -> list[int]:
-        """This many new snowflake ids, 1 to `id_requests.MAX_IDS`, ascending.
+        """Return `count` new snowflake ids in ascending order; at most `id_requests.MAX_IDS`.
 
         Raises:
-            ControlLost: there are none now; says why.
+            ControlLost: no ids are available now; the message says why.
         """
         ...

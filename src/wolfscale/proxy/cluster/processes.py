@@ -1,7 +1,8 @@
-"""The sessions of the whole cluster as information_schema.PROCESSLIST shows one server's (pure).
+"""This module merges the sessions of all nodes into one information_schema.PROCESSLIST, without I/O.
 
-A client's session has a connection to the leader's MariaDB and one to that of the node it reads at. What it
-does the proxy knows; how far a statement is, the server that runs it. Each node tells both of its own.
+A session has one connection to the leader's MariaDB and one to the server that it reads from. The proxy knows
+what the session is doing, and the server that runs a statement knows its progress. Each node reports both its
+proxies' sessions and its server's threads.
 """
 
 from collections.abc import Mapping, Sequence
@@ -13,33 +14,33 @@ COLUMNS = (
     *("PROGRESS", "MEMORY_USED", "MAX_MEMORY_USED", "EXAMINED_ROWS", "SENT_ROWS", "QUERY_ID", "TID"),
     "TMP_SPACE_USED",
 )
-"""Those of the table in its order, but for INFO_BINARY, which is INFO again."""
+"""PROCESSLIST has these columns in this order, apart from INFO_BINARY, which repeats INFO."""
 NEWER_COLUMNS = {"SENT_ROWS": 110300, "TMP_SPACE_USED": 110500}
-"""Those that older servers than these do not have."""
+"""These PROCESSLIST columns exist only from the given server versions on."""
 MAX_TEXT = 1 << 16
-"""Characters of one statement."""
+"""A process list shows at most this many characters of one statement."""
 ALL_TEXTS = 1 << 20
-"""Characters of all statements of a list; beyond that each is cut to what SHOW PROCESSLIST shows."""
+"""After this many characters of statements in a list, each further one is cut as in SHOW PROCESSLIST."""
 SHORT_TEXT = 100
 SPARE = "Spare"
-"""The key that a connection to the leader without a session has, among the rows of sessions."""
+"""This key marks a session row that stands for a pooled connection to the leader."""
 
 Row = list[str | None]
-"""As many values as `COLUMNS`."""
+"""A process list row has one value for each of `COLUMNS`."""
 
 _ID, _USER, _INFO = COLUMNS.index("ID"), COLUMNS.index("USER"), COLUMNS.index("INFO")
 _COMMAND, _QUERY_ID = COLUMNS.index("COMMAND"), COLUMNS.index("QUERY_ID")
 
 
 class NodeProcesses(msgspec.Struct, frozen=True, kw_only=True):
-    """What one node knows.
+    """One node reports its proxies' sessions and its server's threads for the process list.
 
     Attributes:
-        node: its id.
-        leads: whether its MariaDB is the leader's.
-        sessions: those of the proxies that follow it, as `Session.described`.
-        columns: of the table PROCESSLIST of its MariaDB.
-        threads: rows of that, without the node's own.
+        node: the node's id.
+        leads: the node is the leader.
+        sessions: the sessions of the proxies that follow the node, as `Session.described` returns them.
+        columns: the columns of its MariaDB's PROCESSLIST table.
+        threads: the rows of that table, without the node's own connections.
     """
 
     node: str
@@ -50,18 +51,18 @@ class NodeProcesses(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def by_id(self) -> dict[str, Row]:
-        """The threads with all of `COLUMNS`."""
+        """Return the server's threads by id, each padded to all of `COLUMNS`."""
         known = [dict(zip(self.columns, row, strict=True)) for row in self.threads]
         return {row["ID"] or "": [row.get(name, "0") for name in COLUMNS] for row in known}
 
 
 class Processes(msgspec.Struct, frozen=True, kw_only=True):
-    """The list.
+    """The cluster's process list has a row for each session on any node.
 
     Attributes:
-        rows: by id.
-        silent: names of members that did not tell theirs.
-        places: of sessions whose statement a server runs, by id: that server's node, and its own id for it.
+        rows: the rows, ordered by id.
+        silent: the names of the members that did not report their sessions.
+        places: by session id, the node that runs the session's statement and the connection id there.
     """
 
     rows: list[Row]
@@ -69,11 +70,11 @@ class Processes(msgspec.Struct, frozen=True, kw_only=True):
     places: dict[str, tuple[str, str]] = {}
 
     def of(self, user: str) -> list[Row]:
-        """The rows of one user."""
+        """Return the process list rows of one user."""
         return [row for row in self.rows if row[_USER] == user]
 
     def running(self, query_id: int) -> list[int]:
-        """The ids of those that run the statement with this number; each server counts for itself."""
+        """Return the ids of the sessions that run this query id; each server numbers its own queries."""
         return [
             int(row[_ID] or 0)
             for row in self.rows
@@ -82,9 +83,10 @@ class Processes(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def merged(told: Sequence[NodeProcesses], silent: Sequence[str] = ()) -> Processes:
-    """A row for each client's session, and for what else runs on the leader's MariaDB.
+    """Merge the nodes' reports into a row for each session and for each other thread on the leader.
 
-    That is events and its own clients, and sessions of proxies that tell nothing; they have its ids.
+    The other threads are events, direct clients, and sessions of proxies that did not report. Their rows keep
+    the leader's connection ids.
     """
     threads = {(node.node, id): row for node in told for id, row in node.by_id.items()}
     leader = next((node.node for node in told if node.leads), "")
@@ -110,11 +112,11 @@ def merged(told: Sequence[NodeProcesses], silent: Sequence[str] = ()) -> Process
 
 
 def _row(session: Mapping[str, str], thread: Row | None) -> Row:
-    """What the proxy knows of a session, and its server of what it runs."""
+    """Build a process list row from the proxy's view of a session and the server's view of its thread."""
     known: dict[str, str | None] = dict(zip(COLUMNS, thread or ["0"] * len(COLUMNS), strict=True))
     idle = session["Command"] == "Sleep"
     if idle or thread is None or known["COMMAND"] == "Sleep":
-        # It waits in the proxy, or for the client's next statement.
+        # The session is waiting in the proxy, or for the client's next statement.
         waits = not idle and session["Runs_on"] == ""
         known |= {"STATE": session["State"] if waits else "", "INFO": session["Info"] or None}
         known |= {"STAGE": "0", "MAX_STAGE": "0", "PROGRESS": "0.000"}

@@ -1,15 +1,15 @@
-"""How far the log and the node's MariaDB are: numbers that move with each commit.
+"""This module shares the log's commit position and the local MariaDB's applied position with workers.
 
-The node writes them into memory that its proxy's processes read, before it acknowledges a commit: an OK that
-comes back from MariaDB then waits for no message and no task. Who has to wait all the same says so there, and
-is told.
+The node writes the positions to shared memory before it acknowledges a commit, so an OK from MariaDB waits
+for no message and no task. A worker that still has to wait registers that in the same memory, and is
+notified.
 """
 
 from wolfscale.proxy.cluster.shared_numbers import TERMS, SharedNumbers
 
 
 class Progress:
-    """The numbers, as one process sees them; the node's process writes them."""
+    """Processes read the commit and applied positions through this object; only the node writes them."""
 
     __slots__ = (
         "_acknowledged",
@@ -23,11 +23,11 @@ class Progress:
     )
 
     def __init__(self, numbers: SharedNumbers | None = None, place: int = 0) -> None:
-        """Begin with no task that waits.
+        """Attach a process that has no waiting tasks yet.
 
         Args:
-            numbers: shared with the node; None: this process's own.
-            place: this process's; no other has it at the same time.
+            numbers: the memory shared with the node; None uses private memory.
+            place: this process's slot, which no other process has at the same time.
         """
         numbers = numbers or SharedNumbers()
         self._applied, self._committed = numbers.applied, numbers.committed
@@ -35,38 +35,41 @@ class Progress:
         self._newest_term = -1
         self._clients, self._acknowledged = numbers.clients, numbers.acknowledged
         self._waiting, self._place = numbers.waiting, place
-        # A process that ended could not say so.
+        # A process that died in this slot could not reset its count.
         self._waiting[place] = 0
 
     @property
     def applied_sequence(self) -> int:
-        """The newest GTID sequence that the node's MariaDB has applied."""
+        """Return the newest GTID sequence that the node's MariaDB has applied."""
         return self._applied[0]
 
     @property
     def committed_sequence(self) -> int:
-        """The newest GTID sequence that the log has committed, as the node knows."""
+        """Return the newest GTID sequence that the node knows to be committed."""
         return self._committed[0]
 
     @property
     def known_sequence(self) -> int:
-        """The same, or what the node's clients were told if that is more: the node may hear of it later."""
+        """Return the newest committed or acknowledged GTID sequence.
+
+        A client may get its OK before the node learns of the commit.
+        """
         return max(self._committed[0], *self._acknowledged)
 
     def is_committed(self, sequence: int, term: int) -> bool:
-        """Whether a group that was written in this term is known to be committed.
+        """Return whether an event group that was written in this term is known to be committed.
 
-        Only what was seen while the term lasted counts: a later leader may have given the same number to
-        another group.
+        Only commits seen during that term count, because a later leader may have given the same sequence
+        number to another group.
         """
         return self._committed_by_term[term % TERMS] >= sequence
 
     def committed_in(self, term: int) -> int:
-        """The newest GTID sequence that was seen committed while this term lasted."""
+        """Return the newest GTID sequence that was seen committed during this term."""
         return self._committed_by_term[term % TERMS]
 
     def note(self, *, term: int, committed: int, applied: int) -> None:
-        """Say how far log and MariaDB are, as seen in a term; before anybody hears of a new one."""
+        """Publish the positions seen in a term. Call this before any process learns of a new term."""
         by_term, place = self._committed_by_term, term % TERMS
         if term > self._newest_term:
             self._newest_term = term
@@ -77,17 +80,17 @@ class Progress:
         self._applied[0] = applied
 
     def begin_waiting(self) -> None:
-        """From now on the process is told of each change; look again after this call, before waiting."""
+        """Ask to be notified of each change. Check the positions again after this call, before waiting."""
         self._waiting[self._place] += 1
 
     def end_waiting(self) -> None:
-        """Take one such call back."""
+        """Undo one call of `begin_waiting`."""
         self._waiting[self._place] -= 1
 
     def is_awaited(self, place: int | None = None) -> bool:
-        """Whether a process waits for a change; None: whether any does."""
+        """Return whether the process in a slot waits for a change, or any process if `place` is None."""
         return any(self._waiting) if place is None else self._waiting[place] > 0
 
     def has_clients(self) -> bool:
-        """Whether any process has."""
+        """Return whether any worker has a client."""
         return any(self._clients)

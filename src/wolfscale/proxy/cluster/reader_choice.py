@@ -1,7 +1,11 @@
-"""Where a proxy without a MariaDB of its own lets sessions read: pure, views of nodes in, the choice out.
+"""This module chooses the servers that a standalone proxy reads from, given the nodes' views.
 
-Such a proxy follows every node. One of them tells it who leads; each tells what its own MariaDB has applied.
-The two together, for one node, are the view of a session that reads there: to it that node is "this node".
+A standalone proxy has no MariaDB of its own and follows every node. It takes the leader from the best
+informed node, and each node reports what its own MariaDB has applied. A session's view combines the two, and
+the node that the session reads from is "this node" in it.
+
+Sessions move from a crowded server to one that has come back. Each move is decided by the session counts of
+that moment, so an even spread stays even.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -13,18 +17,18 @@ import msgspec
 from wolfscale.proxy.cluster.view import View
 
 DELAY_SECONDS = 2.0
-"""Servers that are busy are behind by less."""
+"""A server counts as lagging after this delay; a server that is merely busy lags less."""
 UNEVEN_SHARE = 4
-"""Sessions move where a server has this part of its own more than another."""
+"""Sessions leave a server once its surplus over another is at least 1/N of its own sessions."""
 MOVING_SHARE = 8
-"""This part of a difference moves at a time, so that a server that has just started is not run over."""
+"""Only 1/N of a server's surplus moves at a time, so that a newly started server is not overrun."""
 
 
 class Delay:
-    """How long a server has been without something that was committed.
+    """A delay measures how long a server has lacked a committed transaction.
 
-    Counted in transactions, a burst of small ones looks like a server that stands still. So it is told by
-    the clock: one position at a time is noted when it is seen to be committed, and waited for.
+    Counted in transactions, a burst of small ones would look like a stalled server. So the lag is measured in
+    time: one committed position at a time is noted, and timed until the server has applied it.
     """
 
     __slots__ = ("_noted", "_noted_at")
@@ -34,29 +38,29 @@ class Delay:
         self._noted_at = 0.0
 
     def update(self, now: float, *, committed: int, applied: int) -> None:
-        """Tell what is known.
+        """Record the current commit and applied positions.
 
         Args:
-            now: seconds of any clock.
-            committed: the newest sequence that is committed.
-            applied: the newest that the server has applied.
+            now: the time, in seconds of any clock.
+            committed: the newest committed GTID sequence.
+            applied: the newest GTID sequence that the server has applied.
         """
         if self._noted is None or applied >= self._noted:
             self._noted = committed if applied < committed else None
             self._noted_at = now
 
     def seconds(self, now: float) -> float:
-        """Since when it has been waited for what was committed then; 0: the server has all of it."""
+        """Return how long the server has lacked the noted position, or 0 if it has caught up."""
         return 0.0 if self._noted is None else now - self._noted_at
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Limits:
-    """How far behind a server may be and be chosen.
+    """These limits set how far a server may lag and still be chosen for reads.
 
     Attributes:
-        transactions: so many; 0: any number.
-        seconds: what was committed so long ago it should have applied, if others have.
+        transactions: the maximum lag in transactions; 0 means no limit.
+        seconds: the maximum delay, which applies only if other servers are within it.
     """
 
     transactions: int = 0
@@ -65,13 +69,13 @@ class Limits:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Candidate:
-    """A node that is followed.
+    """A candidate is a followed node that sessions might read from.
 
     Attributes:
-        node: its id.
-        readable: it serves, and is no learner.
-        applied_sequence: what its MariaDB has applied.
-        delay_seconds: see `Delay.seconds`.
+        node: the node's id.
+        readable: its MariaDB serves, and the node is not a learner.
+        applied_sequence: the newest GTID sequence that its MariaDB has applied.
+        delay_seconds: its MariaDB's lag; see `Delay.seconds`.
     """
 
     node: str
@@ -81,11 +85,11 @@ class Candidate:
 
 
 def best_informed(views: Iterable[View], present: View | None = None) -> View | None:
-    """The view to go by of who leads: one of the newest term, best the leader's own.
+    """Return the view to take the leader from: one of the newest term, preferably the leader's own.
 
     Args:
-        views: one of each node that is followed.
-        present: of the node whose word has counted until now; it goes on, if others know no better.
+        views: one view of each followed node.
+        present: the view of the node that was chosen until now, which wins a tie.
     """
 
     def rank(view: View) -> tuple[int, bool, bool, bool]:
@@ -95,19 +99,19 @@ def best_informed(views: Iterable[View], present: View | None = None) -> View | 
 
 
 def committed(base: View, views: Iterable[View]) -> int:
-    """The newest sequence that any node knows to be committed, as far as it counts in the term of `base`.
+    """Return the newest GTID sequence that any node in the term of `base` knows to be committed.
 
-    What a node knows in another term says nothing about a write of this one: see `Views.is_committed`.
+    A position from another term says nothing about a write in this one; see `Progress.is_committed`.
     """
     return max((view.committed_sequence for view in views if view.term == base.term), default=0)
 
 
 def readers(base: View, candidates: Sequence[Candidate], limits: Limits) -> frozenset[str]:
-    """The ids of the nodes that sessions may read from now.
+    """Return the ids of the nodes that sessions may read from now.
 
-    Followers that keep up, or if none does, all that are not too many transactions behind: the leader answers
-    the reads that must have seen more. The leader is none of them, since what the proxy sends to it needs no
-    second connection. While nobody leads, any server that serves is better than none.
+    These are the followers that keep up or, if none does, all followers within the transaction limit; the
+    leader runs the reads that must see more. The leader is excluded, since reads there need no second
+    connection. While there is no leader, any server that serves is better than none.
     """
     readable = [candidate for candidate in candidates if candidate.readable]
     followers = [
@@ -125,16 +129,16 @@ _T = TypeVar("_T")
 
 
 def least_used(items: Iterable[_T], sessions: Callable[[_T], int]) -> _T | None:
-    """That with the fewest sessions, of several the first; None: there is none."""
+    """Return the first of the items that have the fewest sessions, or None if there are no items."""
     return min(items, key=sessions, default=None)
 
 
 def excess(sessions: int, least: int) -> int:
-    """How many of a server's sessions shall choose another one now.
+    """Return how many of a server's sessions should move to another server now.
 
     Args:
-        sessions: it has so many.
-        least: that with the fewest has so many.
+        sessions: the number of sessions on this server.
+        least: the number of sessions on the least used server.
     """
     difference = sessions - least
     if not is_uneven(sessions, least) or difference * UNEVEN_SHARE < sessions:
@@ -143,17 +147,17 @@ def excess(sessions: int, least: int) -> int:
 
 
 def is_uneven(sessions: int, least: int) -> bool:
-    """Whether a session that moves from the first of two servers to the second makes them more even."""
+    """Return whether moving one session to the less used of two servers makes them more even."""
     return sessions - least >= 2
 
 
 def leader_view(base: View, *, alone: bool) -> View:
-    """What a session sees that reads nowhere but on the leader.
+    """Build the view of a session that reads only on the leader.
 
     Args:
-        base: who leads.
-        alone: there is no other node to read from, so that "this node" may be taken for the leader's; if not,
-            the session has to choose.
+        base: the view that names the leader.
+        alone: no other node can be read from, so the leader counts as "this node". Otherwise the session has
+            to choose a node.
     """
     leads = alone and base.writable
     return msgspec.structs.replace(
@@ -167,13 +171,13 @@ def leader_view(base: View, *, alone: bool) -> View:
 
 
 def reader_view(base: View, view: View, *, ready: bool, crowded: bool = False) -> View:
-    """What a session sees that reads from a node.
+    """Build the view of a session that reads from a given node.
 
     Args:
-        base: who leads.
-        view: the node's own.
-        ready: whether it is one of the `readers`.
-        crowded: whether sessions shall move away from it.
+        base: the view that names the leader.
+        view: the node's own view.
+        ready: the node is one of the `readers`.
+        crowded: sessions should move away from the node.
     """
     return msgspec.structs.replace(
         base,

@@ -1,9 +1,9 @@
-"""Memory that a node shares with its proxy's processes: numbers that change too often to be sent.
+"""A node and its proxy workers share memory for numbers that change too often to be sent in messages.
 
-Layout, 8 bytes each in the machine's order, so that each is read and written whole: for every process what
-its clients were told, how many clients it has, and how many of its tasks wait for news of the numbers that
-follow; then what the node's MariaDB has applied, what the log has committed, and the latter for each of the
-last terms. Each number has one writer, so that nothing has to be locked.
+Each number has 8 bytes in native order, so that it is read and written atomically, and has one writer, so
+that no lock is needed. First come three numbers per process: its acknowledged GTID sequence, its clients, and
+its tasks that wait for progress. Then come the applied position of the node's MariaDB, the log's commit
+position, and the commit position of each recent term.
 """
 
 import mmap
@@ -11,16 +11,18 @@ import os
 
 NUMBER_BYTES = 8
 TERMS = 1 << 16
-"""Terms whose numbers are kept. Memory that was never written to takes no room."""
+"""Commit positions are kept for this many terms. Pages that were never written use no memory."""
 _FOR_PROCESS = 3
 _OTHERS = 2 + TERMS
 
 
 def shared_memory(processes: int) -> int:
-    """Make memory for so many processes; its descriptor, which the caller closes and children inherit.
+    """Create the shared memory for a number of processes, and return its descriptor.
+
+    Child processes inherit the descriptor, and the caller closes it.
 
     Raises:
-        OSError: there is none.
+        OSError: the memory cannot be created.
     """
     descriptor = os.memfd_create("wolfscale-numbers")
     try:
@@ -32,27 +34,27 @@ def shared_memory(processes: int) -> int:
 
 
 class SharedNumbers:
-    """One process's view of the memory.
+    """A process maps the memory that the node and its workers share through this object.
 
     Attributes:
-        acknowledged: for each process, the newest GTID sequence that a client was told is committed.
-        clients: for each process, how many it has.
-        waiting: for each process, how many tasks wait until the node's numbers move.
+        acknowledged: for each process, the newest GTID sequence that it has acknowledged to a client.
+        clients: for each process, its number of clients.
+        waiting: for each process, how many tasks wait for the node's positions to advance.
         applied: one number, the newest GTID sequence that the node's MariaDB has applied.
-        committed: one number, the newest GTID sequence that the log has committed, as the node knows.
-        committed_by_term: likewise, seen in each term, at the term's number modulo `TERMS`.
+        committed: one number, the newest GTID sequence that the node knows to be committed.
+        committed_by_term: the commit position seen in each term, indexed by the term modulo `TERMS`.
     """
 
     __slots__ = ("acknowledged", "applied", "clients", "committed", "committed_by_term", "waiting")
 
     def __init__(self, descriptor: int | None = None) -> None:
-        """Share the memory.
+        """Map the shared memory.
 
         Args:
-            descriptor: of `shared_memory`, not needed afterwards; None: this process is the only one.
+            descriptor: the descriptor from `shared_memory`, not needed afterwards; None maps private memory.
 
         Raises:
-            OSError: it cannot be mapped.
+            OSError: the memory cannot be mapped.
         """
         alone = NUMBER_BYTES * (_FOR_PROCESS + _OTHERS)
         memory = mmap.mmap(-1, alone) if descriptor is None else mmap.mmap(descriptor, 0)

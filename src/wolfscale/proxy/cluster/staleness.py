@@ -1,7 +1,8 @@
-"""How old the data of a server may be, and whether it is older.
+"""This module checks whether a server's data may be older than `max_staleness_seconds` allows.
 
-A node that is cut off cannot tell from its own log what it misses. So a majority is asked, again and again,
-what is committed: a server that has applied an answer is as new as the question, on the clock of who asked.
+A node that is cut off cannot see from its own log what it is missing. So the proxy polls a majority for the
+commit position. A server that has applied such a position is at least as fresh as the moment of the poll, on
+the proxy's own clock.
 """
 
 from collections import deque
@@ -14,16 +15,16 @@ import trio
 from wolfscale.errors import WolfScaleError
 
 QUESTIONS = 10
-"""Within the bound. A server counts as too old up to the time between two of them early."""
+"""The proxy polls this many times per staleness limit, so data may count as stale one interval early."""
 RETRY_SECONDS = 0.5
 
 
 class Staleness:
-    """Bounds the age of what is read; `run` must be running.
+    """This object limits the age of the data that sessions read. Its `run` must be running.
 
     Args:
-        max_seconds: the bound; 0: there is none, and nobody is asked.
-        clock: gives seconds. It is not trio's, since the relay's engine reads it outside of any task.
+        max_seconds: the limit; 0 disables the limit and the polling.
+        clock: a clock in seconds. It is not trio's, since the relay reads it outside of any task.
     """
 
     __slots__ = ("_answers", "_clock", "max_seconds")
@@ -32,10 +33,10 @@ class Staleness:
         self.max_seconds = max_seconds
         self._clock = clock
         self._answers: deque[tuple[float, int]] = deque(maxlen=QUESTIONS + 1)
-        """Until when each counts, and the GTID sequence that was committed; the oldest first."""
+        """Each entry holds a poll's expiry time and its committed GTID sequence, oldest first."""
 
     def is_exceeded(self, applied_sequence: int) -> bool:
-        """Whether a server that has applied so much may lack a commit that is older than the bound."""
+        """Return whether a server at this applied position may lack a commit that is older than the limit."""
         if not self.max_seconds:
             return False
         now = self._clock()
@@ -45,10 +46,10 @@ class Staleness:
         return True
 
     async def run(self, confirmed_sequence: Callable[[], Awaitable[int]]) -> None:
-        """Keep asking until cancelled.
+        """Poll the commit position until cancelled.
 
         Args:
-            confirmed_sequence: has a majority confirm the GTID sequence that is committed, or raises.
+            confirmed_sequence: a function that has a majority confirm the committed GTID sequence, or raises.
         """
         while self.max_seconds:
             asked_at, pause = self._clock(), RETRY_SECONDS

@@ -1,7 +1,7 @@
-"""The intent marks that a worker's sessions have had the leader make: each serves a burst of statements.
+"""A worker keeps an intent mark (DDL-in-progress marker) on the leader for a burst of statements.
 
-To have a mark begun and ended takes two questions to the leader's node, which cost more than many a CALL. So
-one stands for a moment after its statement, for the next on the same connection.
+Beginning and ending a mark takes two RPCs to the leader's node, which cost more than many a CALL. So a mark
+stays for a moment after its statement, for the next statement on the same connection.
 """
 
 import contextlib
@@ -14,17 +14,20 @@ from wolfscale.changes import Changes
 from wolfscale.proxy.errors import ControlLost
 
 STANDING_SECONDS = 0.05
-"""After its statement; and from its beginning once it has served `FEW_STATEMENTS`. Then the leader may have
-the next statement wait for followers that are behind."""
+"""An intent mark stays this long after its statement.
+
+Once it has served `FEW_STATEMENTS`, it is renewed if it is older than this, so that the leader can make the
+next statement wait for lagging followers.
+"""
 FEW_STATEMENTS = 12
 MAX_SECONDS = 0.5
-"""From its beginning, however few it has served."""
+"""An intent mark older than this ends with its statement, however few statements it has served."""
 
 Ask = Callable[..., Awaitable[object]]
-"""Asks the node, as `Caller.request`."""
+"""This function sends a request to the node, as `Caller.request` does."""
 
 _Key = tuple[int, int]
-"""The term, and the id of the connection to that leader's MariaDB."""
+"""An intent mark is identified by the term and by the id of the connection to that term's leader."""
 
 
 @dataclass(slots=True)
@@ -32,11 +35,11 @@ class _Mark:
     began: float
     served: int = 0
     until: float | None = None
-    """When it is let go; None: it is in use."""
+    """The mark is ended at this time; None means that a statement is using it."""
 
 
 class StandingMarks:
-    """Those of one worker."""
+    """This object holds one worker's intent marks, and ends each shortly after its last statement."""
 
     def __init__(self, ask: Ask) -> None:
         self._ask = ask
@@ -44,10 +47,10 @@ class StandingMarks:
         self._changes = Changes()
 
     async def begin(self, connection_id: int, term: int) -> None:
-        """Have the mark on the leader's disk.
+        """Make sure that the connection's intent mark is on the leader's disk.
 
         Raises:
-            ControlLost: it is not known to be there.
+            ControlLost: the mark is not known to be on disk.
         """
         mark = self._marks.get((term, connection_id))
         if mark is not None:
@@ -58,10 +61,10 @@ class StandingMarks:
         self._marks[term, connection_id] = _Mark(began)
 
     async def end(self, connection_id: int, term: int, *, finished: bool) -> None:
-        """Let it go soon, or at once if nobody saw the statement's end.
+        """End a connection's intent mark soon, or at once if the proxy did not see the statement's end.
 
         Raises:
-            ControlLost: the node was not told.
+            ControlLost: the node could not be notified.
         """
         mark = self._marks.get((term, connection_id))
         if mark is not None and finished:
@@ -75,8 +78,8 @@ class StandingMarks:
         await self._ask("intent_end", connection_id=connection_id, term=term, finished=finished)
 
     async def run(self) -> None:
-        """End those that no statement needs any more, until cancelled."""
-        # A leader that hangs answers late, and its successor's marks are not to wait for that.
+        """End the intent marks that no statement needs any more, until cancelled."""
+        # A hanging leader responds late, and the marks on its successor must not wait for that.
         async with trio.open_nursery() as nursery:
             while True:
                 await self._changes.wait_until(lambda: bool(self._idle()))
@@ -87,10 +90,10 @@ class StandingMarks:
                     nursery.start_soon(self._end, *key)
 
     def _idle(self) -> dict[_Key, float]:
-        """Those that are not in use, and until when they stand."""
+        """Return the expiry time of each intent mark that is not in use."""
         return {key: mark.until for key, mark in self._marks.items() if mark.until is not None}
 
     async def _end(self, term: int, connection_id: int) -> None:
-        # The leader's node looks for sessions that are gone, should it not hear of this.
+        # If this request is lost, the leader's node still finds the marks of sessions that are gone.
         with contextlib.suppress(ControlLost):
             await self._ask("intent_end", connection_id=connection_id, term=term, finished=True)

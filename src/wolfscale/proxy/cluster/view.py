@@ -1,4 +1,4 @@
-"""The view of the cluster that a proxy has: pushed by its node, newest wins."""
+"""A proxy knows the cluster through views that its node pushes; the newest view wins."""
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager
@@ -11,33 +11,33 @@ from wolfscale.proxy.cluster.progress import Progress
 
 
 class View(msgspec.Struct, frozen=True, kw_only=True):
-    """The cluster as one node sees it.
+    """A view describes the cluster as one node sees it.
 
     Attributes:
         node: the node's id.
-        address: its peer address.
-        number: its number among the members; 0: it is none.
+        address: the node's peer address.
+        number: the node's member number; 0 if it is not a member.
         term: the Raft term.
         leader: the leader's id, if one is known.
-        leader_address: its peer address.
-        writable: whether the leader has announced itself a capturing, caught-up primary in `term`.
-        ending: it will soon stop being one, as planned: no transaction shall begin on it.
-        is_leader: whether this node is that leader.
-        committed_sequence: the newest GTID sequence that the log has committed, as this node knows; 0 where
+        leader_address: the leader's peer address.
+        writable: the leader has announced that it is a capturing, caught-up primary in `term`.
+        ending: the leader is about to step down as planned, so no transaction should begin on it.
+        is_leader: this node is that leader.
+        committed_sequence: the newest GTID sequence that this node knows to be committed; 0 if
             `Views.progress` is shared with the node.
-        applied_sequence: the newest GTID sequence that this node's MariaDB has applied; likewise.
-        database_ready: whether this node's MariaDB takes connections.
-        database_socket: its unix socket.
-        node_account: the name of the node's own account on it.
-        peers: addresses of all members.
-        readable: whether proxies without a MariaDB beside them may read from this node's: it serves, and the
-            node is no learner.
-        elsewhere: whether "this node" is one that such a proxy has chosen for a session, and its MariaDB the
-            one there; `node` is empty while that is none but the leader.
-        crowded: then also, whether it has so many more of the sessions than another that the next one that
-            reads shall choose anew.
-        cut_off: no leader has been in reach for as long as a statement waits for one, so none waits any more.
-        election_seconds: the node's election timeout; the default one where an older node does not tell.
+        applied_sequence: the newest GTID sequence that this node's MariaDB has applied; 0 if `Views.progress`
+            is shared with the node.
+        database_ready: this node's MariaDB accepts connections.
+        database_socket: the unix socket of this node's MariaDB.
+        node_account: the name of the node's own MariaDB account.
+        peers: the addresses of all members.
+        readable: standalone proxies may read from this node: its MariaDB serves, and it is not a learner.
+        elsewhere: "this node" is the node that a standalone proxy has chosen for a session's reads. `node` is
+            empty while the session reads only on the leader.
+        crowded: the chosen node has so many more sessions than another that the next session to read should
+            choose again.
+        cut_off: no leader has been reachable for as long as a statement waits, so statements no longer wait.
+        election_seconds: the node's election timeout; the default if an older node does not report it.
     """
 
     node: str = ""
@@ -63,22 +63,20 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Views:
-    """The newest view, and a broadcast when it changes.
+    """This object holds the newest view of the cluster, and notifies waiters when it changes.
 
-    What moves with each commit is in `progress`: a view that is pushed to this node's own proxies has no
-    numbers.
+    The positions that advance with each commit are in `progress`. A view that is pushed to the node's own
+    workers does not carry them.
 
     Attributes:
         current: the newest view.
-        changes: notified after each change of `current`, and while somebody waits in `wait_until`, of
-            `progress`.
-        progress: how far the log and the node's MariaDB are.
-        place: this worker's among those that follow the node.
-        on_waits_for_server: called when somebody waits in `wait_applied`: the node then asks its MariaDB more
-            often how far it is.
-        missed_sequence: a GTID sequence that a read has waited for in vain, and that this node's MariaDB had
-            not applied when that ended; 0: none has.
-        missed_at_login: the same of a login.
+        changes: the broadcast for each change of `current`, and of `progress` while a task is in
+            `wait_until`.
+        progress: the log's commit position and the applied position of the node's MariaDB.
+        place: this worker's slot among those that follow the node.
+        on_waits_for_server: the callback of `wait_applied`, which makes the node poll its MariaDB more often.
+        missed_sequence: a GTID sequence that a read timed out waiting for on this node's MariaDB; 0 if none.
+        missed_at_login: a GTID sequence that a login timed out waiting for; 0 if none.
     """
 
     __slots__ = (
@@ -94,11 +92,11 @@ class Views:
     )
 
     def __init__(self, view: View | None = None, progress: Progress | None = None) -> None:
-        """Begin with a view.
+        """Begin with an initial view.
 
         Args:
-            view: the first one.
-            progress: kept up to date by somebody else; None: the numbers come with each view.
+            view: the initial view.
+            progress: positions that another process or task updates; None takes them from each view.
         """
         self.progress = progress or Progress()
         self.changes = Changes()
@@ -108,11 +106,11 @@ class Views:
         self.on_waits_for_server: Callable[[], None] = lambda: None
         self._comes_with_views = progress is None
         self._leader_changes = Changes()
-        """Notified with a new view only: `changes` may be with each commit."""
+        """This broadcast fires only for a new view, whereas `changes` may fire for each commit."""
         self.update(view or View())
 
     def update(self, view: View) -> None:
-        """Replace the view."""
+        """Replace the current view, and notify the waiters."""
         self.current = view
         if self._comes_with_views:
             self.progress.note(
@@ -122,16 +120,16 @@ class Views:
         self.changes.notify()
 
     def while_term_lasts(self) -> AbstractContextManager[trio.CancelScope]:
-        """Cancel the block when the present term ends: its leader may never answer."""
+        """Cancel the block when the current term ends, since that term's leader may never respond."""
         term = self.current.term
         return self._leader_changes.move_on_when(lambda: self.current.term != term)
 
     def unless_cut_off(self) -> AbstractContextManager[trio.CancelScope]:
-        """Cancel the block, which waits for a leader or for its word, as soon as the view is `cut_off`."""
+        """Cancel a block that waits for a leader or its response, as soon as the view is `cut_off`."""
         return self._leader_changes.move_on_when(lambda: self.current.cut_off)
 
     def whole(self) -> View:
-        """The newest view with the numbers of this moment."""
+        """Return the newest view with the current commit and applied positions filled in."""
         progress = self.progress
         return msgspec.structs.replace(
             self.current,
@@ -140,7 +138,10 @@ class Views:
         )
 
     async def wait_until(self, predicate: Callable[[], bool]) -> None:
-        """Return as soon as the predicate holds, which may depend on `progress`; always a checkpoint."""
+        """Wait until the predicate holds, which may depend on `progress`.
+
+        This is always a trio checkpoint.
+        """
         self.progress.begin_waiting()
         try:
             await self.changes.wait_until(predicate)
@@ -148,6 +149,6 @@ class Views:
             self.progress.end_waiting()
 
     async def wait_applied(self, predicate: Callable[[], bool]) -> None:
-        """The same, for what depends on how far the node's MariaDB is."""
+        """Wait until a predicate on the applied position holds, and have the node poll it closely."""
         self.on_waits_for_server()
         await self.wait_until(predicate)
