@@ -1,1 +1,1 @@
-"""A login: from the greeting to the OK, and a change of user."""
+"""This package handles a client's login, from the greeting to the OK, and COM_CHANGE_USER."""

@@ -1,4 +1,4 @@
-"""Who may log in now: bounded in all and per address, so that half-open connections keep nobody else out."""
+"""Concurrent logins are limited in total and per address, so half-open connections lock nobody out."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -7,7 +7,7 @@ import trio
 
 
 class _Address:
-    """What one address has under way."""
+    """This record counts one client address's half-open connections and login slots."""
 
     __slots__ = ("half_open", "turns")
 
@@ -17,20 +17,20 @@ class _Address:
 
 
 class Admission:
-    """Gives turns to connections that are not logged in yet.
+    """Admission control gives login slots to connections that are not logged in yet.
 
-    A turn costs a connection to MariaDB. An address that has half of all turns waits for its own to end;
-    one that has three quarters of all connections without having logged in is turned away. So one address
-    that floods the proxy leaves room for the others, and one that comes back with all of its clients after a
-    failure has them logged in, one after the other.
+    Each slot costs a connection to MariaDB. An address that holds half of the slots waits for its own logins
+    to end, and an address with three quarters of `max_sessions` not logged in is turned away. So an address
+    that floods the proxy leaves capacity for the others, and an address whose clients all reconnect after a
+    failure has them logged in one after the other.
     """
 
     def __init__(self, *, max_sessions: int, max_logins: int) -> None:
-        """Bound what is not logged in.
+        """Set the limits on connections that are not logged in.
 
         Args:
-            max_sessions: connections at once, logged in or not.
-            max_logins: connections that are logging in at once.
+            max_sessions: the maximum number of connections, logged in or not.
+            max_logins: the maximum number of concurrent logins.
         """
         self._half_open_of_one = max_sessions - max_sessions // 4
         self._at_once_of_one = max(1, max_logins // 2)
@@ -38,9 +38,9 @@ class Admission:
         self._addresses: dict[str, _Address] = {}
 
     def arrive(self, address: str) -> bool:
-        """Note a connection that has just been accepted; false if its address has too many.
+        """Count a newly accepted connection; return false if its address has too many half-open ones.
 
-        Every connection that was let in leaves again.
+        `leave` must be called for every connection that was admitted.
         """
         entry = self._addresses.get(address)
         if entry is None:
@@ -52,29 +52,29 @@ class Admission:
 
     @asynccontextmanager
     async def turn(self, address: str) -> AsyncIterator[None]:
-        """Wait for the turn to log in, and have it."""
+        """Wait for a login slot, and hold it during the block."""
         taken: list[trio.Semaphore] = []
         try:
-            for turns in (self._addresses[address].turns, self._turns):
+            for slots in (self._addresses[address].turns, self._turns):
                 try:
-                    turns.acquire_nowait()  # costs no turn of trio's loop, as `acquire` does
+                    slots.acquire_nowait()  # unlike `acquire`, this does not yield to trio's loop
                 except trio.WouldBlock:
-                    await turns.acquire()
-                taken.append(turns)
+                    await slots.acquire()
+                taken.append(slots)
             yield
         finally:
-            for turns in taken:
-                turns.release()
+            for slots in taken:
+                slots.release()
 
     def leave(self, address: str) -> None:
-        """The connection is logged in, or gone."""
+        """Stop counting a connection that has logged in or is gone."""
         entry = self._addresses[address]
         entry.half_open -= 1
         if not entry.half_open:
-            # Nobody waits for, or has, a turn of this address.
+            # No connection from this address holds or awaits a slot.
             del self._addresses[address]
 
     @property
     def addresses(self) -> int:
-        """How many addresses have connections that are not logged in."""
+        """Return how many addresses have connections that are not logged in."""
         return len(self._addresses)

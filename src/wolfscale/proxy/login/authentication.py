@@ -1,8 +1,8 @@
-"""The dialogue of a login between a client and a MariaDB server, relayed; and what it proved.
+"""This module relays the authentication exchange between a client and MariaDB, and verifies the result.
 
-A server asks its client to answer by the plugin of the account. What the proxy lets pass of that depends on
-the plugin (`CLIENT_PLUGINS`): whether its answer is as good as the password, so that it may pass under TLS
-only, and whether it opens the session's other connections too.
+The server asks the client to respond with the account's plugin. `CLIENT_PLUGINS` lists the plugins that the
+proxy relays. It records whether a plugin's response reveals the password, which requires TLS, and whether the
+response also lets the proxy open the session's other connections.
 """
 
 import re
@@ -44,21 +44,24 @@ from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import BackendUnavailable, ControlLost, ProxyError
 
 SERVER_SECONDS = 10.0
-"""For one answer of a server to a login; none comes while an account statement waits for its majority."""
+"""A server has this long for each login packet.
+
+It sends none while an account statement awaits its commit.
+"""
 APPLY_SECONDS = 10.0
-"""For the MariaDB beside the node to have the account that the leader's has."""
+"""A login waits this long for the local MariaDB to apply an account that the leader already has."""
 _PARSEC_ACCOUNT = re.compile(r"VIA parsec USING '([^']*)'")
 _SHA2_FAST_SUCCESS = b"\x01\x03"
-"""caching_sha2_password: the answer was right, and the server's OK follows without another word."""
+"""With this packet caching_sha2_password accepts the response; the OK follows without a client packet."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClientPlugin:
-    """How a client answers.
+    """The proxy treats the auth responses of a client plugin according to these properties.
 
     Attributes:
-        needs_tls: the answer is the password, or may be.
-        repeats: what the client says opens further connections.
+        needs_tls: the response is, or may be, the password in clear text.
+        repeats: the response lets the proxy open further connections.
     """
 
     needs_tls: bool = False
@@ -78,15 +81,16 @@ CLIENT_PLUGINS = {
 
 @dataclass(frozen=True, slots=True)
 class KeptChallenge:
-    """The challenge of mysql_native_password that a client has, in place of those of the session's servers.
+    """A client keeps one mysql_native_password challenge, which stands in for those of its servers.
 
-    At COM_CHANGE_USER a MariaDB server asks with the challenge of its greeting again, so that Connector/C
-    answers that one and does not look at what it is asked. Of the session's servers one at most has sent it.
+    At COM_CHANGE_USER, MariaDB repeats the challenge of its greeting, so Connector/C responds to that
+    challenge and ignores the one that it is sent. At most one of the session's servers has sent that
+    challenge.
 
     Attributes:
-        challenge: 20 bytes.
-        user: the name of who wants to log in.
-        backends: knows the accounts.
+        challenge: the 20 bytes that the client responds to.
+        user: the name of the user who is logging in.
+        backends: the source of the accounts.
     """
 
     challenge: bytes
@@ -94,12 +98,13 @@ class KeptChallenge:
     backends: Backends
 
     async def answer(self, proof: AuthResponse, asked: bytes) -> bytes:
-        """The answer to a server's challenge, made from the client's to this one.
+        """Convert the client's auth response to the kept challenge into a response to a server's challenge.
 
-        Where the client's proves nothing it is returned as it is: the server refuses it in its own words.
+        A response that cannot be verified is returned unchanged, so that the server refuses it with its own
+        error.
 
         Args:
-            proof: what the client has answered.
+            proof: the client's auth response.
             asked: the server's challenge.
 
         Raises:
@@ -119,14 +124,14 @@ class KeptChallenge:
 
 
 class LoginRefused(Exception):
-    """The client was answered and must be disconnected."""
+    """The login was refused, and the client has already been sent the error."""
 
 
 class LeaderWanted(Exception):
-    """The plugin's answer is good for one connection, and this one is not the leader's.
+    """The plugin's auth response is valid for one connection only, so that must be to the leader.
 
     Attributes:
-        payload: the switch that the server has sent, and the client has not got.
+        payload: the server's auth switch request, which the client has not been sent.
     """
 
     def __init__(self, payload: bytes) -> None:
@@ -144,23 +149,23 @@ async def authenticate(
     first: bytes | None = None,
     kept: KeptChallenge | None = None,
 ) -> bytes:
-    """Relay the dialogue up to the server's OK, which is returned and not sent yet.
+    """Relay the authentication exchange, and return the server's OK without sending it to the client.
 
     Args:
-        client: has answered the greeting, or sent COM_CHANGE_USER.
-        server: has been told.
-        proof: kept up to date.
-        secure: whether what passes between client and proxy is encrypted.
-        final: whether the session can do with this server alone.
-        first: a packet that was read from the server before.
-        kept: what the client is asked in place of the server's own challenge.
+        client: the client, which has sent its handshake response or COM_CHANGE_USER.
+        server: the server, to which that packet was forwarded.
+        proof: the client's latest auth response, which this function updates.
+        secure: the connection between client and proxy is encrypted.
+        final: stay with this server even if the plugin's response is valid for one connection only.
+        first: a packet that was already read from the server.
+        kept: the challenge that the client is sent in place of the server's own.
 
     Raises:
-        LoginRefused: the client has been told.
-        LeaderWanted: the dialogue must be had with the leader's MariaDB.
-        ProxyError: the plugin is not let pass.
-        ConnectionLost: either is gone.
-        RemoteProtocolError: either sent nonsense.
+        LoginRefused: the server refused, and the client has been sent the error.
+        LeaderWanted: the client must authenticate with the leader's MariaDB.
+        ProxyError: the proxy does not allow the plugin.
+        ConnectionLost: the client or the server is gone.
+        RemoteProtocolError: the client or the server broke the protocol.
     """
     while True:
         payload = await server_word(server) if first is None else first
@@ -176,7 +181,7 @@ async def authenticate(
             plugin = _allowed(switch.plugin, secure=secure)
             if not plugin.repeats and not final:
                 raise LeaderWanted(payload)
-            # A native challenge is ended by a NUL byte; others are not, and may end with one of their own.
+            # A native challenge has a NUL terminator. Others have none, and may contain a final NUL byte.
             proof.salt = switch.salt if switch.plugin == NATIVE_PASSWORD else switch.data
             proof.plugin = switch.plugin
             if kept is not None and switch.plugin == NATIVE_PASSWORD:
@@ -184,7 +189,7 @@ async def authenticate(
                 proof.salt = kept.challenge
                 payload = build_auth_switch(NATIVE_PASSWORD, kept.challenge)
         elif proof.plugin == NATIVE_PASSWORD:
-            # More than one answer: no dialogue that was switched to.
+            # The server continues an exchange without an auth switch, which a native password never needs.
             raise _not_supported("another plugin")
         await client.write(payload)
         if payload == _SHA2_FAST_SUCCESS:
@@ -195,13 +200,13 @@ async def authenticate(
 
 
 async def past_refused(server: PacketStream, proof: AuthResponse) -> bytes:
-    """What the leader's server asks first, but for a native password that another server has refused.
+    """Return the leader's first auth packet, skipping a native password that another server has refused.
 
-    Some clients, PyMySQL among them, take one switch of plugin and no second one.
+    Some clients, PyMySQL among them, accept only one auth switch.
 
     Args:
-        server: has been told who logs in.
-        proof: what the client has answered.
+        server: the leader's server, which has been sent the handshake response.
+        proof: the client's latest auth response.
 
     Raises: as `server_word`.
     """
@@ -209,16 +214,16 @@ async def past_refused(server: PacketStream, proof: AuthResponse) -> bytes:
     is_switch = payload[:1] == bytes((EOF_HEADER,))
     if not is_switch or not proof.plugin == NATIVE_PASSWORD == parse_auth_switch(payload).plugin:
         return payload
-    await server.write(proof.answer)  # wrong here too
+    await server.write(proof.answer)  # the leader refuses it too, and tries the next method
     return await server_word(server)
 
 
 async def server_word(server: PacketStream) -> bytes:
-    """What a server says next to somebody who is logging in.
+    """Read a server's next packet of a login, within `SERVER_SECONDS`.
 
     Raises:
-        BackendUnavailable: nothing, for so long that it is not the client's fault.
-        ConnectionLost: it is gone.
+        BackendUnavailable: the server sent nothing in time, which is not the client's fault.
+        ConnectionLost: the server is gone.
     """
     with trio.move_on_after(SERVER_SECONDS):
         return await server.read()
@@ -253,7 +258,7 @@ def _not_supported(plugin: str) -> ProxyError:
 
 
 def _explained(payload: bytes) -> bytes:
-    """A server's refusal; one for want of the right operating system user says what that means here."""
+    """Return a server's login error, with advice added if the account needs `unix_socket`."""
     error = parse_error(payload)
     if error.errno != Errno.ACCESS_DENIED_NO_PASSWORD_ERROR:
         return payload
@@ -269,16 +274,18 @@ _AT_THE_SOCKET = (
 def prove_certificate(
     ok: bytes, capabilities: int, proven: Authenticated, challenge: bytes, fingerprint: bytes
 ) -> bytes:
-    """The OK packet of a login under TLS, with the proof that the certificate is the account's server's.
+    """Add to the OK packet of a TLS login the hash that ties the proxy's certificate to the password.
 
-    MariaDB since 11.4 gives one for its own, and only in the first login of a connection.
+    Since 11.4, clients accept a certificate without a trusted CA if the OK holds a hash of the stored
+    password, the challenge and the certificate. MariaDB sends that hash only at a connection's first login,
+    and for its own certificate, so the proxy replaces it.
 
     Args:
-        ok: what the server said.
-        capabilities: what that was sent under.
-        proven: what the client has proved.
-        challenge: the newest one of mysql_native_password that the client was sent.
-        fingerprint: SHA-256 of the certificate that it was shown.
+        ok: the server's OK packet.
+        capabilities: the capability flags with which the server sent it.
+        proven: the result of the client's authentication.
+        challenge: the newest mysql_native_password challenge that the client was sent.
+        fingerprint: the SHA-256 of the certificate that the client was shown.
     """
     known = proven.password_hash
     info = certificate_proof(known, challenge, fingerprint) if known and fingerprint else b""
@@ -286,10 +293,10 @@ def prove_certificate(
 
 
 async def find_accounts(backends: Backends, user: str) -> Sequence[Account]:
-    """All accounts that a client of this name may be logged in to.
+    """Return all accounts that a client with this user name may be logged in to.
 
     Raises:
-        BackendUnavailable: they cannot be read now.
+        BackendUnavailable: the accounts cannot be read now.
     """
     try:
         node = backends.reading_node or backends.node
@@ -305,16 +312,17 @@ async def prove(
     proof: AuthResponse,
     accounts: Sequence[Account] | None = None,
 ) -> Authenticated:
-    """What a login that the server accepted has proved, by the accounts that the node's own MariaDB has.
+    """Verify a login that a server has accepted against the accounts in the local MariaDB.
 
-    It may not have applied yet what the leader's, which has accepted, goes by; that is waited for then.
+    If the leader accepted the login and the check fails, the local server may be behind. The check is then
+    repeated after it has caught up.
 
     Args:
-        backends: knows the accounts.
-        connection: logged in.
+        backends: the source of the accounts.
+        connection: the connection that has logged in.
         user: the name that the client gave.
-        proof: what it answered last.
-        accounts: what `find_accounts` has said before.
+        proof: the client's last auth response.
+        accounts: an earlier result of `find_accounts`, if there is one.
 
     Raises:
         BackendUnavailable: the accounts cannot be read now.
@@ -331,7 +339,7 @@ async def prove(
 
 
 async def _wait_applied(backends: Backends, committed: int) -> None:
-    """Have the MariaDB beside the node apply what was committed, within a bound."""
+    """Wait up to `APPLY_SECONDS` for the local MariaDB to apply a committed GTID sequence."""
     views = backends.views
     with trio.move_on_after(APPLY_SECONDS):
         await views.wait_applied(lambda: views.progress.applied_sequence >= committed)
@@ -340,18 +348,18 @@ async def _wait_applied(backends: Backends, committed: int) -> None:
 async def verify(
     connection: BackendConnection, accounts: Sequence[Account], user: str, proof: AuthResponse
 ) -> Authenticated:
-    """What a login that the server accepted has proved, if these are the accounts.
+    """Verify a login that a server has accepted against the given accounts.
 
     Args:
-        connection: logged in.
-        accounts: all that it may be logged in to.
+        connection: the connection that has logged in.
+        accounts: all accounts that the connection may be logged in to.
         user: the name that the client gave.
-        proof: what it answered last.
+        proof: the client's last auth response.
 
     Raises:
-        ProxyError: it has proved nothing of its own; the session must not begin.
-        ServerError: the server does not say whom it took the client for.
-        ConnectionLost: it is gone.
+        ProxyError: the client itself has not authenticated, so the session must not begin.
+        ServerError: the query for CURRENT_USER() failed.
+        ConnectionLost: the server is gone.
     """
     if any(account.trusts_the_socket for account in accounts):
         current = await connection.value("CURRENT_USER()") or b""
@@ -370,7 +378,7 @@ async def verify(
         )
     plugin = CLIENT_PLUGINS.get(proof.plugin)
     if plugin is not None and proof.answers and proof.plugin not in (NATIVE_PASSWORD, CLIENT_ED25519):
-        # Only the server can check it, and none of the account's methods looks at anything but the answer.
+        # Only the server can check this response, and none of the account's methods trusts the socket.
         password = _clear_password(proof)
         return Authenticated(None, reopens=password is not None, clear_password=password)
     raise ProxyError(
@@ -383,7 +391,7 @@ async def verify(
 
 
 async def _own_account(connection: BackendConnection) -> Account:
-    """A connection's account of parsec as its own server has it: each server salts the password by itself."""
+    """Read a connection's parsec account from its own server, since each server uses its own salt."""
     try:
         [[shown]] = await connection.run((b"%cSHOW CREATE USER" % Command.QUERY,))
     except ServerError:
@@ -394,7 +402,7 @@ async def _own_account(connection: BackendConnection) -> Account:
 
 
 def _clear_password(proof: AuthResponse) -> bytes | None:
-    """The password, if the client was asked for nothing else."""
+    """Return the clear-text password, if that was the only thing that the client was asked for."""
     if proof.plugin not in CLEAR_TEXT or proof.answers != 1:
         return None
     return PacketBuffer(proof.answer).null_terminated_or_rest()

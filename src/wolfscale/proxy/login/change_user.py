@@ -1,4 +1,4 @@
-"""COM_CHANGE_USER: a login in the middle of a session, relayed like the first one."""
+"""COM_CHANGE_USER is a login in the middle of a session, and is relayed like the first login."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
@@ -38,24 +38,25 @@ async def relay_change_user(
     before: Credentials,
     leader: Callable[[], Awaitable[BackendConnection]],
 ) -> tuple[BackendConnection, Credentials, bytes]:
-    """Relay the dialogue up to the server's OK.
+    """Relay a COM_CHANGE_USER and its authentication exchange, up to the server's OK.
 
     Args:
-        client: has sent the command.
-        connection: carries it; of no use afterwards if this raises.
-        command: the command, parsed.
-        payload: and as it was sent.
-        backends: knows the accounts.
+        client: the client that has sent the command.
+        connection: the connection that runs the command; of no use afterwards if this function raises.
+        command: the parsed command.
+        payload: the command as the client sent it.
+        backends: the source of the accounts.
         before: the session's credentials until now.
-        leader: opens the session's connection to the leader, for a plugin that proves one challenge only.
+        leader: a function that opens the connection to the leader, for a plugin whose response is valid for
+            one connection only.
 
     Returns:
-        The connection that has changed its user, the new credentials, and the payload of the OK packet for
-        the client, not sent yet.
+        The connection that has changed its user, the new credentials, and the unsent OK payload for the
+        client.
 
     Raises:
-        LoginRefused: the server refused and the client has been told.
-        ProxyError: the proxy refuses; the session ends with it.
+        LoginRefused: the server refused, and the client has been sent the error.
+        ProxyError: the proxy refuses the login, which ends the session.
     """
     response = replace(
         before.response, user=command.user, collation=command.collation or before.response.collation
@@ -69,7 +70,7 @@ async def relay_change_user(
     kept = KeptChallenge(before.challenge, user, backends) if before.challenge else None
 
     async def change(carrier: BackendConnection, *, final: bool) -> bytes:
-        # The session whose it was ends here; the next one must not get it with the first question.
+        # The old user's deferred commands must not be sent with the new user's first query.
         carrier.deferred = ()
         async with _without_role(carrier):
             await carrier.packets.command(payload)
@@ -98,9 +99,9 @@ async def relay_change_user(
 
 @asynccontextmanager
 async def _without_role(connection: BackendConnection) -> AsyncIterator[None]:
-    """Drop the role, which MariaDB would leave to the next account; a refused login gets it back."""
+    """Drop the role, which MariaDB would leave to the next account, and restore it if the login fails."""
     role = None
-    # An expired password allows the SET and not the query; an account that was dropped allows no SET ROLE.
+    # An expired password allows the SET but not the query; a dropped account allows no SET ROLE.
     with suppress(ServerError):
         role = await connection.value("CURRENT_ROLE()")
     with suppress(ServerError):

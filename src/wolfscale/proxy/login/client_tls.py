@@ -1,4 +1,4 @@
-"""TLS towards clients: what is offered, what is required, and the change from plain to TLS in a login."""
+"""The proxy terminates its clients' TLS: it offers or requires TLS, and switches to it during a login."""
 
 import ssl
 from collections.abc import Callable
@@ -16,13 +16,13 @@ from wolfscale.proxy.login.compression import CompressedStream
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClientTls:
-    """The TLS that clients are offered.
+    """The proxy offers TLS to clients with these settings.
 
     Attributes:
-        context: a server's, with the certificate.
-        required: whether clients that do not ask for it are turned away.
-        refresh: called before each handshake, so that a renewed certificate is served; must not fail.
-        fingerprint: SHA-256 of the certificate that is served now; empty: not known.
+        context: the server-side context with the certificate.
+        required: clients that do not ask for TLS are turned away.
+        refresh: a callback before each handshake that loads a renewed certificate; it must not fail.
+        fingerprint: a function that returns the current certificate's SHA-256, or b"" if it is unknown.
     """
 
     context: ssl.SSLContext
@@ -32,7 +32,7 @@ class ClientTls:
 
 
 class InsecureTransport(ProxyError):
-    """The client did not ask for TLS, which this proxy requires (3159, as MariaDB's and MySQL's servers)."""
+    """The client did not ask for TLS, which this proxy requires (3159, as in MariaDB and MySQL)."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -45,13 +45,13 @@ class InsecureTransport(ProxyError):
 
 
 async def secure(client: PacketStream, tls: ClientTls) -> bytes:
-    """Continue with a client that has asked for TLS.
+    """Run the TLS handshake with a client that has asked for TLS.
 
-    Whatever it sent after its request belongs to TLS already: a packet that somebody slipped in before the
-    handshake breaks it, and is never read as the client's word.
+    All bytes after the client's request go to TLS. So a packet that an attacker injects before the handshake
+    breaks the handshake, and is never read as the client's.
 
     Returns:
-        The fingerprint of the certificate that the client has seen.
+        The fingerprint of the certificate that the client was shown.
 
     Raises:
         ConnectionLost: the handshake failed.
@@ -70,7 +70,7 @@ async def secure(client: PacketStream, tls: ClientTls) -> bytes:
 
 
 def is_secure(client: PacketStream) -> bool:
-    """Whether what passes between client and proxy is encrypted."""
+    """Return whether the connection between client and proxy is encrypted."""
     stream = client.stream
     if isinstance(stream, CompressedStream):
         stream = stream.inner

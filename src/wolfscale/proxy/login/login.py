@@ -1,12 +1,17 @@
-"""A client's login: answered by MariaDB itself, watched by the proxy.
+"""MariaDB itself authenticates a client, while the proxy relays and observes the login.
 
 The greeting and all that follows is relayed between the client and a real server, so that accounts, hosts,
-locks and error numbers are MariaDB's own. TLS and compression are between client and proxy. The proxy takes
-away what it cannot carry, asks the server for session tracking, and keeps the proof: with the stored hash it
-gives SHA1(password), which opens the session's other connections.
+locks and error numbers are MariaDB's own. TLS and compression end at the proxy. The proxy removes the
+capabilities that it cannot relay, asks the server for session tracking, and keeps the auth response. With the
+stored hash, that response yields SHA1(password), which opens the session's other connections.
 
-The server beside the node answers. Where the account's plugin proves one challenge only, the challenge has to
-be the leader's, and the whole session is the leader's with it.
+The local server handles the login. If the response of the account's plugin is valid for one challenge only,
+the challenge must be the leader's, and the whole session runs on the leader. Without a leader, such a session
+stays local and gets an error when it would write.
+
+If the pool has a connection for the client's address, the proxy itself sends the server's recent greeting
+with a new challenge. A client whose native password it can verify then logs in on a pooled connection with
+COM_CHANGE_USER. Every other client, and a client that is refused there, gets a new connection.
 """
 
 import contextlib
@@ -61,7 +66,7 @@ from wolfscale.proxy.login.recent_accounts import RecentAccounts
 from wolfscale.proxy.login.restrictions import leader_only, refuse_node_account
 
 MAX_LOGIN_BYTES = 1 << 17
-"""What a client may send before it is logged in, in one packet."""
+"""A packet from a client that is not logged in yet may be at most this long."""
 
 NOT_RELAYED = int(
     Capability.SSL
@@ -73,19 +78,19 @@ NOT_RELAYED = int(
     | Capability.OPTIONAL_RESULTSET_METADATA
     | Capability.QUERY_ATTRIBUTES
 )
-"""Capabilities that change the bytes in ways that the proxy does not carry between client and server.
+"""These capabilities change the wire format in ways that the proxy does not relay.
 
-Of these, clients are offered TLS and compression, which end at the proxy.
+Clients are still offered TLS and compression, which end at the proxy.
 """
 
 
 class LoggedIn(msgspec.Struct, frozen=True, kw_only=True):
-    """A session that may begin.
+    """A session begins with this result of a successful login.
 
     Attributes:
-        connection: to the server that answered the login.
-        credentials: what opens others.
-        database: the schema asked for, in UTF-8.
+        connection: the connection to the server that handled the login.
+        credentials: the credentials that open further connections.
+        database: the default schema that the client asked for, in UTF-8.
     """
 
     connection: BackendConnection
@@ -94,15 +99,15 @@ class LoggedIn(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class _Handshake(msgspec.Struct, frozen=True, kw_only=True):
-    """A handshake is the greeting that a client got, and its response.
+    """A handshake pairs the greeting that a client was sent with the client's response.
 
     Attributes:
-        greeting: as the client got it.
-        response: as a server gets it: without what is not relayed, and with session tracking.
-        client_capabilities: those that hold between the client and the proxy.
+        greeting: the greeting as the client received it.
+        response: the response as a server gets it: without `NOT_RELAYED`, and with session tracking.
+        client_capabilities: the capability flags in effect between the client and the proxy.
         compresses: the client has asked for compression.
-        fingerprint: of the certificate that the client was shown; empty without TLS.
-        proxy_header: tells a server the client's address.
+        fingerprint: the SHA-256 of the certificate that the client was shown; empty without TLS.
+        proxy_header: the PROXY header that gives a server the client's address.
     """
 
     greeting: Greeting
@@ -113,7 +118,7 @@ class _Handshake(msgspec.Struct, frozen=True, kw_only=True):
     proxy_header: bytes
 
     def proof(self) -> AuthResponse:
-        """Return the client's first auth response; a dialogue with the server updates it."""
+        """Return the client's first auth response, which an exchange with the server later updates."""
         proof = AuthResponse(self.greeting.salt, self.response.answer)
         if self.response.plugin:
             proof.plugin = self.response.plugin.decode(errors="replace")
@@ -130,22 +135,22 @@ async def relay_login(
     recent_accounts: RecentAccounts,
     pool: ConnectionPool,
 ) -> LoggedIn:
-    """Log a client in.
+    """Log a client in, on a pooled connection or on a new one.
 
     Args:
-        client: a fresh connection.
-        backends: where the servers are.
+        client: the newly accepted client.
+        backends: the servers that can handle the login.
         proxy_header: the PROXY header with the client's address.
-        tls: what the client is offered; None: nothing.
-        session_id: what the client is told as its connection's id.
-        recent_accounts: the worker's.
-        pool: the worker's; the client may log in on one.
+        tls: the TLS that the client is offered; None offers no TLS.
+        session_id: the connection id for the client's greeting.
+        recent_accounts: the worker's cache of accounts.
+        pool: the worker's pool of connections.
 
     Raises:
-        LoginRefused: the client has been told.
-        ProxyError: to be told to the client, who waits for a greeting or for the end of its login.
+        LoginRefused: the client has been sent the error.
+        ProxyError: the caller must send this error to the client, which awaits a greeting or a result.
         ConnectionLost: the client or the server went away.
-        RemoteProtocolError: the client sent nonsense; to be answered with its errno.
+        RemoteProtocolError: the client broke the protocol; the caller must send it this error's number.
     """
     async with contextlib.AsyncExitStack() as on_failure:
 
@@ -157,7 +162,7 @@ async def relay_login(
         # Greet the client. If a pooled connection may serve it, no server is needed for that.
         server, greeting = None, recent_accounts.greeting
         if greeting is not None and pool.has_local(proxy_header) and await _is_current(backends):
-            # Whoever has listened could repeat the response to a challenge that was used before.
+            # An eavesdropper could replay the response to a challenge that was used before.
             greeting = replace(greeting, salt=new_salt())
         else:
             server = await connect()
@@ -176,21 +181,21 @@ async def relay_login(
                 logged_in = await _admit(client, handshake, connection, ok, proof, known, tls_account=False)
                 on_failure.pop_all()
                 return logged_in
-            # Otherwise a new connection gets the client's response, made anew for its own challenge.
+            # Otherwise a new connection gets the client's auth response, converted to its own challenge.
             server = await connect()
             if greeting.capabilities & ~NOT_RELAYED & ~server.greeting.capabilities:
                 raise ConnectionLost("another server answers than the one that the client was greeted for")
             kept = KeptChallenge(greeting.salt, user, backends)
             response = replace(response, answer=await kept.answer(proof, server.greeting.salt))
 
-        # Send the server the response. It must know that the client came by TLS if the account requires that.
+        # Send the server the response. If the account requires TLS, MariaDB must see TLS on its own side.
         accounts: Sequence[Account] = ()
         if encrypted and server.greeting.capabilities & Capability.SSL:
             accounts = await find_accounts(backends, user)
         tls_account = any(account.tls for account in accounts)
         await _send_response(server, response, tls=tls_account)
 
-        # Relay the plugin's dialogue. If that holds for one connection only, it must be the leader's.
+        # Relay the plugin's exchange. If it is valid for one connection only, that must be to the leader.
         try:
             ok = await authenticate(client, server.packets, proof, secure=encrypted, final=server.leader)
         except LeaderWanted as wanted:
@@ -201,7 +206,7 @@ async def relay_login(
                 server, first = leader, await past_refused(leader.packets, proof)
             ok = await authenticate(client, server.packets, proof, secure=encrypted, final=True, first=first)
 
-        # Check what the client has proved: on its unix socket, the server's OK is not enough.
+        # Verify the client's auth response: on the server's unix socket, its OK is not enough.
         connection = _connection_to(server, response, ok)
         try:
             proven = recent_accounts.proven(user, proof)
@@ -221,14 +226,14 @@ async def relay_login(
 
 
 async def _is_current(backends: Backends) -> bool:
-    """Wait briefly for the server beside the node to have all accounts; return whether it has, and serves."""
+    """Wait briefly for the local MariaDB to catch up; return whether it has all accounts and serves."""
     views = backends.views
     needed = await wait_for_accounts(views)
     return needed <= views.progress.applied_sequence and views.current.database_ready
 
 
 async def _connect(client: PacketStream, backends: Backends, proxy_header: bytes) -> LoginServer:
-    """Connect to a server and read its greeting. If it sends an error instead, the client gets that."""
+    """Connect to a server and read its greeting. If it sends an error instead, forward that to the client."""
     while True:
         packets, leader, term = await open_server(backends, proxy_header)
         try:
@@ -279,23 +284,24 @@ async def _shake_hands(
 async def _log_in_pooled(
     handshake: _Handshake, proven: Authenticated, backends: Backends, pool: ConnectionPool
 ) -> tuple[BackendConnection, bytes] | None:
-    """Return a pooled connection that has logged in as the client, and its OK packet.
+    """Log the client in on a pooled connection, and return the connection and its OK packet.
 
-    None means that there is none, or that it refuses. A new connection then tells the client why.
+    None means that no pooled connection fits or that the login failed. A new connection then gives the client
+    the server's error.
     """
     view, response = backends.views.current, handshake.response
-    spare = pool.take_local(handshake.proxy_header, response, view) if view.database_ready else None
-    if spare is not None:
-        credentials = _credentials(handshake, spare.connection, handshake.proof(), proven, tls_account=False)
+    pooled = pool.take_local(handshake.proxy_header, response, view) if view.database_ready else None
+    if pooled is not None:
+        credentials = _credentials(handshake, pooled.connection, handshake.proof(), proven, tls_account=False)
         with contextlib.suppress(ConnectionLost, ServerError, RemoteProtocolError):
-            return await log_in_again(spare, credentials, database=response.database)
+            return await log_in_again(pooled, credentials, database=response.database)
     return None
 
 
 async def _send_response(server: LoginServer, response: HandshakeResponse, *, tls: bool) -> None:
     flag = await begin_tls(server.packets, server.greeting, response) if tls else 0
-    # Each side counts its own packets, so that the client may be one ahead. A server that turns the client's
-    # address away has said so by now, and reads no more.
+    # The two sides number their packets separately, so the client may be one ahead after its TLS request. A
+    # server that rejects the client's host has already sent its error and stopped reading.
     with contextlib.suppress(ConnectionLost):
         response = replace(response, capabilities=int(response.capabilities | flag))
         await server.packets.write(build_handshake_response(response))

@@ -1,4 +1,4 @@
-"""The server that answers a login: the one beside the node if it can, else the leader's."""
+"""A login goes to the local MariaDB if that can serve it, and otherwise to the leader's."""
 
 import errno
 from dataclasses import dataclass
@@ -20,7 +20,7 @@ from wolfscale.proxy.login.authentication import server_word
 log = logs.logger("wolfscale.proxy.login.answering_server")
 
 BEHIND_SECONDS = 1.0
-"""For the MariaDB beside the node to apply what is committed, before the leader's answers a login."""
+"""A login waits this long for the local MariaDB to catch up, and then goes to the leader."""
 
 _without_files = logs.Repetition()
 _NO_PLUGIN = b"wolfscale"
@@ -28,7 +28,7 @@ _NO_PLUGIN = b"wolfscale"
 
 @dataclass(frozen=True, slots=True)
 class LoginServer:
-    """A server that has been connected to for a login."""
+    """A login server is a MariaDB connection that has sent its greeting for a client's login."""
 
     packets: PacketStream
     leader: bool
@@ -37,10 +37,11 @@ class LoginServer:
 
 
 async def wait_for_accounts(views: Views) -> int:
-    """Let the MariaDB beside the node apply what a login needs now, within a bound; that GTID sequence.
+    """Wait briefly for the local MariaDB to apply the GTID sequence that a login needs, and return it.
 
-    An account, a grant or a database that was acknowledged before the client came must be there. Nobody waits
-    for as long as what was waited for is still missing: a long ALTER TABLE would delay every client.
+    An account, a grant or a database that was acknowledged before the client connected must exist. After one
+    wait has timed out, no login waits until the server has reached that position: a long ALTER TABLE would
+    otherwise delay every client.
     """
     needed = views.progress.known_sequence
     if views.missed_at_login <= views.progress.applied_sequence < needed:
@@ -54,9 +55,12 @@ async def wait_for_accounts(views: Views) -> int:
 
 
 async def open_server(backends: Backends, proxy_header: bytes) -> tuple[PacketStream, bool, int]:
-    """Connect to the server that answers; whether it is the leader's, and its term. Waits until one does.
+    """Connect to a server for a login, waiting until one is available.
 
-    It is the leader's where the one beside the node has not applied in time what a login needs.
+    The leader's server is chosen if the local one has not caught up in time.
+
+    Returns:
+        The stream, whether the server is the leader's, and the term.
     """
     backends.reselect_reader()
     views = backends.views
@@ -93,7 +97,7 @@ async def open_server(backends: Backends, proxy_header: bytes) -> tuple[PacketSt
 
 
 def _check_open_files(error: OSError) -> None:
-    """Waiting for another server, or trying the leader's, would not help.
+    """Fail the login if the process is out of descriptors, since no other server would help then.
 
     Raises:
         BackendUnavailable: the system lets this process open no more files.
@@ -115,11 +119,11 @@ def _packets(stream: trio.abc.Stream) -> PacketStream:
 async def ask_leader(
     backends: Backends, proxy_header: bytes, asked: HandshakeResponse, *, tls: bool
 ) -> LoginServer | None:
-    """Begin the client's login at the leader's MariaDB; None: there is none that can be reached.
+    """Begin the client's login at the leader's MariaDB, or return None if no leader can be reached.
 
     Raises:
-        ProxyError: it refuses the client before any login.
-        ConnectionLost: it is gone.
+        ProxyError: the leader's server sent an error instead of a greeting.
+        ConnectionLost: the leader's server is gone.
     """
     view = backends.views.current
     if not view.writable or view.is_leader:
@@ -132,7 +136,7 @@ async def ask_leader(
     try:
         greeting = parse_greeting(await server_word(packets))
         flag = await begin_tls(packets, greeting, asked) if tls else 0
-        # A plugin that nobody has: what the client has said was to another challenge than this server's.
+        # Name an unknown plugin to force an auth switch: the client has responded to another challenge.
         again = replace(asked, answer=b"", plugin=_NO_PLUGIN, capabilities=asked.capabilities | flag)
         await packets.write(build_handshake_response(again))
     except ServerError as error:

@@ -1,4 +1,4 @@
-"""Who may not log in through the proxy, and whose session runs on the leader alone."""
+"""These rules keep the node's account out of the proxy, and restrict some sessions to the leader."""
 
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.proxy.backend.connection import BackendConnection
@@ -8,10 +8,10 @@ from wolfscale.proxy.errors import ProxyError
 
 
 def refuse_node_account(backends: Backends, user: str) -> None:
-    """The node's own account is for the node.
+    """Refuse a client's login to the node's own MariaDB account.
 
     Raises:
-        ProxyError: it is asked for.
+        ProxyError: the user name is that of the node's account.
     """
     account = backends.views.current.node_account
     if account and user == account:
@@ -24,7 +24,7 @@ def refuse_node_account(backends: Backends, user: str) -> None:
 
 
 def leader_only(proven: Authenticated, proof: AuthResponse, connection: BackendConnection) -> str:
-    """Why a session that has just logged in runs on the leader alone; empty: it does not."""
+    """Return why a session that has just logged in must run on the leader alone, or "" if it need not."""
     if proven.reopens or not connection.leader:
         return ""
     return f"the login by {proof.plugin} holds for one connection"
