@@ -1,1 +1,1 @@
-"""The fast path: what is passed on without a task of its own."""
+"""The relay is the proxy's fast path: it forwards commands and responses without waking a session's task."""

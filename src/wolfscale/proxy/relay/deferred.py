@@ -1,7 +1,7 @@
-"""Statements whose answer is known before they run: a server gets them with the session's next command.
+"""The proxy responds at once to statements whose result is known, and sends them with the next command.
 
-BEGIN and SET autocommit stand around each transaction of most applications, and pools send a ROLLBACK at the
-end. Each would be a journey to the leader by itself.
+Most applications wrap each transaction in BEGIN or SET autocommit, and pools send a ROLLBACK at the end. Each
+of these would otherwise cost a round trip to the leader.
 """
 
 import functools
@@ -17,7 +17,7 @@ from wolfscale.proxy.rules.statement import Effect, Statement
 from wolfscale.proxy.sql.set_statement import Assignment, Scope
 
 MAX_SET_BYTES = 48
-"""A longer text is none that sets autocommit alone, or one of a person."""
+"""A longer statement does more than set autocommit, or was typed by a person, and is not deferred."""
 
 _begins = re.compile(rb"\s*+(?:BEGIN(?:\s++WORK)?+|START\s++TRANSACTION)\s*+", re.IGNORECASE).fullmatch
 _sets_autocommit = re.compile(
@@ -35,38 +35,38 @@ _TRACKS_VARIABLES = "SESSION_TRACK_SYSTEM_VARIABLES"
 
 
 class Deferral:
-    """Answers such statements of one session in its server's place."""
+    """A deferral responds to one session's BEGIN, SET autocommit and empty COMMIT in its server's place."""
 
     __slots__ = (
         "_capabilities",
         "_ending",
         "_facts",
-        "_is_told_of_sessions",
         "_journal",
         "_runner",
+        "_tracks_session",
     )
 
     def __init__(self, runner: Runner, client_capabilities: int) -> None:
         self._ending = b""
-        """The newest end of a transaction that was postponed."""
+        """This command is the newest COMMIT or ROLLBACK that was deferred."""
         self._runner = runner
         self._facts = runner.facts
         self._journal = runner.journal
         self._capabilities = client_capabilities
-        self._is_told_of_sessions = bool(client_capabilities & Capability.SESSION_TRACK)
+        self._tracks_session = bool(client_capabilities & Capability.SESSION_TRACK)
 
     def control(self, writer: BackendConnection, statement: Statement, sql: bytes) -> bytes | None:
-        """Answer what begins or ends a transaction while none is open.
+        """Defer a BEGIN, COMMIT or ROLLBACK while no transaction is open.
 
         Args:
-            writer: would have been sent it now.
-            statement: what it is.
-            sql: its text.
+            writer: the connection to the leader, which gets the statement later.
+            statement: the statement's classification.
+            sql: the statement.
 
         Returns:
-            The OK packet; None: its server has to say it.
+            The OK packet for the client, or None if the server must run the statement now.
         """
-        tracks = self._is_told_of_sessions and self._journal.sets(_TRACKS_TRANSACTIONS)
+        tracks = self._tracks_session and self._journal.sets(_TRACKS_TRANSACTIONS)
         if tracks or not self._is_possible(writer):
             return None
         command = _QUERY + sql
@@ -74,7 +74,8 @@ class Deferral:
             writer.deferred += (command,)
             self._facts.note_transaction(True, command)
         elif (statement.commit or statement.rollback) and not _chains(writer):
-            # A pool sends one each time: the newest is enough, behind a SET.
+            # A pool sends a ROLLBACK each time. Only the newest is needed, and it goes after any deferred
+            # SET.
             writer.deferred = (*self._without_ending(writer), command)
             self._ending = command
         else:
@@ -82,31 +83,31 @@ class Deferral:
         return self._ok(writer)
 
     def set_autocommit(self, writer: BackendConnection, sql: bytes) -> bytes | None:
-        """The same for one that sets autocommit and nothing else."""
+        """Defer a statement that only sets autocommit; return its OK packet, or None if it must run now."""
         match = _sets_autocommit(sql)
-        if match is None or not self._is_possible(writer) or self._is_told_otherwise():
+        if match is None or not self._is_possible(writer) or self._has_own_tracked_variables():
             return None
         on = match[1] is not None
         command = b"SET autocommit=%d" % on
         self._journal.add_settings((_AUTOCOMMIT,), command)
         self._facts.autocommit = on
         writer.applied_settings = self._journal.last_number
-        # An application that sets it back and forth has its server told once.
+        # If an application toggles autocommit, its server gets only the last value.
         others = [each for each in self._without_ending(writer) if not each.startswith(_SETS_AUTOCOMMIT)]
         writer.deferred = (*others, _QUERY + command)
-        self._spare_reader(on)
+        self._skip_replay_on_reader(on)
         changes = SessionChanges(variables={b"autocommit": b"ON" if on else b"OFF"})
         return self._ok(writer, build_session_changes(changes))
 
-    def _is_told_otherwise(self) -> bool:
-        """Whether the client has chosen itself of which variables it is told."""
-        return self._is_told_of_sessions and self._journal.sets(_TRACKS_VARIABLES)
+    def _has_own_tracked_variables(self) -> bool:
+        """Return whether the client has set its own list of tracked system variables."""
+        return self._tracks_session and self._journal.sets(_TRACKS_VARIABLES)
 
     def _is_possible(self, writer: BackendConnection) -> bool:
-        """Whether nothing is open that such a statement would end, and nobody looks at when it runs."""
+        """Return whether a deferred statement would end nothing, and its delay would go unnoticed."""
         facts = self._facts
         if not facts.autocommit and writer.tracker.error is not None:
-            return False  # a transaction may have begun with it, which errors do not tell
+            return False  # the failed statement may have begun a transaction; errors carry no status
         return not (
             facts.in_transaction
             or facts.local_transaction
@@ -116,8 +117,8 @@ class Deferral:
             or int(facts.effects) & _TABLE_LOCKS
         )
 
-    def _spare_reader(self, autocommit: bool) -> None:
-        """Where a server for reads has not been told of a change, it need not hear that it is taken back."""
+    def _skip_replay_on_reader(self, autocommit: bool) -> None:
+        """Skip the replay of autocommit on the local connection if a change that it never got is undone."""
         reader = self._runner.connections.reader
         if reader is None or bool(reader.tracker.status & _AUTOCOMMIT_BIT) is not autocommit:
             return
@@ -128,7 +129,7 @@ class Deferral:
             reader.applied_settings = self._journal.last_number
 
     def _without_ending(self, writer: BackendConnection) -> list[bytes]:
-        """What is postponed there but for the end of a transaction, which another one makes superfluous."""
+        """Return the deferred commands without the last COMMIT or ROLLBACK, which a new one replaces."""
         return [each for each in writer.deferred if each != self._ending]
 
     def _ok(self, writer: BackendConnection, session_data: bytes = b"") -> bytes:
@@ -141,17 +142,17 @@ class Deferral:
 
 @functools.lru_cache(maxsize=256)
 def ok_packet(status: int, client_capabilities: int, session_data: bytes = b"") -> bytes:
-    """The whole answer to a command that has changed no row."""
+    """Build the complete OK packet for a command that has changed no rows."""
     return packet(build_ok(Ok(status=status, session_data=session_data), client_capabilities), 1)
 
 
 def _chains(writer: BackendConnection) -> bool:
-    """Whether the end of a transaction begins another one."""
+    """Return whether COMMIT and ROLLBACK begin a new transaction (`completion_type` is CHAIN)."""
     return writer.variables.get(b"completion_type") == b"CHAIN"
 
 
 class DeferredResponses:
-    """Takes the answers to postponed statements out of what comes before a command's own (sans-IO)."""
+    """This parser removes the responses to deferred statements, which precede the client's response."""
 
     __slots__ = ("_connection", "_due", "_rest")
 
@@ -161,10 +162,10 @@ class DeferredResponses:
         self._rest = b""
 
     def feed(self, data: bytes) -> bytes:
-        """What follows them of these bytes; perhaps nothing.
+        """Skip the responses to deferred statements, and return the remaining bytes, which may be none.
 
         Raises:
-            ServerError: one of them is no OK.
+            ServerError: a deferred statement has failed.
         """
         data = self._rest + data
         while self._due:
@@ -174,7 +175,7 @@ class DeferredResponses:
                 return b""
             if data[4] != OK_HEADER:
                 raise parse_error(data[4:end])
-            # Of statements without rows: behind the two numbers, which are 0. An error after it tells none.
+            # The status follows two one-byte counts, which are 0. Keep it, since a later error has none.
             self._connection.tracker.status = (data[7] | data[8] << 8) & ~_STATE_CHANGED
             self._due -= 1
             data = data[end:]

@@ -1,7 +1,7 @@
-"""The fast path decides which commands the relay passes on without the session's task. It does no I/O.
+"""The fast path decides which commands the relay forwards without the session's task. It does no I/O.
 
 It takes a statement whose digest is known, whose route has nothing to wait for, and whose connection is open
-and up to date. It hands everything else over to the task, and has changed nothing of the session by then.
+and up to date. For everything else it falls back to the task, and has changed nothing in the session by then.
 """
 
 import struct
@@ -29,11 +29,11 @@ _OPEN = Phase.OPEN
 _READ, _TRANSACTION = Kind.READ, Kind.TRANSACTION
 _A_SETTING = Statement(kind=Kind.SETTINGS, reason="")
 _WITH_ID = struct.Struct("<5xI")
-"""This is a command about a prepared statement, from its header to the statement's id."""
+"""This layout covers a prepared-statement command from its packet header to the statement id."""
 
 
 class FastPath(ResponsePath):
-    """A fast path decides about the commands of one session."""
+    """A fast path decides which of one session's commands the relay handles without the task."""
 
     __slots__ = ("_classifier", "_deferral")
 
@@ -53,13 +53,13 @@ class FastPath(ResponsePath):
         self._deferral = Deferral(runner, client_capabilities)
 
     def request(self, data: bytes) -> Verdict:
-        """Decide about a command.
+        """Decide what the relay does with a client's command.
 
         Args:
             data: one whole packet with its header, shorter than `MAX_PACKET_PAYLOAD`.
 
         Returns:
-            SEND if `data` goes to `connection`, DONE if `data` is the response, or HAND_OVER.
+            SEND if `self.data` goes to `self.connection`, DONE if `self.data` is the response, or FALL_BACK.
         """
         # A command's sequence number is 0; the session's task deals with any other.
         if len(data) < 5 or data[3] or self._runner.connections.phase is not _OPEN:
@@ -75,10 +75,10 @@ class FastPath(ResponsePath):
         return self._ping() if code == _PING and len(data) == 5 else FALL_BACK
 
     def _text(self, code: int, data: bytes) -> Verdict:
-        """Decide about COM_QUERY or COM_STMT_PREPARE."""
+        """Decide what the relay does with a COM_QUERY or COM_STMT_PREPARE."""
         settings, sql = self._runner.settings, data[5:]
         if settings.character_set:
-            return FALL_BACK  # No digests are kept in a character set that needs care.
+            return FALL_BACK  # No digests are cached for a character set that needs special lexing.
         statement = self._classifier.find(sql, settings.mode, prepared=code == _STMT_PREPARE)
         if statement is None or statement.kind is Kind.SETTINGS:
             return self._set_autocommit(sql) if code == _QUERY else FALL_BACK
@@ -94,7 +94,7 @@ class FastPath(ResponsePath):
         return self._send(code, statement, connection, sql, data)
 
     def _execute(self, data: bytes) -> Verdict:
-        """Decide about COM_STMT_EXECUTE."""
+        """Decide what the relay does with a COM_STMT_EXECUTE."""
         prepared = self._prepared.passable.get(data[5:9])
         if prepared is None or (connection := self._connection_for(prepared.statement)) is None:
             return FALL_BACK
@@ -167,7 +167,7 @@ class FastPath(ResponsePath):
         return self._respond(ok)
 
     def _ping(self) -> Verdict:
-        """Respond to a ping, unless the session has something on the leader: then that must respond."""
+        """Respond to a ping, unless the session has state on the leader, whose server must respond then."""
         runner = self._runner
         if runner.facts.is_pinned_by_transaction or runner.journal.lives_on_leader:
             return FALL_BACK

@@ -1,13 +1,18 @@
-"""The relay engine: carries what all sessions of a worker only pass on, without a task of theirs.
+"""The relay forwards the commands and responses of a worker's sessions without waking their tasks.
 
-It has an `EventLoop` of its own. A session whose task has nothing to do is a `RelayedSession`: its sockets
-are in that loop, and a command, its response and the next command cost system calls and the `FastPath`'s
-decisions, but no turn of trio's. The session's task sleeps until something comes that is its own.
+It has its own `EventLoop`. A session whose task has nothing to do is a `RelayedSession`, whose sockets are in
+that loop. A command and its response then cost system calls and the `FastPath`'s decisions, but no pass
+through trio's scheduler. The session's task sleeps until the relay falls back to it.
 
-Bounded per session: two chunks read from the client while a response is under way, and one chunk that the
-receiver had no room for. Whoever does not take what it asked for is not read from on the other side. Each
-turn of the loop gives each ready socket one `recv`, so a session with a large result has no advantage over
-one with many small.
+Each session buffers at most two chunks from the client during a response, and one chunk that the receiver
+could not take yet; the sender is not read meanwhile. Each pass of the loop gives each ready socket one
+`recv`, and trio's tasks run after ten milliseconds, so a session with a large result has no advantage over
+one with many small results.
+
+The relay needs `recv`, `send` and `fileno` of the socket itself, which
+`wolfscale.net.streams.NonblockingStream` exposes. That may be a plain socket, a TLS socket, whose
+`SSLWantReadError` stands for `BlockingIOError`, or a `Channel` of a shared link. A session on any other
+stream (memory, trio's TLS, compression) is served by its task alone.
 """
 
 from collections.abc import Callable
@@ -23,38 +28,38 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.cluster.view import Views
 
 CHUNK_BYTES = 1 << 15
-"""One receive; at least a TLS record, so that none is left in a socket that looks empty to epoll."""
+"""One receive reads this much: at least a TLS record, so no decrypted bytes stay hidden from epoll."""
 MAX_COMMAND_BYTES = 1 << 16
-"""A longer command is the session's task's, which streams it."""
+"""The relay leaves a longer command to the session's task, which can stream it."""
 
 
 class Arrival(Enum):
-    """Reasons for which the session's task is needed again."""
+    """An arrival is the reason why the relay wakes the session's task."""
 
     COMMAND = auto()
     """The client's stream has a command, or the beginning of one, for the session's task."""
     GONE = auto()
     """The client is gone."""
     RESPONSE = auto()
-    """A response goes on in the session's task: `ResponsePath.resume`."""
+    """The session's task must continue a response with `ResponsePath.resume`."""
     UNKNOWN = auto()
-    """The leader did not answer a command, which is the client's next again: `ResponsePath.report_lost`."""
+    """The leader did not respond to a command. The task rereads it and calls `ResponsePath.report_lost`."""
     BROKEN = auto()
-    """A response cannot be completed; the session ends."""
+    """A response cannot be completed, so the session ends."""
     IDLE = auto()
-    """Nothing has come: the task was called by `RelayedSession.call_idle_task`."""
+    """The client has sent nothing; `RelayedSession.call_idle_task` has woken the task."""
 
 
 class Held(Protocol):
-    """A response whose end waits for the log."""
+    """A held response waits for the log to commit its transaction before its end is sent."""
 
     def on_view(self) -> None:
-        """The view has changed."""
+        """Handle a new view or a new commit position."""
         ...
 
 
 class Relay:
-    """Has the lanes' sockets served, and tells responses that are held when to look again."""
+    """The relay serves the sockets of relayed sessions, and notifies held responses of new commits."""
 
     def __init__(self, views: Views) -> None:
         self._views = views
@@ -62,41 +67,44 @@ class Relay:
         self._held: dict[Held, None] = {}
 
     async def run(self) -> None:
-        """Relay until cancelled."""
+        """Run the relay's event loop until cancelled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._release)
             await self._loop.run()
 
     async def _release(self) -> None:
-        """Let responses go whose GTID the log has committed by now."""
+        """Notify the held responses of each change, so that they are sent once their GTID is committed."""
         while True:
             await self._views.changes.wait()
             for response in list(self._held):
                 response.on_view()
 
     def watch(self, descriptor: Descriptor, mask: int, handler: Handler) -> None:
-        """Call the handler whenever the descriptor is ready; in place of what was watched there before."""
+        """Call the handler whenever the descriptor is ready, replacing any earlier handler for it."""
         self._loop.watch(descriptor, handler, mask)
 
     def forget(self, descriptor: Descriptor) -> None:
-        """Watch it no more; before it is closed."""
+        """Stop watching a descriptor. This must be called before the descriptor is closed."""
         self._loop.forget(descriptor)
 
     def hold(self, response: Held) -> None:
-        """Tell it about each new view, and about each commit."""
+        """Notify a held response of each new view and each commit from now on."""
         if response not in self._held:
             self._held[response] = None
             self._views.progress.begin_waiting()
 
     def let_go(self, response: Held) -> None:
-        """Tell it no more."""
+        """Stop notifying a response that was held."""
         if response in self._held:
             del self._held[response]
             self._views.progress.end_waiting()
 
 
 class BackendSocket:
-    """A back-end connection's socket while it is in the engine."""
+    """This object wraps a backend connection's socket while the relay uses it.
+
+    Closing the stream calls `on_closing` first, so the descriptor leaves epoll before its number is reused.
+    """
 
     __slots__ = ("connection", "descriptor", "receive", "send", "stream", "watched")
 

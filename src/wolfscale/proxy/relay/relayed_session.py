@@ -1,9 +1,9 @@
-"""A lane carries one session's bytes in the relay, and is always in one `State`.
+"""A relayed session forwards one session's bytes in the relay, and is always in one `State`.
 
-TASK -> COMMAND -> RESPONSE -> COMMAND           a command is passed on, and its response
+TASK -> COMMAND -> RESPONSE -> COMMAND           a command and its response are forwarded
                    RESPONSE -> HELD -> COMMAND   the end of the response waits for its commit
-                   RESPONSE <-> BLOCKED          the client has no room for a part of the response
-COMMAND, RESPONSE, HELD -> ENDING -> COMMAND     the client has no room for its end
+                   RESPONSE <-> BLOCKED          the client cannot take a part of the response yet
+COMMAND, RESPONSE, HELD -> ENDING -> COMMAND     the client cannot take the end of the response yet
 any state -> TASK                                the session's task is needed
 """
 
@@ -23,27 +23,27 @@ from wolfscale.proxy.relay.response_path import BROKEN, DONE, FALL_BACK, HOLD, R
 
 
 class State(Enum):
-    """A state names what a lane waits for."""
+    """A state names what a relayed session is waiting for."""
 
     TASK = auto()
-    """The session's task has the session, and the relay watches none of its sockets."""
+    """The session's task is in control, and the relay watches none of the session's sockets."""
     COMMAND = auto()
-    """The lane waits for the client's next command."""
+    """The relay is waiting for the client's next command."""
     RESPONSE = auto()
-    """A server has a command, and the lane waits for its response."""
+    """A server has the command, and the relay is waiting for its response."""
     HELD = auto()
     """The response is complete, but the log has not committed its GTID yet."""
     BLOCKED = auto()
-    """The client has no room for a part of the response, so the server is not read."""
+    """The client's socket cannot take a part of the response yet, so the server is not read."""
     ENDING = auto()
-    """The client has no room for the end of the response."""
+    """The client's socket cannot take the end of the response yet."""
 
 
 _TASK, _COMMAND, _RESPONSE, _HELD, _BLOCKED, _ENDING = State
 
 
 class RelayedSession:
-    """A lane relays one session while its task has nothing to do."""
+    """A relayed session forwards one session's commands and responses while its task has nothing to do."""
 
     __slots__ = (
         "_arrival",
@@ -67,7 +67,7 @@ class RelayedSession:
     )
 
     def __init__(self, relay: Relay, client: PacketStream, fast_path: FastPath) -> None:
-        """Make a lane for a client whose stream is a `NonblockingStream`."""
+        """Create a relayed session for a client whose stream is a `NonblockingStream`."""
         stream = client.stream
         assert isinstance(stream, NonblockingStream)
         self._relay = relay
@@ -78,19 +78,19 @@ class RelayedSession:
         self._descriptor = stream.socket.fileno()
         self._ends: dict[BackendConnection, BackendSocket] = {}
         self._end: BackendSocket | None = None
-        """Has the command that is under way."""
+        """This backend socket has the current command."""
         self._command = b""
-        """That command, to be given back if the session's task has to run it after all."""
+        """The current command is kept in case the session's task has to run it after all."""
         self._inbound = b""
-        """What the client has sent after it."""
+        """The client has sent these bytes after the current command."""
         self._ended = False
-        """It will send nothing more."""
+        """This flag is true once the client has closed its sending side."""
         self._request = b""
-        """What the back end had no room for."""
+        """The backend's socket could not take these bytes of the command yet."""
         self._outbound = b""
-        """What the client had no room for."""
+        """The client's socket could not take these bytes of the response yet."""
         self._listening = False
-        """Whether what the client sends is waited for."""
+        """This flag is true while the relay watches the client's socket for input."""
         self._state = _TASK
         self._task: trio.lowlevel.Task | None = None
         self._arrival: Arrival | None = None
@@ -98,15 +98,15 @@ class RelayedSession:
 
     @property
     def is_sending(self) -> bool:
-        """Whether the client has not taken all of an answer."""
+        """Return whether the client has yet to take a part of a response."""
         return self._state in (_BLOCKED, _ENDING)
 
     async def relay_until_needed(self) -> Arrival:
-        """Leave the session to the engine until its task is needed.
+        """Leave the session to the relay until its task is needed, and return the reason.
 
-        What the client's stream has buffered is taken first. A checkpoint if it has to wait. When cancelled,
-        nothing of the session is in the engine any more, and both of its connections may be in the middle of
-        something: close them.
+        Bytes in the buffer of the client's stream are handled first. This is a trio checkpoint if it has to
+        wait. After a cancellation the relay holds nothing of the session, and both backend connections may be
+        in the middle of a command, so the caller must close them.
         """
         self._fast_path.connection = None
         self._inbound = self._client.take_buffered()
@@ -122,7 +122,7 @@ class RelayedSession:
         if failure is not None:
             raise failure
         assert arrival is not None
-        # What the task itself answers follows a command, whose number was 0.
+        # The task's own response follows a command, whose sequence number was 0.
         self._client.next_sequence = 1
         return arrival
 
@@ -148,7 +148,7 @@ class RelayedSession:
             self._inbound = b""
 
     def _arrive(self, arrival: Arrival) -> None:
-        """Wake the session's task. Until it runs, nothing more may happen here."""
+        """Wake the session's task, and stop all relaying for the session until the task has run."""
         if self._arrival is None:
             self._arrival = arrival
             self._leave()
@@ -157,30 +157,30 @@ class RelayedSession:
                 trio.lowlevel.reschedule(task)
 
     def call_idle_task(self) -> None:
-        """Wake the session's task if nothing at all is under way."""
+        """Wake the session's task if no command is in progress or buffered."""
         if self._state is _COMMAND and not self._inbound:
             self._arrive(Arrival.IDLE)
 
     def _fail(self, error: Exception) -> None:
-        """A bug of ours: the session's task raises it."""
+        """Pass an unexpected exception, which is a bug in the proxy, to the session's task to raise."""
         self._failure = error
         self._arrive(Arrival.BROKEN)
 
     def _listen(self) -> None:
-        """Wait for what the client sends."""
+        """Watch the client's socket for input."""
         self._listening = True
         self._relay.watch(self._descriptor, EPOLLIN, self.on_client)
 
     def _turn_away(self) -> None:
-        """Wait for nothing from the client."""
+        """Stop watching the client's socket."""
         self._listening = False
         self._relay.forget(self._descriptor)
 
     # The client has sent something.
 
     def on_client(self) -> None:
-        """The client's socket is readable."""
-        # Not `self._receive(...)`: a slot is read fast as an attribute, but not as the method of a call.
+        """Read from the client's socket, which has become readable."""
+        # A slot is fast to read as an attribute, but slow to call as in `self._receive(...)`.
         receive = self._receive
         try:
             data = receive(CHUNK_BYTES)
@@ -193,7 +193,7 @@ class RelayedSession:
             if size > 0 and self._state is _COMMAND and not self._inbound and read_header(data)[0] == size:
                 self._take(data)  # one whole command, as nearly always
             elif self._state is not _COMMAND:
-                # It sends on while its command is under way; or it has closed its side, and may still read.
+                # The client is pipelining, or has closed its sending side and may still read.
                 self._inbound += data
                 self._ended = not data
                 self._turn_away()
@@ -206,7 +206,7 @@ class RelayedSession:
             self._fail(error)
 
     def _next(self) -> None:
-        """Nothing is under way: go on with what the client has sent."""
+        """Continue with the client's buffered commands, now that no command is in progress."""
         self._state, self._end = _COMMAND, None
         while data := self._inbound:
             if len(data) < 4:
@@ -226,7 +226,7 @@ class RelayedSession:
             self._listen()
 
     def _take(self, command: bytes) -> bool:
-        """Do with a command what is decided; whether it is answered, so that the next one may follow."""
+        """Execute the verdict on a command; return whether it is finished, so that the next may follow."""
         fast_path = self._fast_path
         verdict = fast_path.request(command)
         if verdict is DONE:
@@ -240,7 +240,7 @@ class RelayedSession:
         end = self._ends.get(connection)
         if end is None:
             if not connection.is_alive():
-                # Ended before the command was sent, which is run from the start.
+                # The connection closed before the command was sent, so the task runs it from the start.
                 self._answer(REPLAY)
                 return False
             end = self._ends[connection] = BackendSocket(connection, self.on_closing)
@@ -258,18 +258,18 @@ class RelayedSession:
             self._watch(end)
         return False
 
-    # A back end has sent something, or has room again.
+    # A backend has sent something, or has buffer space again.
 
     def _watch(self, end: BackendSocket) -> None:
         end.watched = True
         mask = EPOLLIN | EPOLLOUT if self._request else EPOLLIN
-        # The interpreter calls a function of its own kind at less cost than a `partial`.
+        # The interpreter calls a Python function faster than a `partial`.
         self._relay.watch(end.descriptor, mask, lambda: self.on_backend(end))
 
     def on_backend(self, end: BackendSocket) -> None:
-        """A back end's socket is readable; or writable, if that was waited for."""
+        """Handle a backend socket that is readable, or writable while a part of the command is unsent."""
         if end is not self._end or self._state is not _RESPONSE:
-            # Nothing was asked: it says that it closes. Its next use finds out what that means.
+            # No request is pending, so the server is closing the connection. Its next use handles that.
             self._part_with(end)
             return
         if self._request and not self._send_request(end):
@@ -288,7 +288,7 @@ class RelayedSession:
             self._fail(error)
 
     def _send_request(self, end: BackendSocket) -> bool:
-        """Send the rest of a command; false if the connection broke."""
+        """Send the rest of a command; return false if the connection broke."""
         try:
             sent = end.send(self._request)
         except NOT_NOW:
@@ -307,13 +307,13 @@ class RelayedSession:
         end.connection.closed = True
 
     def on_closing(self, end: BackendSocket) -> None:
-        """Another task closes this connection."""
+        """Handle a backend connection that another task is closing."""
         self._part_with(end)
         if end is self._end and self._state is not _HELD:
             self._guarded(lambda: self._answer(self._fast_path.lost()))
 
     def on_view(self) -> None:
-        """The view has changed while the end of a response is held."""
+        """Handle a new view or commit position while the end of a response is held."""
         self._guarded(self._release)
 
     def _release(self) -> None:
@@ -329,7 +329,7 @@ class RelayedSession:
             self._fail(error)
 
     def _answer(self, verdict: Verdict) -> None:
-        """Do with a response, or with the end of one, what was decided."""
+        """Execute the verdict on a chunk of a response."""
         if verdict is DONE:
             if self._deliver(done=True):
                 self._next()
@@ -338,7 +338,7 @@ class RelayedSession:
         elif verdict is HOLD:
             self._state = _HELD
             self._relay.hold(self)
-            # The node may have heard of the commit just before it could see that somebody waits.
+            # The node may have learned of the commit just before it could see that this worker waits.
             self._release()
         elif verdict is REPLAY:
             self._inbound = self._command + self._inbound
@@ -353,7 +353,7 @@ class RelayedSession:
             self._arrive(Arrival.BROKEN)
 
     def _deliver(self, *, done: bool) -> bool:
-        """Send the client what was decided on; false unless it took everything."""
+        """Send the fast path's data to the client; return whether the client's socket took all of it."""
         data = self._fast_path.data
         if not data:
             return True
@@ -370,10 +370,10 @@ class RelayedSession:
             return False
         return True
 
-    # The client has no room.
+    # The client's socket has no buffer space.
 
     def _block(self, rest: bytes, *, done: bool) -> None:
-        """Read no more from the back end until the client has taken this."""
+        """Stop reading from the backend until the client has taken the unsent bytes."""
         self._outbound = rest
         end = self._end
         if end is not None and end.watched:
@@ -381,10 +381,10 @@ class RelayedSession:
             end.watched = False
         self._state, self._end = (_ENDING, None) if done else (_BLOCKED, end)
         self._listening = False
-        self._relay.watch(self._descriptor, EPOLLOUT, self._on_room)
+        self._relay.watch(self._descriptor, EPOLLOUT, self._on_writable)
 
-    def _on_room(self) -> None:
-        """Send the client what it had no room for; once it has all of that, continue."""
+    def _on_writable(self) -> None:
+        """Send the unsent bytes to a client whose socket is writable again, and then continue."""
         try:
             self._outbound = self._outbound[self._send(self._outbound) :]
         except NOT_NOW:
@@ -398,7 +398,7 @@ class RelayedSession:
             self._turn_away()
             self._guarded(self._next)
             return
-        # What the client sends meanwhile is read when the response has ended, or now if nothing has come yet.
+        # If the client has already sent more, the rest is read after the response; otherwise keep listening.
         if self._inbound or self._ended:
             self._turn_away()
         else:

@@ -29,13 +29,13 @@ class Verdict(Enum):
     FALL_BACK = auto()
     """The session's task takes over."""
     SEND = auto()
-    """The data is passed on, and more follows."""
+    """The relay forwards the data, and more follows."""
     DONE = auto()
-    """The data is passed on to the client, and ends the response."""
+    """The relay sends the data to the client, which ends the response."""
     HOLD = auto()
     """The end of the response is kept until its GTID is committed: call `release` after each change."""
     REPLAY = auto()
-    """The client has got nothing, and the task runs the command from its start."""
+    """The client has received nothing, and the task runs the command from its start."""
     UNKNOWN = auto()
     """The leader's connection broke before it responded, and the task finds out what happened."""
     BROKEN = auto()
@@ -46,16 +46,16 @@ FALL_BACK, SEND, DONE, HOLD, REPLAY, UNKNOWN, BROKEN = Verdict
 
 
 class ResponsePath:
-    """A response path decides about the responses of one session; `FastPath` adds its commands.
+    """A response path decides what is done with one session's responses; `FastPath` adds its commands.
 
     Attributes:
-        connection: runs the command that is under way; None between commands.
-        statement: that command's classification.
-        command: its first byte.
-        text: its SQL.
-        data: the bytes to pass on.
-        sent: the client has got a part of the response.
-        rewriter: takes session tracking out of the response; None where nothing needs taking out.
+        connection: the connection that runs the current command; None between commands.
+        statement: the current command's classification.
+        command: the current command's first byte.
+        text: the current command's SQL.
+        data: the bytes to forward.
+        sent: the client has received a part of the response.
+        rewriter: the rewriter that removes session tracking from the response; None if none is needed.
         since: when the newest command began, or ended if it has, by the monotonic clock.
     """
 
@@ -93,9 +93,9 @@ class ResponsePath:
         self._prepared = prepared
         self._statistics = statistics
         self._preparing: tuple[PrepareRequest, bytearray] | None = None
-        """This is the COM_STMT_PREPARE that is under way, with what has come of its response."""
+        """This pair holds the current COM_STMT_PREPARE and the part of its response that has arrived."""
         self._deferred_responses: DeferredResponses | None = None
-        """These responses come before the one that the client waits for."""
+        """The responses to deferred statements come before the response that the client waits for."""
         self.connection: BackendConnection | None = None
         self.statement = UNKNOWN_STATEMENT
         self.command = 0
@@ -118,10 +118,11 @@ class ResponsePath:
             self.rewriter = Rewriter(connection.capabilities, self._capabilities)
 
     def response(self, data: bytes) -> Verdict:
-        """Decide about a chunk that the server has sent.
+        """Decide what the relay does with a chunk that the server has sent.
 
         Returns:
-            With SEND and DONE `data` goes to the client now, with HOLD and HAND_OVER later, else never.
+            The verdict. The client gets `self.data` now after SEND and DONE, later after HOLD and FALL_BACK,
+            and otherwise never.
         """
         connection = self.connection
         assert connection is not None
@@ -142,7 +143,7 @@ class ResponsePath:
         except RemoteProtocolError:
             return self.lost()
         if end < len(data):
-            # Nobody asked for more: the server says that it closes, and why. That is for no one to read.
+            # Extra bytes are the server's error before it closes. The client must not get them.
             data = data[:end]
             connection.closed = True
         if self.command == _STMT_PREPARE:
@@ -153,14 +154,14 @@ class ResponsePath:
         return self._conclude(connection)
 
     def release(self) -> Verdict:
-        """Decide again about a response that is held: DONE, HOLD, or HAND_OVER if no commit is to come."""
+        """Recheck a held response; return DONE, HOLD, or FALL_BACK if no commit can be expected."""
         writer = self.connection
         assert writer is not None
         verdict, view = self._conclude(writer), self._runner.views.current
         return FALL_BACK if verdict is HOLD and (writer.term != view.term or view.cut_off) else verdict
 
     def lost(self) -> Verdict:
-        """Decide about a command whose connection broke: REPLAY, UNKNOWN or BROKEN."""
+        """Decide what happens to a command whose connection broke: REPLAY, UNKNOWN or BROKEN."""
         connection = self.connection
         assert connection is not None
         connection.closed = True
@@ -174,7 +175,7 @@ class ResponsePath:
         return UNKNOWN
 
     async def resume(self) -> None:
-        """Continue a response in the session's task, after HAND_OVER. It raises as `Executor.execute`."""
+        """Continue a response in the session's task after FALL_BACK. It raises as `Executor.execute` does."""
         connection, self.connection = self.connection, None
         assert connection is not None
         await self._runner.resume(
@@ -188,22 +189,24 @@ class ResponsePath:
         )
 
     async def report_lost(self) -> bool:
-        """Tell the client what became of its command, after UNKNOWN. It raises as `LostResponses.answer`.
+        """Report the outcome of a command to the client after UNKNOWN.
 
         Returns:
-            Whether the client has been told. If not, the command must run from its start.
+            True if the client has its response. Otherwise the command must run from its start.
+
+        Raises: as `LostResponses.answer`.
         """
         connection, self.connection = self.connection, None
         assert connection is not None
         if (error := connection.tracker.error) is not None:
-            # The server did respond: it has given the command up.
+            # The server did respond: it has aborted the command.
             await self._runner.outcomes.check_nothing_committed(connection, self.statement, error)
             return False
         lost = ConnectionLost("the leader closed the connection")
         return await self._runner.lost_responses.answer(connection, self.statement, self.text, lost)
 
     def _conclude(self, connection: BackendConnection) -> Verdict:
-        """Finish a complete response, unless its consequences take I/O."""
+        """Finish a complete response, unless its consequences need I/O."""
         runner, statement, tracker = self._runner, self.statement, connection.tracker
         due = runner.outcomes.of_response(connection, statement)
         if due.decline is not None and (connection.leader or not self.sent):
@@ -231,7 +234,7 @@ class ResponsePath:
         return UNKNOWN if is_interruption(connection.tracker.error) else REPLAY
 
     def _begin_preparing(self, statement: Statement, sql: bytes) -> bool:
-        """Begin to prepare a statement; return false if the task has to tell the client why not."""
+        """Begin to prepare a statement; return false if the task must send the client an error instead."""
         try:
             self._preparing = self._prepared.begin(statement, sql), bytearray()
         except ProxyError:
@@ -239,7 +242,7 @@ class ResponsePath:
         return True
 
     def _continue_preparing(self, connection: BackendConnection, data: bytes) -> Verdict:
-        """Gather the response to COM_STMT_PREPARE: the client gets it whole, with the session's own id."""
+        """Collect the response to COM_STMT_PREPARE, which the client gets whole with the session's own id."""
         assert self._preparing is not None
         request, response = self._preparing
         response += data
