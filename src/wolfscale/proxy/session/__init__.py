@@ -1,1 +1,1 @@
-"""One client: its commands, one after the other."""
+"""This package runs a client's session, one command after the other."""

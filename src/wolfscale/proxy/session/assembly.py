@@ -1,4 +1,4 @@
-"""The parts that run one client's commands, and which of them knows which."""
+"""This module creates and connects the objects that run one client's commands."""
 
 import msgspec
 
@@ -33,18 +33,18 @@ from wolfscale.proxy.statistics import Statistics
 
 
 class Worker(msgspec.Struct, frozen=True, kw_only=True):
-    """What the sessions of one worker have in common.
+    """The sessions of one worker share these objects.
 
     Attributes:
-        limits: how long they wait.
-        statistics: counters.
-        acknowledged: what the proxy's sessions were told.
-        classifier: knows texts.
-        relay: carries what needs no task, if the client's stream lets it.
-        idle_sessions: ends one whose client has asked for nothing for too long.
-        held_connections: has them give their connections back when there are too many.
-        pool: those that ended sessions have left.
-        sequences: tells whether an idle session has used one.
+        limits: the timeouts and staleness limits.
+        statistics: the worker's counters.
+        acknowledged: the newest writes that the proxy has acknowledged to clients.
+        classifier: the statement classifier with its cache.
+        relay: the relay, which forwards commands without a task if the client's stream allows that.
+        idle_sessions: the timer that ends sessions that were idle for too long.
+        held_connections: the limit on the backend connections that idle sessions hold.
+        pool: the connections that ended sessions have left.
+        sequences: the check for whether an idle session has used a sequence.
     """
 
     limits: SessionLimits
@@ -59,17 +59,17 @@ class Worker(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SessionParts(msgspec.Struct, frozen=True, kw_only=True):
-    """The parts of one session.
+    """A session consists of these parts.
 
     Attributes:
-        runner: runs a statement on a connection; has the connections, and what the session has set.
-        prepared: the binary protocol's statements.
-        fast_path: decides for the engine.
-        relayed: the session's in the engine; None: its client's stream has none.
-        commands: runs what the client asks for.
-        process_lists: SHOW PROCESSLIST and its kin.
-        interruption: KILL of this client.
-        activity: what it does, for those who ask.
+        runner: the object that runs a statement on a connection; it holds the connections and settings.
+        prepared: the prepared statements of the binary protocol.
+        fast_path: the object that makes the relay's decisions.
+        relayed: the session's state in the relay; None if the relay cannot use the client's stream.
+        commands: the dispatcher for the client's commands.
+        process_lists: the handler for SHOW PROCESSLIST and related statements.
+        interruption: the handler for a KILL of this session.
+        activity: the session's current command, for process lists.
     """
 
     runner: Runner
@@ -85,7 +85,7 @@ class SessionParts(msgspec.Struct, frozen=True, kw_only=True):
 def assemble(
     client: PacketStream, session_id: int, logged_in: LoggedIn, backends: Backends, worker: Worker
 ) -> SessionParts:
-    """Build the parts of a session that begins."""
+    """Build the parts of a new session."""
     classifier, statistics, limits = worker.classifier, worker.statistics, worker.limits
     credentials = logged_in.credentials
     journal, facts = SettingsJournal(), RoutingFacts()

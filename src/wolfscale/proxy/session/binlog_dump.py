@@ -1,7 +1,9 @@
-"""A client that is a replica: MariaDB's, or a program that reads changes.
+"""The proxy serves the binary log to clients that are replicas or change data capture tools.
 
-It logs in like any other and asks its questions, which the leader's server answers. Then it asks for the
-binary log, and gets the cluster's: the same on every node, and only what is committed.
+Such a client logs in like any other. The leader's server runs its queries and holds its user variables, such
+as `@slave_connect_state`. At COM_BINLOG_DUMP, a server checks the privilege and the node opens a stream of
+the cluster's log (`replication.feed.outside`), which is the same on every node and holds only committed
+transactions. The session forwards that stream until either side closes.
 """
 
 from contextlib import suppress
@@ -22,12 +24,12 @@ from wolfscale.proxy.execution.runner import Runner
 
 _NON_BLOCKING, _SEND_ANNOTATE_ROWS = 1, 2
 _WITH_GTIDS = 4
-"""From this `@mariadb_slave_capability` on a replica knows them."""
+"""A replica understands GTIDs if its `@mariadb_slave_capability` is at least this value."""
 _MAX_NAME = 255
 _FILE_BEGIN = 4
-"""The position that a client gives where it was told none."""
+"""A client sends this binlog position if it was given none."""
 _OLDEST = b"oldest"
-"""What mariadb-binlog calls the file where it wants all that the log has."""
+"""This file name lets mariadb-binlog ask for the whole log."""
 _NO_START = (
     "no start position was given: name a file and position from SHOW MASTER STATUS, or use "
     "MASTER_USE_GTID=slave_pos, or set @mariadb_slave_capability=4 and @slave_connect_state. For "
@@ -40,7 +42,7 @@ _SETTINGS = select(
 
 
 class BinlogDump:
-    """Serves one session's requests for the binary log."""
+    """This object serves one session's requests for the binary log."""
 
     def __init__(self, client: PacketStream, runner: Runner, backends: Backends) -> None:
         self._client = client
@@ -48,26 +50,26 @@ class BinlogDump:
         self._backends = backends
 
     async def register(self, payload: bytes) -> None:
-        """COM_REGISTER_SLAVE: only who has the right REPLICATION SLAVE may go on.
+        """Forward COM_REGISTER_SLAVE to a server, which checks the REPLICATION SLAVE privilege.
 
         Raises:
-            ServerError: the account has it not.
+            ServerError: the account lacks the privilege.
         """
         connections = self._runner.connections
         connection = connections.any or await connections.leader()
         await connection.run((payload,))
 
     async def serve(self, payload: bytes) -> None:
-        """COM_BINLOG_DUMP: send the log until the client leaves; the session is over then.
+        """Handle COM_BINLOG_DUMP: send the log until the client leaves, which ends the session.
 
         Raises:
-            ServerError: the account must not have it.
-            ProxyError: the client wants what the log cannot give.
-            ClientGone: always, in the end.
+            ServerError: the account may not read the binary log.
+            ProxyError: the log cannot serve the client's request.
+            ClientGone: the dump has ended; this function never returns.
         """
         buffer = PacketBuffer(payload, 1)
         position, flags, server_id = buffer.uint32(), buffer.uint16(), buffer.uint32()
-        # Some libraries end the name as C does, and MariaDB takes it.
+        # Some libraries terminate the name with a NUL byte, and MariaDB accepts that.
         file, _, _ = buffer.rest().partition(b"\0")
         await self.register(RegisterSlave(server_id=server_id).build())
         request = await self._request(server_id, file, position, flags)
@@ -76,7 +78,7 @@ class BinlogDump:
         except OSError as error:
             raise _refusal(f"the log cannot be reached now ({error}): connect again") from error
         async with stream:
-            # Nothing will be asked of the servers any more.
+            # The session will send the servers no further commands.
             for connection in (self._runner.connections.writer, self._runner.connections.reader):
                 if connection is not None:
                     await self._runner.connections.drop(connection)
@@ -88,7 +90,7 @@ class BinlogDump:
         position, heartbeat, checksum, capability, semi_sync, leader_position = (
             (value or b"").decode() for value in row
         )
-        # A replica names the leader's checksum, CRC32. With this, tools say that they can read any.
+        # A replica names the leader's checksum, CRC32. Tools say NONE, which means that they accept any.
         is_tool = checksum.upper() == "NONE"
         knows_gtids = int(capability or 0) >= _WITH_GTIDS
         oldest = is_tool and row[0] is None and file == _OLDEST and offset <= _FILE_BEGIN
@@ -119,7 +121,7 @@ class BinlogDump:
         )
 
     async def _pass_on(self, stream: trio.abc.Stream) -> None:
-        """Until one of the two ends."""
+        """Forward the log stream to the client until either of them closes."""
         async with trio.open_nursery() as nursery:
 
             async def notice_leaving() -> None:

@@ -1,4 +1,4 @@
-"""A client that has connected, whether it is logged in or not."""
+"""This module represents a connected client, whether or not it has logged in."""
 
 import contextlib
 import socket
@@ -10,23 +10,23 @@ from wolfscale.proxy.backend.connection import RECEIVE_BYTES
 
 
 class Client:
-    """One that has just been accepted.
+    """A client holds an accepted connection and its peer's address.
 
     Attributes:
-        stream: as it was accepted.
-        packets: over that stream, or over what it has changed to.
-        address: its own, without the port; the same for all that have none.
-        proxy_header: tells a server where it comes from.
-        id: its session's; 0 until it is let in.
+        stream: the stream as it was accepted.
+        packets: the packet stream, which may later switch to TLS or compression.
+        address: the client's IP address; "" for all clients that have none.
+        proxy_header: the PROXY header that gives a server the client's address.
+        id: the session id; 0 until the client is admitted.
     """
 
     __slots__ = ("address", "id", "packets", "proxy_header", "stream")
 
     def __init__(self, stream: NonblockingStream) -> None:
-        """Look at its socket.
+        """Read the peer address of an accepted socket, and set its TCP options.
 
         Raises:
-            OSError: it is gone already.
+            OSError: the client is already gone.
         """
         self.stream = stream
         self.packets = PacketStream(stream, receive_bytes=RECEIVE_BYTES)
@@ -39,5 +39,5 @@ class Client:
             self.address, self.proxy_header = "", build_local()
         with contextlib.suppress(OSError):
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            # As MariaDB does: else a client's lost machine keeps its locks for as long as `wait_timeout`.
+            # MariaDB does the same. Otherwise a lost client machine keeps its locks until `wait_timeout`.
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)

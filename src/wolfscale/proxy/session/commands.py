@@ -1,8 +1,7 @@
-"""A client's commands: each byte that begins one, and what it comes to.
+"""This module dispatches a client's commands by their first byte.
 
-COM_REFRESH: what FLUSH and RESET do, asked for by the bits of one byte. Pure.
-
-Source: MySQL's client/server protocol, COM_REFRESH; the bits are mysql_com.h's REFRESH_*.
+COM_REFRESH asks for FLUSH and RESET operations by the bits of one byte. Source: MySQL's client/server
+protocol, COM_REFRESH; the bits are mysql_com.h's REFRESH_*.
 """
 
 from wolfscale.mysql.auth import PROOF_BYTES
@@ -51,7 +50,7 @@ MASTER = 0x80
 
 
 class Commands:
-    """Runs the commands of one client that the relay engine does not carry."""
+    """This dispatcher runs the commands of one client that the relay does not forward."""
 
     def __init__(
         self,
@@ -79,7 +78,7 @@ class Commands:
         self._binlog_dump = BinlogDump(client, runner, backends)
 
     async def run(self, payload: bytes) -> None:
-        """Run one and answer it."""
+        """Run one command, and send the client its response."""
         self._connections.waits.begin_command()
         self._connections.reusable &= payload[0] in REUSABLE_AFTER
         match payload[0]:
@@ -93,12 +92,12 @@ class Commands:
                 await self._prepared.close(payload)
             case Command.PING:
                 await self._connections.check_whole()
-                await self._answer_ok()
+                await self._send_ok()
             case Command.INIT_DB:
                 await self._executor.execute(_SCHEMA_CHANGE, TextRequest(payload))
             case Command.STMT_RESET:
                 await self._prepared.reset(payload)
-                await self._answer_ok()
+                await self._send_ok()
             case Command.STMT_SEND_LONG_DATA:
                 await self._prepared.send_long_data(payload)
             case Command.STMT_FETCH:
@@ -123,10 +122,10 @@ class Commands:
                 await self._queries.query(bytes((Command.QUERY,)) + b"SHUTDOWN")
             case Command.PROCESS_KILL:
                 await self._killing.kill(int.from_bytes(payload[1:5], "little"), connection=True)
-                await self._answer_ok()
+                await self._send_ok()
             case Command.REGISTER_SLAVE:
                 await self._binlog_dump.register(payload)
-                await self._answer_ok()
+                await self._send_ok()
             case Command.BINLOG_DUMP:
                 await self._binlog_dump.serve(payload)
             case other:
@@ -138,10 +137,10 @@ class Commands:
                 )
 
     async def run_long(self, upload: Upload) -> None:
-        """Run a long command, from its beginning if that is enough to judge it by.
+        """Run a long command, and stream it if its beginning is enough to classify it.
 
-        What fits into one packet is kept whole, so that it can be sent again when the leader changes; parts
-        of a parameter are not, which could not be sent again by themselves.
+        A command that fits into one packet is kept whole, so that it can be resent after a leader change.
+        COM_STMT_SEND_LONG_DATA is always streamed, since one part of a parameter could not be resent alone.
         """
         waits = self._connections.waits
         waits.begin_command()
@@ -159,40 +158,40 @@ class Commands:
                         payload = await upload.collect()
                     await self.run(payload)
         except (ProxyError, ServerError):
-            # The answer is read when all of the command has been sent.
+            # The client reads the response only after it has sent the whole command.
             await upload.drain()
             raise
 
-    async def _answer_ok(self) -> None:
+    async def _send_ok(self) -> None:
         await self._client.write(build_ok(Ok(status=self._runner.settings.status), self._capabilities))
 
     async def _on_refresh(self, payload: bytes) -> None:
-        """COM_REFRESH: what FLUSH and RESET do, asked for by bits."""
-        text = refresh_text(payload)
-        if text is None:
+        """Handle COM_REFRESH, whose bits ask for FLUSH and RESET operations."""
+        sql = refresh_text(payload)
+        if sql is None:
             await self._executor.execute(_FLUSHING, TextRequest(payload))
         else:
-            await self._queries.query(bytes((Command.QUERY,)) + text)
+            await self._queries.query(bytes((Command.QUERY,)) + sql)
 
     async def _on_set_option(self, payload: bytes) -> None:
-        """COM_SET_OPTION: whether the client may send several statements at once."""
+        """Handle COM_SET_OPTION, which turns multi-statement queries on or off."""
         await self._executor.execute(_EITHER, TextRequest(payload))
         if self._runner.last.tracker.error is None:
             await self._connections.take_option(payload, self._runner.last)
 
     async def _on_reset(self) -> None:
-        """COM_RESET_CONNECTION."""
+        """Handle COM_RESET_CONNECTION."""
         await self._reset()
-        await self._answer_ok()
+        await self._send_ok()
 
     async def _reset(self) -> None:
-        """Both connections forget; what had died with a leader is no loss any more."""
+        """Reset the session and both of its connections. State lost with a leader then no longer matters."""
         self._prepared.clear()
         self._runner.begin_anew(was_reset=True)
         self._runner.facts.autocommit = True
         connections = self._connections
         if connections.any is None:
-            # Only a server tells with what a session begins.
+            # Only a server can report the initial settings of a session.
             await connections.local() or await connections.leader()
         for connection in (connections.writer, connections.reader):
             if connection is None:
@@ -209,10 +208,10 @@ class Commands:
                 self._runner.settings.on_new_session(connection)
 
     async def _on_change_user(self, payload: bytes) -> None:
-        """COM_CHANGE_USER: one connection carries the login, the other is closed.
+        """Handle COM_CHANGE_USER: log in again on one connection, and close the other.
 
         Raises:
-            ProxyError: refused by the proxy; the session ends.
+            ProxyError: the proxy refuses the login, which ends the session.
         """
         command = parse_command(payload, self._capabilities)
         if not isinstance(command, ChangeUser) or len(command.answer) not in (0, PROOF_BYTES):
@@ -231,7 +230,7 @@ class Commands:
                 self._connections.leader,
             )
         except LoginRefused:
-            # As in MariaDB, the session goes on as who it was, with its default schema and role and no more.
+            # As in MariaDB, the session continues as the old user, keeping only its default schema and role.
             await self._reset()
             return
         await self._connections.keep_only(connection, credentials)
@@ -245,9 +244,10 @@ class Commands:
 
 
 def refresh_text(payload: bytes) -> bytes | None:
-    """The statement to be judged and run instead of a COM_REFRESH; None: the command concerns one server.
+    """Return the statement to run in place of a COM_REFRESH, or None if that affects one server only.
 
-    RESET is refused like its text. FLUSH PRIVILEGES, as a text, is logged and reaches all servers.
+    RESET is then refused like the statement. FLUSH PRIVILEGES as a statement is logged and reaches all
+    servers.
     """
     bits = payload[1] if len(payload) > 1 else 0
     if bits & MASTER:

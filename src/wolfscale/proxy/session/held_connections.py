@@ -1,7 +1,7 @@
-"""Bounds the connections to MariaDB that idle sessions hold: who is idle for longest gives them back first.
+"""This module limits the MariaDB connections that idle sessions hold; the longest idle release first.
 
-Below the bound every session keeps its own, and nothing of this is ever seen. So a server has connections for
-those who are busy, however many clients there are.
+Below the limit every session keeps its connections. Above it, a server still has connections for the busy
+sessions, however many clients there are.
 """
 
 import time
@@ -11,63 +11,63 @@ from typing import Protocol
 from wolfscale.net.timers import sleep_aligned
 
 STEP_SECONDS = 0.25
-"""Between two looks."""
+"""The worker checks the number of held connections this often."""
 MIN_IDLE_SECONDS = 1.0
-"""A session that was busy a moment ago soon will be again."""
+"""A session must be idle this long to be asked: one that was busy a moment ago soon will be again."""
 MAX_AT_ONCE = 250
-"""Sessions that are asked in one look, which each take a turn of the process."""
+"""One check asks at most this many sessions to release connections, since each wakes a task."""
 
 
 class HoldingSession(Protocol):
-    """A session that may hold connections."""
+    """A holding session may have backend connections that it can release while it is idle."""
 
     @property
     def held_connections(self) -> int:
-        """How many it holds."""
+        """Return how many backend connections the session holds."""
         ...
 
     @property
     def idle_since(self) -> float | None:
-        """Since when nothing is under way, by the monotonic clock; None: something is."""
+        """Return when the session became idle, by the monotonic clock, or None if it is busy."""
         ...
 
     def release_connections(self) -> None:
-        """Give them back soon, if nothing lives on them and no command comes before."""
+        """Release the session's connections soon, unless they hold state or a command arrives first."""
         ...
 
 
 class HeldConnections:
-    """The connections of one worker's sessions.
+    """This object limits the backend connections that one worker's idle sessions hold.
 
     Args:
-        share: how many they may hold while idle.
+        share: a function that returns how many connections the worker's sessions may hold.
     """
 
     def __init__(self, share: Callable[[], float]) -> None:
         self._share = share
-        # Each with the moment since which it was idle when it was asked last.
+        # Each session maps to the start of the idle period in which it was last asked.
         self._sessions: dict[HoldingSession, float] = {}
 
     def watch(self, session: HoldingSession) -> None:
-        """A command of the session has run, for which it may have opened connections."""
+        """Count a session's connections from now on, since its last command may have opened some."""
         self._sessions.setdefault(session, 0.0)
 
     def ask_again(self, session: HoldingSession) -> None:
-        """Have a session asked once more that could not decide yet."""
+        """Ask a session again at a later check, because it could not decide yet whether to release."""
         self._sessions[session] = 0.0
 
     def forget(self, session: HoldingSession) -> None:
-        """It has ended."""
+        """Stop counting the connections of a session that has ended."""
         self._sessions.pop(session, None)
 
     async def run(self) -> None:
-        """Look until cancelled."""
+        """Check the number of held connections periodically, until cancelled."""
         while True:
             await sleep_aligned(STEP_SECONDS)
             self.check(time.monotonic())
 
     def check(self, now: float) -> None:
-        """Have as many given back as there are too many, at this time of the monotonic clock."""
+        """Ask idle sessions to release the connections above the limit; `now` is by the monotonic clock."""
         share = self._share()
         if 2 * len(self._sessions) <= share:
             return
@@ -80,7 +80,7 @@ class HeldConnections:
                 continue
             held += count
             since = session.idle_since
-            # One that has kept them would do so again.
+            # A session that kept its connections in this idle period would keep them again.
             if since is not None and since != asked and now - since >= MIN_IDLE_SECONDS:
                 idle.append((since, count, session))
         idle.sort(key=lambda item: item[0])

@@ -1,9 +1,9 @@
-"""Looks at each session when it, or one of its servers' connections, may have been idle for too long.
+"""This module checks each session when it, or one of its connections, may reach an idle timeout.
 
-MariaDB closes a connection that was idle for `wait_timeout` seconds without a word, and what lives on it is
-gone: the session must not go on with others. Each session stands in the bucket of the moment at which
-something could be due; one that has been used meanwhile moves to a later one when that moment comes. So most
-cost nothing while they are idle, and a command costs nothing here.
+MariaDB silently closes a connection that was idle for `wait_timeout` seconds. The connection's state is then
+gone, so the session must not continue on other connections. Each session sits in the bucket of the moment at
+which something could be due. If it was used meanwhile, it moves to a later bucket at that moment. So most
+idle sessions cost nothing, and a command costs nothing here.
 """
 
 import math
@@ -19,26 +19,26 @@ from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.session.admin.activity import Activity
 
 STEP_SECONDS = 0.25
-"""Between two looks: MariaDB is no more than this ahead."""
+"""Idle sessions are checked this often, so MariaDB's timeout fires at most this much earlier."""
 
 
 class IdleSession(Protocol):
-    """A session that may be idle."""
+    """An idle session is checked periodically for timeouts and keepalives."""
 
     def look(self, now: float) -> float:
-        """Do what is due.
+        """Handle the session's idle timeout or keepalive, if one is due.
 
         Args:
-            now: by the monotonic clock, in seconds.
+            now: the time by the monotonic clock, in seconds.
 
         Returns:
-            When to look again; infinite when the session ends.
+            The time of the next check, or infinity if the session ends.
         """
         ...
 
 
 class IdleSessions:
-    """One worker's sessions, by when something could be due."""
+    """This timer wheel orders one worker's sessions by the time of their next idle check."""
 
     def __init__(self) -> None:
         self._buckets: dict[int, set[IdleSession]] = defaultdict(set)
@@ -48,11 +48,11 @@ class IdleSessions:
 
     @property
     def count(self) -> int:
-        """How many are watched."""
+        """Return how many sessions are watched."""
         return len(self._places)
 
     def watch(self, session: IdleSession) -> None:
-        """Look at the session at the next step, and when it says; again if that has become another time."""
+        """Check a session at the next step, and then when it asks. Call this again if its timeouts change."""
         self.forget(session)
         self._place(session, self._checked + 1)
 
@@ -67,7 +67,7 @@ class IdleSessions:
         self._buckets[place].add(session)
 
     def forget(self, session: IdleSession) -> None:
-        """It has ended, or is watched no more."""
+        """Stop checking a session for idle timeouts."""
         place = self._places.pop(session, None)
         if place is None:
             return
@@ -77,7 +77,7 @@ class IdleSessions:
             del self._buckets[place]
 
     def check(self, now: float) -> None:
-        """Look at those that are due at this time of the monotonic clock, in seconds."""
+        """Check the sessions that are due at `now`, in seconds of the monotonic clock."""
         for place in range(self._checked + 1, math.floor(now / STEP_SECONDS) + 1):
             self._checked = place
             for session in tuple(self._buckets.get(place, ())):
@@ -85,12 +85,12 @@ class IdleSessions:
                 self._look(session, now)
 
     def start(self, task: Callable[[], Awaitable[None]]) -> None:
-        """Have something done that takes its time; nothing while `run` is not running."""
+        """Start a background task, or do nothing if `run` is not running."""
         if self._nursery is not None:
             self._nursery.start_soon(task)
 
     async def run(self) -> None:
-        """Check until cancelled."""
+        """Check the sessions that are due at each step, until cancelled."""
         async with trio.open_nursery() as self._nursery:
             while True:
                 await sleep_aligned(STEP_SECONDS)
@@ -98,14 +98,14 @@ class IdleSessions:
 
 
 class Lifetime:
-    """The lifetime of one session.
+    """A lifetime ends one session at its idle timeout, and schedules keepalives on its connections.
 
     Args:
-        runner: knows its connections, and whether a transaction is open.
-        activity: knows since when it is idle.
-        idle_sessions: looks at it.
-        is_sending: whether the client has not taken all of an answer.
-        end: ends the session without a word, as MariaDB does.
+        runner: the holder of the session's connections and transaction state.
+        activity: the record of when the session became idle.
+        idle_sessions: the timer that checks the session.
+        is_sending: a function that returns whether the client has yet to take a part of a response.
+        end: a function that ends the session silently, as MariaDB does.
     """
 
     def __init__(
@@ -125,22 +125,22 @@ class Lifetime:
         self._timeouts = runner.last.timeouts
 
     def begin(self) -> None:
-        """Have the session looked at from now on."""
+        """Start the session's idle checks."""
         self._idle_sessions.watch(self)
 
     def close(self) -> None:
-        """It has ended."""
+        """Stop the idle checks of a session that has ended."""
         self._idle_sessions.forget(self)
 
     def after_command(self) -> None:
-        """The session's task has run a command, which may have set another time."""
+        """Reschedule the idle check if the task's last command has changed the session's timeouts."""
         timeouts = self._runner.last.timeouts
         if timeouts is not self._timeouts:
             self._timeouts = timeouts
             self._idle_sessions.watch(self)
 
     def look(self, now: float) -> float:
-        """End the session if it was idle for too long; have its servers hear of it if that is due."""
+        """End the session if it was idle too long, send due keepalives, and return when to check next."""
         busy = self._activity.is_busy or self._is_sending()
         since = now if busy else self._activity.since
         if self._is_over(now - since):
@@ -152,14 +152,14 @@ class Lifetime:
         return min(since + self._runner.last.timeouts.next_after(now - since), keepalive.due(now))
 
     def end_if_quiet(self, seconds: float) -> None:
-        """End the session if its client has asked for nothing for so long, and no transaction is open."""
+        """End the session if its client has been idle for `seconds` and no transaction is open."""
         quiet = not (self._activity.is_busy or self._is_sending())
         if quiet and not self.in_transaction and time.monotonic() - self._activity.since >= seconds:
             self._end()
 
     @property
     def in_transaction(self) -> bool:
-        """Whether a transaction is open on any server."""
+        """Return whether the session has a transaction open on any server."""
         facts = self._runner.facts
         return facts.in_transaction or facts.local_transaction
 
@@ -168,8 +168,8 @@ class Lifetime:
 
     def _is_over(self, idle_seconds: float) -> bool:
         facts, connections = self._runner.facts, self._runner.connections
-        least, most = self._runner.last.timeouts.limits(in_transaction=self.in_transaction)
-        if idle_seconds >= most:
+        shortest, longest = self._runner.last.timeouts.limits(in_transaction=self.in_transaction)
+        if idle_seconds >= longest:
             return True
         holder = connections.writer if facts.in_transaction else connections.reader
-        return idle_seconds >= least and holder is not None and not holder.is_alive()
+        return idle_seconds >= shortest and holder is not None and not holder.is_alive()

@@ -1,9 +1,9 @@
-"""A session's id: the same wherever its statements run, whatever leader there is, and one in the cluster.
+"""A session's id is unique in the cluster, and stays the same on every server and under every leader.
 
-Ten bits of the node's number, six of the worker's place, sixteen that count: it fits into the greeting, which
-is where drivers learn the id that they KILL by. `CONNECTION_ID()` in a text is replaced by it. A text that
-asks MariaDB about its own sessions (INNODB_TRX, IS_USED_LOCK) is left alone: there MariaDB's own ids belong
-together, and KILL takes those too.
+The id has ten bits for the node's number, six for the worker's slot and sixteen for a counter. So it fits
+into the greeting, where drivers learn the id that they pass to KILL. The proxy replaces `CONNECTION_ID()` in
+a statement with this id. A statement about MariaDB's own sessions (INNODB_TRX, IS_USED_LOCK) is left alone,
+because it compares MariaDB's own ids; KILL accepts those too.
 """
 
 import functools
@@ -13,11 +13,11 @@ from wolfscale.proxy.sql.function_calls import text_around_calls
 from wolfscale.proxy.sql.lexer import LexerMode
 
 WORKERS = 64
-"""Places for workers beside one node, its own and proxies elsewhere that follow it."""
+"""A node has this many slots for workers, counting its own and the standalone proxies that follow it."""
 _NODES = 1024
 _COUNTED = 1 << 16
 FIRST_ID = WORKERS * _COUNTED
-"""Smaller numbers are MariaDB's own."""
+"""Session ids begin here; smaller numbers are MariaDB's own connection ids."""
 
 _NAME = b"connection_id"
 _MAX_BYTES = 1 << 16
@@ -31,28 +31,28 @@ _OWN_IDS_MATTER = frozenset(
 
 
 def first_id(node_number: int, place: int) -> int:
-    """The least id of one worker's sessions.
+    """Return the base of one worker's range of session ids.
 
     Args:
-        node_number: the member's number; a node that is no member yet has 0, and borrows the last.
-        place: the worker's, less than `WORKERS`.
+        node_number: the member number. A node that is not a member yet has 0, and borrows the last number.
+        place: the worker's slot, less than `WORKERS`.
     """
     number = node_number % _NODES or _NODES - 1
     return number * WORKERS * _COUNTED + place % WORKERS * _COUNTED
 
 
 class SessionIds:
-    """Gives one worker's sessions their ids."""
+    """This counter assigns ids to one worker's sessions."""
 
     def __init__(self) -> None:
         self._count = 0
 
     def take(self, first: int, used: Container[int]) -> int:
-        """A new id.
+        """Return a session id that is not in use.
 
         Args:
-            first: what `first_id` gives now.
-            used: ids of sessions that are open.
+            first: the current result of `first_id`.
+            used: the ids of the open sessions.
         """
         while True:
             self._count = (self._count + 1) % _COUNTED
@@ -62,18 +62,18 @@ class SessionIds:
 
 
 def with_session_id(sql: bytes, mode: LexerMode, session_id: int, *, lists_sessions: bool = False) -> bytes:
-    """A text with the id in the place of each CONNECTION_ID(), but where MariaDB's own belongs.
+    """Replace each CONNECTION_ID() in a statement with the session id, unless MariaDB's own id is needed.
 
     Args:
-        sql: the text.
-        mode: how its server reads it.
-        session_id: the id.
-        lists_sessions: a PROCESSLIST in it is the cluster's, by sessions' ids.
+        sql: the statement.
+        mode: the lexer mode of the session's server.
+        session_id: the session's id.
+        lists_sessions: a PROCESSLIST in the statement is the cluster's list, which has session ids.
     """
     if len(sql) > _MAX_BYTES or _NAME not in sql.lower():
         return sql
     parts = (_short_parts if len(sql) <= _SHORT_BYTES else _parts)(sql, mode, lists_sessions)
-    # Of the type and the width of CONNECTION_ID(). A bare number in ORDER BY would be that of a column.
+    # The cast has the type and width of CONNECTION_ID(). In ORDER BY, a bare number would name a column.
     return (b"CAST(%010d AS UNSIGNED)" % session_id).join(parts)
 
 

@@ -1,8 +1,8 @@
-"""Ending what a session runs, or the session itself, from outside of its task.
+"""This module interrupts a session's statement, or ends the session, from outside the session's task.
 
-The MariaDB that runs the statement is asked by its node, with the node's account. A statement that commits is
-not interrupted, since MariaDB would commit it without a majority: its end is waited for. What waits in the
-proxy (`waits`) is given up at once.
+The node of the MariaDB that runs the statement sends the KILL, with the node's account. A statement that is
+committing is waited for, because an interrupted commit would complete without a majority. A wait inside the
+proxy (`execution.waits`) is cancelled at once.
 """
 
 import contextlib
@@ -18,22 +18,22 @@ from wolfscale.proxy.execution.leader_opening import LOGGING_IN
 from wolfscale.proxy.execution.waits import RECEIVING
 
 COMMIT_SECONDS = 5.0
-"""How long a KILL waits for a commit to end."""
+"""A KILL waits this long for a commit to end."""
 LAST_WORD_SECONDS = 2.0
-"""How long a killed session has to end by itself."""
+"""A killed session has this long to end by itself before its task is cancelled."""
 _AGAIN_SECONDS = (0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 1.0)
-"""How long a statement has to end before it is interrupted again."""
+"""A statement that keeps running is interrupted again after each of these pauses."""
 _POLL_SECONDS = 0.02
 _Command = tuple[BackendConnection, float]
-"""What runs on a server for the session: the connection, and since when, which tells it from the next one."""
+"""A running command is identified by its connection and its start time."""
 
 
 class Interruption:
-    """KILL of one session.
+    """An interruption executes a KILL against one session.
 
     Attributes:
-        scope: what the session's task does; cancelled, the session ends.
-        ended: the session's task does nothing more.
+        scope: the cancel scope of the session's task; cancelling it ends the session.
+        ended: the event that is set when the session's task has stopped serving.
     """
 
     def __init__(self, connections: Connections, backends: Backends) -> None:
@@ -44,19 +44,19 @@ class Interruption:
 
     @property
     def running_on(self) -> BackendConnection | None:
-        """The connection that a statement runs on."""
+        """Return the connection that is running the session's statement, or None."""
         for connection in (self._connections.writer, self._connections.reader):
             if connection is not None and not connection.closed and not connection.tracker.done:
                 return connection
         return None
 
     async def interrupt(self) -> bool:
-        """Interrupt the statement, if there is one; false: it has not ended within the bound."""
+        """Interrupt the session's statement, if any; return false if it has not ended within the timeout."""
         waits = self._connections.waits
         if waits.interrupt():
             return True
         with trio.move_on_after(COMMIT_SECONDS):
-            # The leader runs it when its client has sent all of it, and names its connection after the login.
+            # The leader runs a command only once it has all of it, and has no id to kill before the login.
             await self._until_past(RECEIVING, LOGGING_IN)
             return await self._interrupt_until_heard()
         return False
@@ -76,7 +76,7 @@ class Interruption:
         return True
 
     async def end(self) -> bool:
-        """End the session; false: its statement has not ended within the bound, and it goes on."""
+        """End the session; return false if its statement outlasts the timeout, and the session continues."""
         with trio.move_on_after(COMMIT_SECONDS) as waiting:
             await self._until_past(LOGGING_IN)
         if waiting.cancelled_caught:
@@ -94,7 +94,7 @@ class Interruption:
             await self._has_ended(command, LAST_WORD_SECONDS)
             self.scope.cancel()
         else:
-            # Another KILL may be under way, which marks the session again if it succeeds.
+            # Another KILL may be in progress, which marks the session again if it succeeds.
             self._connections.phase = Phase.OPEN if before is Phase.KILLED else before
         return done
 
@@ -104,7 +104,7 @@ class Interruption:
         running, _ = command
         running.interrupted = time.monotonic()
         done = False
-        # A leader that is being lost takes the statement with it.
+        # If the leader is being lost, the statement ends with it.
         with contextlib.suppress(ControlLost):
             node = self._backends.node if running.leader else self._backends.reading_node
             done = node is not None and await node.interrupt(
@@ -117,7 +117,7 @@ class Interruption:
         return None if running is None else (running, running.used)
 
     async def _has_ended(self, command: _Command | None, seconds: float) -> bool:
-        # Nothing tells the end of a statement that the relay engine carries.
+        # No event signals the end of a statement that the relay forwards, so poll for it.
         with trio.move_on_after(seconds):
             while command is not None and self._command() == command:
                 await trio.sleep(_POLL_SECONDS)

@@ -1,7 +1,7 @@
-"""A text of several statements that is run one by one: each is judged when those before it have run.
+"""This module runs a multi-statement query one statement at a time, classifying each just before it runs.
 
-So what one prepares can depend on what another has assigned. The client gets the results as if the text had
-been sent whole.
+So one statement can prepare SQL from a variable that an earlier one has assigned. The client gets the results
+as if the query had been sent whole.
 """
 
 from collections.abc import Awaitable, Callable
@@ -21,16 +21,16 @@ from wolfscale.proxy.sql.splitting import statement_texts
 
 _HEADER = 4
 _EOF, _EOF_BYTES = 0xFE, 5
-"""An EOF's first byte and its payload's length; no row is like it."""
+"""An EOF packet has this first byte and this payload length, which no row packet has together."""
 
 
 class JoinedResults(trio.abc.Stream):
-    """A client's stream on which the answers to several commands become the answer to one.
+    """This stream joins the responses to several commands into one multi-result response for the client.
 
     Attributes:
         inner: the client's own stream.
-        next_sequence: the number of the next packet that the client gets.
-        more: whether another command follows the one that is being answered.
+        next_sequence: the sequence number of the next packet that the client gets.
+        more: another command follows the current one.
     """
 
     __slots__ = ("_continued", "_held", "_last", "_unnumbered", "inner", "more", "next_sequence")
@@ -44,7 +44,7 @@ class JoinedResults(trio.abc.Stream):
         self._continued = False
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
-        """Send all but the last packet, which may be the end of the answer."""
+        """Renumber and send all packets but the last, which may be the end of the response."""
         held = self._held
         held += data
         while (body := self._unnumbered + _HEADER) <= len(held):
@@ -65,11 +65,11 @@ class JoinedResults(trio.abc.Stream):
 
     @property
     def failed(self) -> bool:
-        """Whether the answer to a command, which is complete, ends with an error."""
+        """Return whether the completed response to the current command ends with an error."""
         return self._held[_HEADER] == ERROR_HEADER
 
     async def end_answer(self) -> None:
-        """Send the last packet."""
+        """Send the last packet of a command's response, with MORE_RESULTS_EXISTS if another follows."""
         end, self._held, self._unnumbered = self._held, bytearray(), 0
         if self.more and len(end) > _HEADER + _EOF_BYTES:  # an OK
             _, at = lenenc_at(end, _HEADER + 1, len(end))
@@ -78,11 +78,11 @@ class JoinedResults(trio.abc.Stream):
         await self.inner.send_all(end)
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes | bytearray:
-        """What the client sends."""
+        """Receive bytes from the client."""
         return await self.inner.receive_some(max_bytes)
 
     async def wait_send_all_might_not_block(self) -> None:
-        """Wait until there is room to send."""
+        """Wait until the client's stream has buffer space."""
         await self.inner.wait_send_all_might_not_block()
 
     async def aclose(self) -> None:
@@ -96,38 +96,37 @@ async def run_one_by_one(
     mode: Callable[[], LexerMode],
     run: Callable[[bytes], Awaitable[bool]],
 ) -> None:
-    """Run the statements of a text until one fails.
+    """Run the statements of a multi-statement query one at a time, until one fails.
 
     Args:
-        client: gets the results.
-        sql: the text.
-        mode: how the session's server reads texts now.
-        run: answers one statement; false when the session ends with it.
+        client: the stream that gets the results.
+        sql: the whole query.
+        mode: a function that returns the session's current lexer mode.
+        run: a function that runs one statement and responds; it returns false if the session then ends.
 
     Raises:
-        ProxyError: what the client is to be told of the statement that has failed.
-        ServerError: likewise.
+        ProxyError, ServerError: a statement has failed, and the caller must send the client this error.
     """
     if len(sql) > MAX_EXPRESSION_BYTES:
         raise ExpressionTooLong
     read_in = mode()
-    texts = await trio.to_thread.run_sync(statement_texts, sql, read_in)
-    # The packets of a file that the client sends are numbered for the whole answer.
-    if len(texts) < 2 or b"INFILE" in sql.upper():
+    statements = await trio.to_thread.run_sync(statement_texts, sql, read_in)
+    # The packets of a LOAD DATA LOCAL file would be numbered within the whole joined response.
+    if len(statements) < 2 or b"INFILE" in sql.upper():
         raise SOURCE_AMONG_OTHERS.error()
     joined = JoinedResults(client.stream, client.next_sequence)
     client.stream = joined
     try:
-        while texts:
-            text = texts.pop(0)
-            joined.more = bool(texts)
-            joined.more &= await run(text) and not joined.failed
+        while statements:
+            statement = statements.pop(0)
+            joined.more = bool(statements)
+            joined.more &= await run(statement) and not joined.failed
             await joined.end_answer()
             if not joined.more:
                 break
             if mode() != read_in:
                 read_in = mode()
-                texts = statement_texts(b";".join(texts), read_in)
+                statements = statement_texts(b";".join(statements), read_in)
     except (ProxyError, ServerError):
         joined.more = False
         await joined.end_answer()

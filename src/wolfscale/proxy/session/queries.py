@@ -1,4 +1,4 @@
-"""Statements as text: completed, classified, and answered here or run where they belong."""
+"""This module rewrites and classifies a client's SQL, and then responds to it or sends it to a server."""
 
 import functools
 from collections.abc import Sequence
@@ -59,7 +59,7 @@ _QUERY = bytes((Command.QUERY,))
 
 
 class QueryHandler:
-    """Runs the statements that one session sends as text."""
+    """A query handler runs the SQL that one session sends with COM_QUERY and COM_STMT_PREPARE."""
 
     def __init__(
         self,
@@ -92,30 +92,30 @@ class QueryHandler:
         self._stream_status = stream_status(client.stream)
 
     async def query(self, payload: bytes) -> None:
-        """Run a COM_QUERY and answer it.
+        """Run a COM_QUERY, and send the client its response.
 
         Raises: see `Executor.execute`.
         """
         sql = payload[1:]
         asked = asked_stream_status(sql) if self._stream_status else None
         if asked is not None and asked in self._stream_status:
-            await self._answer_texts(("Variable_name", "Value"), [(asked, self._stream_status[asked])])
+            await self._send_strings(("Variable_name", "Value"), [(asked, self._stream_status[asked])])
         elif (full := self._shows_processes(sql)) is not None:
             await self.send_process_list(full=full)
         elif not may_address_proxy(sql):
             await self._run_query(payload, sql)
-        elif not await self._answers_itself(sql):
+        elif not await self._responds_itself(sql):
             try:
                 await self._run_query(payload, sql)
             finally:
                 self._runner.consistency.hint = None
 
     async def _run_query(self, payload: bytes, sql: bytes) -> None:
-        """Complete a statement, judge it, and run it where it belongs.
+        """Rewrite a statement, classify it, and run it on the right server.
 
         Args:
             payload: the whole command.
-            sql: its text.
+            sql: the command's SQL.
         """
         runner, settings, received = self._runner, self._runner.settings, sql
         if self._process_lists.explains(sql):
@@ -138,17 +138,18 @@ class QueryHandler:
                 sql = await with_ids(sql, settings.mode, settings.character_set, self._backends)
         if may_lack_scope(short):
             sql = with_scopes(sql, settings.mode, settings.character_set)
-        looked_at = judged(sql, settings.mode) if lists_sessions else sql
-        statement = await self._classify(looked_at, short if looked_at is read else None)
+        to_classify = judged(sql, settings.mode) if lists_sessions else sql
+        statement = await self._classify(to_classify, short if to_classify is read else None)
         if has_counts and statement.kind is Kind.READ:
-            # Its place is after the statement that it asks about, without a wait for another server.
+            # The query must run right after the statement that it asks about, and not wait for another
+            # server.
             statement = replace(statement, kind=Kind.OTHER)
         options = runner.connections.credentials.response.capabilities
         if statement.refusal is NESTED_KILL and options & Capability.MULTI_STATEMENTS:
             statement, sql = await self._kill_first(statement, sql)
         if statement.refusal is SOURCE_AMONG_OTHERS:
             if not options & Capability.MULTI_STATEMENTS:
-                statement = replace(statement, refusal=None)  # a syntax error, says the server
+                statement = replace(statement, refusal=None)  # the server reports a syntax error
             else:
                 await run_one_by_one(self._client, asked, lambda: settings.mode, self._run_one)
                 return
@@ -156,7 +157,7 @@ class QueryHandler:
             self._statistics.refused_statements += 1
             raise statement.refusal.error()
         if statement.kill:
-            await self._answer_ok(affected_rows=await self._killing.run(sql))
+            await self._send_ok(affected_rows=await self._killing.run(sql))
             return
         if statement.source is not None:
             statement, sql = await self._resolve(statement, sql)
@@ -167,37 +168,37 @@ class QueryHandler:
             logged = loggable(logged, settings.mode)
         if lists_sessions:
             logged = await self._process_lists.fill(logged)
-        # A long command that is sent as it came is not copied.
+        # A long command that is sent unchanged is not copied.
         request = TextRequest(payload if logged is received else payload[:1] + logged)
         await self._executor.execute(statement, request, sql)
 
     async def _run_one(self, sql: bytes) -> bool:
-        """Run one of several statements; false when the session ends with it."""
+        """Run one statement of a multi-statement query; return false if the session ends with it."""
         await self._runner.user_variable_reads.after_command()
         await self._run_query(_QUERY + sql, sql)
         return self._runner.connections.phase is not Phase.RELEASED
 
     async def _kill_first(self, statement: Statement, sql: bytes) -> tuple[Statement, bytes]:
-        """Carry out the KILL that a text of several statements begins with; the text without it.
+        """Execute the KILL that a multi-statement query begins with, and return the rest of the query.
 
-        Nothing is done, and the text returned as it is, where the rest of it would be refused.
+        If the rest would be refused, nothing is executed and the query is returned unchanged.
         """
         settings = self._runner.settings
         found = None if settings.character_set else first_kill(sql, settings.mode)
         if found is None:
             return statement, sql
         kill, rest = found
-        judged = await self._classify(rest)
-        if judged.refusal is not None:
-            return judged, sql
+        classified = await self._classify(rest)
+        if classified.refusal is not None:
+            return classified, sql
         await self._killing.run(kill)
-        return judged, rest
+        return classified, rest
 
     def _with_sessions(self, sql: bytes) -> tuple[bytes, bool]:
-        """The text with the session's id for CONNECTION_ID(), and a place for the list of all sessions.
+        """Replace CONNECTION_ID() with the session id, and PROCESSLIST with a placeholder for the cluster's.
 
         Returns:
-            Also whether it reads that list.
+            The rewritten SQL, and whether it reads the process list.
         """
         runner, mode = self._runner, self._runner.settings.mode
         if runner.settings.character_set:
@@ -210,20 +211,23 @@ class QueryHandler:
         return (sql, False) if listing is None else (listing, True)
 
     def _shows_processes(self, sql: bytes) -> bool | None:
-        """Whether a SHOW PROCESSLIST is a full one; None when the text is another."""
+        """Return whether a SHOW PROCESSLIST has FULL, or None for any other statement."""
         return shows_processes(sql, self._runner.settings.mode) if mentions_processes(sql) else None
 
     async def send_process_list(self, *, full: bool) -> None:
-        """Answer SHOW PROCESSLIST.
+        """Send the client the result of SHOW PROCESSLIST.
 
         Raises:
-            ProxyError: the node cannot tell.
+            ProxyError: the node cannot list the sessions.
         """
         rows = await self._process_lists.shown(full=full)
-        await self._answer_rows(SHOWN, rows, warnings=bool(self._process_lists.missing))
+        await self._send_rows(SHOWN, rows, warnings=bool(self._process_lists.missing))
 
-    async def _answers_itself(self, sql: bytes) -> bool:
-        """Answer what is addressed to the proxy; what has a level of its own gets it and goes on (false)."""
+    async def _responds_itself(self, sql: bytes) -> bool:
+        """Respond to a statement that addresses the proxy; return false if a server must run it.
+
+        A statement with a consistency hint sets that level, and is then left to a server.
+        """
         runner = self._runner
         match parse_proxy_statement(sql, runner.settings.mode):
             case None:
@@ -233,26 +237,26 @@ class QueryHandler:
                 return False
             case Choose(level):
                 runner.consistency.choose(level)
-                await self._answer_ok()
+                await self._send_ok()
             case question:
-                await self._answer_texts(*await self._proxy_responses.answer(question))
+                await self._send_strings(*await self._proxy_responses.answer(question))
         return True
 
-    async def _answer_ok(self, *, affected_rows: int = 0) -> None:
+    async def _send_ok(self, *, affected_rows: int = 0) -> None:
         ok = Ok(affected_rows=affected_rows, status=self._runner.settings.status)
         await self._client.write(build_ok(ok, self._capabilities))
 
-    async def _answer_texts(self, columns: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
-        await self._answer_rows(
+    async def _send_strings(self, columns: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
+        await self._send_rows(
             [Column(name=name.encode()) for name in columns],
             [[value.encode() for value in row] for row in rows],
         )
 
-    async def _answer_rows(
+    async def _send_rows(
         self, columns: Sequence[Column], rows: Sequence[Sequence[bytes | None]], *, warnings: int = 0
     ) -> None:
         settings = self._runner.last.variables
-        # Told where it was set by itself.
+        # The server reports `character_set_results` only if it was set by itself.
         character_set = settings.get(b"character_set_results", settings.get(b"character_set_client", b""))
         columns, rows = in_character_set(columns, rows, character_set.decode("latin-1"))
         payloads = build_text_result(
@@ -263,12 +267,12 @@ class QueryHandler:
         await self._client.flush()
 
     async def _classify(self, sql: bytes, short: bytes | None = None, *, prepared: bool = False) -> Statement:
-        """Classify a text.
+        """Classify a statement under the session's settings.
 
         Args:
-            sql: the text.
-            short: what `condensed` makes of it, if that is known.
-            prepared: see `Classifier.classify`.
+            sql: the statement.
+            short: the result of `shortened` for the statement, if it is already known.
+            prepared: the statement is being prepared; see `Classifier.classify`.
         """
         settings = self._runner.settings
         if short is None:
@@ -284,9 +288,9 @@ class QueryHandler:
         )
 
     async def _resolve(self, statement: Statement, sql: bytes) -> tuple[Statement, bytes]:
-        """PREPARE and EXECUTE IMMEDIATE from an expression: evaluate it, judge it, run what was judged.
+        """Evaluate the expression of a PREPARE or EXECUTE IMMEDIATE, and classify the resulting SQL.
 
-        The text that was judged is put in the expression's place, so that it cannot become another meanwhile.
+        The classified SQL replaces the expression as a literal, so that it cannot change before it runs.
         """
         assert statement.source is not None
         runner = self._runner
@@ -303,13 +307,15 @@ class QueryHandler:
             rows = await runner.ask_leader(question(sql, tokens, statement.source))
         except ServerError as error:
             raise error_of(error, tokens, statement.source) from error
-        text = answer(rows)
-        if text is None:
-            return statement, sql  # NULL: the server says what it thinks of it
-        inner = classify_tokens(tokenize(text.decode("latin-1"), mode), mode, node_account)
+        inner_sql = answer(rows)
+        if inner_sql is None:
+            return statement, sql  # The value is NULL, which the server handles itself.
+        inner = classify_tokens(tokenize(inner_sql.decode("latin-1"), mode), mode, node_account)
         if inner.refusal is None and has_settings(tokens, statement.source):
-            # SET STATEMENT sql_mode = ... holds for the text as well.
-            inner = replace(inner, refusal=other_mode_refusal(text.decode("latin-1"), mode, node_account))
+            # SET STATEMENT sql_mode = ... applies to the inner statement too.
+            inner = replace(
+                inner, refusal=other_mode_refusal(inner_sql.decode("latin-1"), mode, node_account)
+            )
         if inner.refusal is None and inner.source is not None:
             raise ProxyError(
                 Errno.NOT_SUPPORTED_YET,
@@ -320,11 +326,11 @@ class QueryHandler:
         if refusal is not None:
             self._statistics.refused_statements += 1
             raise refusal.error()
-        if may_be_unloggable(text):
-            text = loggable(text, mode)
-        literal = b" CONVERT(x'" + text.hex().encode() + b"' USING utf8mb4) "
+        if may_be_unloggable(inner_sql):
+            inner_sql = loggable(inner_sql, mode)
+        literal = b" CONVERT(x'" + inner_sql.hex().encode() + b"' USING utf8mb4) "
         runs = not statement.effects & Effect.NAMED_STATEMENTS
-        judged = Statement(
+        classified = Statement(
             kind=Kind.OTHER,
             reason=statement.reason,
             intent=runs and inner.intent,
@@ -337,10 +343,10 @@ class QueryHandler:
             assignments=inner.assignments if runs else (),
             tables=None if inner.tables is None else replace(inner.tables, alone=False),
         )
-        return judged, sql[:start] + literal + sql[end:]
+        return classified, sql[:start] + literal + sql[end:]
 
     async def prepare(self, payload: bytes) -> None:
-        """Run a COM_STMT_PREPARE and answer it.
+        """Run a COM_STMT_PREPARE, and send the client its response.
 
         Raises: see `Executor.execute`.
         """
@@ -361,13 +367,13 @@ class QueryHandler:
             sql = ids.example()
         if may_lack_scope(short):
             sql = with_scopes(sql, settings.mode, settings.character_set)
-        looked_at = judged(sql, settings.mode) if lists_sessions else sql
-        statement = await self._classify(looked_at, short if looked_at is read else None, prepared=True)
+        to_classify = judged(sql, settings.mode) if lists_sessions else sql
+        statement = await self._classify(to_classify, short if to_classify is read else None, prepared=True)
         if statement.refusal is not None:
             self._statistics.refused_statements += 1
         if statement.kill:
             raise NESTED_KILL.error()
-        # Whatever sql_mode it will be executed in. No CREATE TABLE has ids in it.
+        # Rewrite it now, whatever sql_mode it is later executed in. No CREATE TABLE contains generated ids.
         statement, sql = _as_logged(statement, sql, settings)
         if may_be_unloggable(short) and not settings.character_set:
             sql = loggable(sql, settings.mode)
@@ -383,7 +389,7 @@ class QueryHandler:
             return ids.fill(await take_ids(self._backends, ids.count))
 
     async def long_query(self, upload: Upload) -> bool:
-        """Run a long COM_QUERY as it comes; false when all of it is needed: to judge it, or for ids.
+        """Stream a long COM_QUERY to a server; return false if classification or ids need the whole query.
 
         Raises: see `Executor.execute`.
         """
@@ -406,12 +412,12 @@ class QueryHandler:
 
 
 def _adds_engine(settings: SettingsTracker) -> bool:
-    """Whether tables are made with an engine that only this session has as its default."""
+    """Return whether CREATE TABLE needs an ENGINE clause, because the session has its own default engine."""
     return bool(settings.engine) and not settings.character_set
 
 
 def _as_logged(statement: Statement, sql: bytes, settings: SettingsTracker) -> tuple[Statement, bytes]:
-    """A text so that MariaDB writes into its log all of a table that the text makes."""
+    """Rewrite a CREATE TABLE so that MariaDB writes the table's full definition to its binary log."""
     tables = statement.tables
     if tables is None or not tables.alone:
         return statement, sql

@@ -1,4 +1,4 @@
-"""Cuts sessions' connections that must not be waited for: to old leaders, silent machines, and in the way."""
+"""The reaper closes connections to old leaders and silent machines, and those that block replication."""
 
 import contextlib
 from collections import defaultdict
@@ -15,12 +15,12 @@ from wolfscale.proxy.session.session import Session
 
 
 class Reaper:
-    """Looks after those of one worker.
+    """A reaper closes the backend connections of one worker's sessions that must not be waited for.
 
     Args:
-        sessions: gives those of the moment.
-        views: tell the term.
-        limits: how long is waited before.
+        sessions: a function that returns the current sessions.
+        views: the views that show the term.
+        limits: the timeouts before a connection is closed.
     """
 
     def __init__(self, sessions: Callable[[], list[Session]], views: Views, limits: SessionLimits) -> None:
@@ -29,14 +29,14 @@ class Reaper:
         self._limits = limits
 
     async def run(self) -> None:
-        """Look until cancelled."""
+        """Watch for connections that must be closed, until cancelled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._fence)
             nursery.start_soon(self._end_silent)
             nursery.start_soon(self._let_apply)
 
     async def _fence(self) -> None:
-        """After a change of term, cut the connections to old leaders once they have had time to answer."""
+        """Close the connections to old leaders after each term change, once they have had time to respond."""
         views = self._views
         term = views.current.term
         async with trio.open_nursery() as nursery:
@@ -48,17 +48,23 @@ class Reaper:
                 nursery.start_soon(self._cut_before, term)
 
     async def _cut_before(self, term: int) -> None:
-        """What the old leader has committed it tells at once, if it can: a frozen one never does."""
+        """Close connections of earlier terms after a grace period.
+
+        An old leader reports its commits at once if it can, but a frozen one never does.
+        """
         views = self._views
-        answered_at = trio.current_time() + self._limits.fence_seconds
+        deadline = trio.current_time() + self._limits.fence_seconds
         with trio.move_on_after(self._limits.leader_seconds):
             await views.changes.wait_until(lambda: views.current.writable or views.current.term != term)
-        await trio.sleep_until(answered_at)
+        await trio.sleep_until(deadline)
         for session in self._sessions():
             await session.connections.fence(term)
 
     async def _end_silent(self) -> None:
-        """A machine can be lost to this one alone: then no new term ends the wait for its answers."""
+        """Close connections to silent machines.
+
+        If only this proxy has lost one, no new term ends the wait.
+        """
         while True:
             await sleep_aligned(POLL_SECONDS)
             for session in self._sessions():
@@ -66,7 +72,7 @@ class Reaper:
                     session.connections.end_silent()
 
     async def _let_apply(self) -> None:
-        """Roll local transactions back whose locks keep the local MariaDB from applying the log."""
+        """Roll back local transactions whose locks keep the local MariaDB from applying the log."""
         stuck_at: dict[Views, int] = {}
         while True:
             await trio.sleep(self._limits.apply_seconds)
@@ -82,7 +88,7 @@ class Reaper:
                         await self._cut_local_transactions(sessions)
 
     async def _cut_local_transactions(self, sessions: Sequence[Session]) -> None:
-        """Of sessions that read from one server."""
+        """Roll back the local transactions of sessions on one server, if a lock blocks its replication."""
         inside = [session for session in sessions if session.in_local_transaction]
         node = inside[0].connections.backends.reading_node if inside else None
         with contextlib.suppress(ControlLost):

@@ -1,4 +1,7 @@
-"""One client's session: its commands, one after the other, each answered before the next is read."""
+"""A session runs one client's commands in order, and responds to each before it reads the next.
+
+An idle session costs about 10 KiB of memory, or 30 KiB with TLS.
+"""
 
 import contextlib
 import time
@@ -27,22 +30,22 @@ from wolfscale.proxy.session.client import Client
 from wolfscale.proxy.session.idle import Lifetime
 
 LEAVE_SECONDS = 0.5
-"""A client that has asked for nothing for so long is not about to do so."""
+"""A draining proxy ends a session that has been idle this long, since no command is likely to follow."""
 _EMPTY = bytes((Command.SLEEP,))
-"""What MariaDB takes a packet without a byte for: an unknown command, and the session goes on."""
+"""MariaDB treats an empty packet as this command: it reports an unknown command and continues."""
 
 
 class Session:
-    """A logged-in client."""
+    """A session serves one logged-in client."""
 
     def __init__(self, client: Client, logged_in: LoggedIn, backends: Backends, worker: Worker) -> None:
         """Begin a session.
 
         Args:
-            client: logged in.
-            logged_in: what its login has left.
-            backends: where the servers are.
-            worker: what it has in common with the others.
+            client: the client that has logged in.
+            logged_in: the result of its login.
+            backends: the servers that the session uses.
+            worker: the objects that the worker's sessions share.
         """
         self.id = client.id
         self._began = time.monotonic()
@@ -71,7 +74,7 @@ class Session:
         client.packets.max_payload_bytes = HEAD_BYTES
 
     async def run(self) -> None:
-        """Serve the client until it leaves. Never raises for what the client or a server does."""
+        """Serve the client until it leaves. Nothing that the client or a server does raises an exception."""
         self._lifetime.begin()
         self._held_connections.watch(self)
         has_left = False
@@ -90,7 +93,7 @@ class Session:
             await self.connections.aclose(spare=has_left)
 
     async def _serve(self) -> bool:
-        """Serve until the session ends; whether its client has said good-bye."""
+        """Serve commands until the session ends, and return whether the client has sent COM_QUIT."""
         while True:
             try:
                 command = await self._next_command()
@@ -98,7 +101,7 @@ class Session:
                     self._activity.begin(command.head)
                     try:
                         await self._commands.run_long(command)
-                        # A leader that gives up its role lets the whole of it end, this look included.
+                        # A leader that steps down lets the whole upload finish, including this query.
                         await self._runner.user_variable_reads.after_command()
                     finally:
                         self.connections.passing_on = False
@@ -114,15 +117,15 @@ class Session:
                 await self._runner.user_variable_reads.after_command()
             except ProxyError as error:
                 if isinstance(error, ConnectionKilled) and self.connections.phase is Phase.KILLED:
-                    return False  # by another session: MariaDB ends it without a word then
+                    return False  # killed by another session, which MariaDB does without an error packet
                 if error.errno == Errno.LOCK_DEADLOCK:
-                    # Drivers send no ROLLBACK after it, and the BEGIN of their retry would commit.
+                    # Drivers send no ROLLBACK after a deadlock, and the BEGIN of their retry would commit.
                     await self.connections.roll_back()
-                await self._answer_error(error.errno, error.sqlstate, str(error))
+                await self._send_error(error.errno, error.sqlstate, str(error))
                 if error.fatal:
                     return False
             except ServerError as error:
-                await self._answer_error(error.errno, error.sqlstate, error.message)
+                await self._send_error(error.errno, error.sqlstate, error.message)
             self._activity.end()
             self._lifetime.after_command()
             self._held_connections.watch(self)
@@ -130,19 +133,18 @@ class Session:
                 await self._process_lists.warn()
 
     def leave(self) -> None:
-        """Take no more commands outside of a transaction; call it now and then until the session has ended.
+        """Refuse further commands outside a transaction. Call this repeatedly until the session has ended.
 
-        The next command is answered with an error that says that it was not run. A client that asks for
-        nothing is not waited for.
+        The next command gets an error that says that it was not run. An idle client is not waited for.
         """
         if self.connections.phase is Phase.OPEN:
             self.connections.phase = Phase.DRAINING
         self._lifetime.end_if_quiet(LEAVE_SECONDS)
 
     def _end_idle(self) -> None:
-        """End the session without a word, as MariaDB does after `wait_timeout`: by a reset.
+        """End the session with a TCP reset and no error packet, as MariaDB does after `wait_timeout`.
 
-        So the client's next command cannot be sent (2006); it does not wait for an answer to it (2013).
+        So the client fails to send its next command (2006), instead of losing the response to it (2013).
         """
         stream = self._client.stream
         stream = stream.inner if isinstance(stream, CompressedStream) else stream
@@ -152,11 +154,11 @@ class Session:
 
     @property
     def user(self) -> str:
-        """The name that the client has logged in by."""
+        """Return the user name with which the client has logged in."""
         return self.connections.credentials.response.user_name
 
     def is_meant(self, call: KillCall) -> bool:
-        """Whether a KILL means this session."""
+        """Return whether a KILL targets this session."""
         if call.user is not None:
             return self.user == call.user and self.id != call.except_session
         if call.id is not None:
@@ -173,12 +175,12 @@ class Session:
 
     @property
     def in_local_transaction(self) -> bool:
-        """Whether a read-only transaction is open on the MariaDB beside the node."""
+        """Return whether the session has a read-only transaction open on the local MariaDB."""
         return self._facts.local_transaction
 
     @property
     def held_connections(self) -> int:
-        """How many connections to MariaDB it has; 0 also where it cannot be asked to give them back."""
+        """Return how many backend connections the session holds, or 0 if it cannot release them."""
         if self._relayed is None:
             return 0
         connections = self.connections
@@ -186,16 +188,16 @@ class Session:
 
     @property
     def idle_since(self) -> float | None:
-        """Since when nothing is under way, by the monotonic clock; None: something is."""
+        """Return when the session became idle, by the monotonic clock, or None if it is busy."""
         return None if self._activity.is_busy else self._activity.since
 
     def release_connections(self) -> None:
-        """Have the session's task give them back, if nothing lives on them."""
+        """Wake the session's task to release its backend connections, if they hold no state."""
         if self._relayed is not None:
             self._relayed.call_idle_task()
 
     def described(self) -> dict[str, str]:
-        """A row of SHOW WOLFSCALE SESSIONS, and by which connection another server knows the session."""
+        """Return the session's row of SHOW WOLFSCALE SESSIONS, plus the ids of its read connection."""
         leader_id = self._leader_id
         activity = self._activity.columns(self._backends.views.current)
         row = {
@@ -214,13 +216,12 @@ class Session:
         return known
 
     async def _next_command(self) -> bytes | Upload:
-        """The next command that is this task's, or the beginning of a long one; the engine has those before.
+        """Let the relay run until a command needs the task, and return that command or its `Upload`.
 
         Raises:
             ConnectionLost: the client is gone.
             PartlySent: a response could not be completed.
-            ProxyError: the answer to a command that the engine had begun.
-            ServerError: likewise.
+            ProxyError, ServerError: a command that the relay had begun has failed with this error.
         """
         client, relayed, while_away = self._client, self._relayed, self._runner.keepalive.while_away
         while relayed is not None and not client.inside_payload:
@@ -244,9 +245,9 @@ class Session:
             return await Upload.begin(client)
         return await client.read() or _EMPTY
 
-    async def _answer_error(self, errno: int, sqlstate: str, message: str) -> None:
+    async def _send_error(self, errno: int, sqlstate: str, message: str) -> None:
         await self._client.write(build_error(errno, sqlstate, message))
 
     async def _try_error(self, errno: int, sqlstate: str, message: str) -> None:
         with contextlib.suppress(ConnectionLost):
-            await self._answer_error(errno, sqlstate, message)
+            await self._send_error(errno, sqlstate, message)

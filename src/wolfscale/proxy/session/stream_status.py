@@ -1,8 +1,9 @@
-"""SHOW STATUS LIKE 'Ssl_cipher', 'Ssl_version' or 'Compression': how applications look at their connection.
+"""The proxy itself responds to SHOW STATUS LIKE 'Ssl_cipher', 'Ssl_version' and 'Compression'.
 
-MariaDB would tell of the proxy's own connection to it. Only these questions are answered by the proxy, and
-only to clients that have what they ask for: what else names them (information_schema, other patterns) is
-MariaDB's. Connector/J puts a statement's time limit and number of rows in front of it.
+Applications inspect their connection this way, and MariaDB would describe the proxy's connection instead. The
+proxy responds only to these exact queries, and only if the client uses the feature. Other ways to read the
+variables (information_schema, other patterns) go to MariaDB. Connector/J prefixes the query with a SET
+STATEMENT for its timeout and row limit.
 """
 
 import re
@@ -14,7 +15,7 @@ from wolfscale.net.tls import TlsSocket
 from wolfscale.proxy.login.compression import CompressedStream
 
 _MAX_BYTES = 160
-_QUESTION = re.compile(
+_STATUS_QUERY = re.compile(
     rb"\s*(?:SET\s+STATEMENT\s+(?:(?:max_statement_time|SQL_SELECT_LIMIT)\s*=\s*[\d.]+[\s,]+)+FOR\s+)?"
     rb"SHOW\s+(?:(?:SESSION|LOCAL)\s+)?STATUS\s+LIKE\s+"
     rb"(?P<quote>['\"])(?P<name>Ssl_version%?|Ssl_cipher|Compression)(?P=quote)\s*;?\s*",
@@ -23,7 +24,7 @@ _QUESTION = re.compile(
 
 
 def stream_status(stream: trio.abc.Stream) -> dict[str, str]:
-    """What is to be told of a client's stream; nothing where it has neither TLS nor compression."""
+    """Return the TLS and compression status variables of a client's stream; empty if it uses neither."""
     status = {}
     if isinstance(stream, CompressedStream):
         status["Compression"] = "ON"
@@ -35,9 +36,9 @@ def stream_status(stream: trio.abc.Stream) -> dict[str, str]:
 
 
 def asked_stream_status(sql: bytes) -> str | None:
-    """The variable that a text asks for; None when it asks something else.
+    """Return the TLS or compression status variable that a query asks for, or None for any other query.
 
-    Double quotes are taken for a literal's, whatever the session's `sql_mode`.
+    Double quotes are taken as string quotes, whatever the session's `sql_mode`.
     """
-    found = _QUESTION.fullmatch(sql) if len(sql) <= _MAX_BYTES else None
+    found = _STATUS_QUERY.fullmatch(sql) if len(sql) <= _MAX_BYTES else None
     return None if found is None else found["name"].rstrip(b"%").capitalize().decode("ascii")

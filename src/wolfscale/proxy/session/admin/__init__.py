@@ -1,1 +1,1 @@
-"""This package executes what the proxy answers itself: KILL, the process list and SHOW WOLFSCALE."""
+"""This package executes the statements that the proxy handles itself: KILL, process lists, SHOW WOLFSCALE."""

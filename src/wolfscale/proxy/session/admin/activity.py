@@ -1,4 +1,4 @@
-"""The present activity of a session, for SHOW WOLFSCALE SESSIONS."""
+"""This module describes what a session is doing now, for SHOW WOLFSCALE SESSIONS."""
 
 import time
 
@@ -17,7 +17,7 @@ _EXECUTIONS = frozenset({Command.STMT_EXECUTE, Command.STMT_BULK_EXECUTE, Comman
 
 
 class Activity:
-    """The command of one session that is under way: its task's, or one that the relay engine carries."""
+    """An activity tracks one session's current command, whether its task or the relay handles it."""
 
     def __init__(
         self, *, interruption: Interruption, waits: Waits, fast_path: FastPath, prepared: PreparedStatements
@@ -30,37 +30,40 @@ class Activity:
         self._since = time.monotonic()
 
     def begin(self, payload: bytes) -> None:
-        """The session's task has a command."""
+        """Record that the session's task has begun a command."""
         self._payload = payload
         self._since = time.monotonic()
 
     def end(self) -> None:
-        """It is answered."""
+        """Record that the session's task has responded to its command."""
         self._payload = b""
         self._since = time.monotonic()
 
     @property
     def is_busy(self) -> bool:
-        """Whether a command is under way."""
-        carried = self._fast_path.connection is not None
+        """Return whether the session has a command in progress."""
+        relayed = self._fast_path.connection is not None
         running = self._interruption.running_on is not None
-        return bool(self._payload) or carried or running or bool(self._waits.state)
+        return bool(self._payload) or relayed or running or bool(self._waits.state)
 
     @property
     def since(self) -> float:
-        """When the command that is under way began, or the last one ended; by the monotonic clock."""
+        """Return when the current command began or the last one ended, by the monotonic clock."""
         return max(self._since, self._fast_path.since)
 
     def columns(self, view: View) -> dict[str, str]:
-        """The columns that tell of it; Time is that in this command, or since the last one."""
+        """Return the session's activity columns.
+
+        Time counts from the command's start, or from the last end.
+        """
         running, fast_path = self._interruption.running_on, self._fast_path
-        carried = fast_path.connection is not None
+        relayed = fast_path.connection is not None
         if not self.is_busy:
             command, state, info, where = "Sleep", "Idle", "", ""
         else:
-            code, text = self._asked()
-            command, info = command_name(code), shown_text(text)
-            state, where = self._state(view, running, held=carried), _place(view, running)
+            code, sql = self._current_command()
+            command, info = command_name(code), shown_text(sql)
+            state, where = self._state(view, running, held=relayed), _place(view, running)
         return {
             "Command": command,
             "Time": str(int(time.monotonic() - self.since)),
@@ -69,8 +72,8 @@ class Activity:
             "Runs_on": where,
         }
 
-    def _asked(self) -> tuple[int, bytes | bytearray]:
-        """The command and its text, "" for commands without one."""
+    def _current_command(self) -> tuple[int, bytes | bytearray]:
+        """Return the current command's code and its SQL, which is empty for a command without a statement."""
         payload = self._payload
         if not payload:
             return self._fast_path.command, self._fast_path.text

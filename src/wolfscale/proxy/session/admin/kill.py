@@ -1,8 +1,8 @@
-"""KILL by a client: whom it means, whether it may, and the node's word to carry it out.
+"""The proxy executes a client's KILL: it finds the sessions, checks the privilege, and calls the node.
 
-MariaDB's own KILL knows the sessions of one server, and commits what waits for its majority. So the proxy
-looks for the session in the whole cluster, and its worker has the statement interrupted where it runs; one
-that commits is not interrupted but waited for.
+MariaDB's own KILL knows the sessions of one server only, and would commit a transaction that is waiting for
+its majority. So the proxy looks for the session in the whole cluster, and that session's worker has the
+statement interrupted where it runs. A statement that is committing is waited for, not interrupted.
 """
 
 import msgspec
@@ -21,7 +21,7 @@ from wolfscale.proxy.sql.kill_statement import Kill, parse_kill
 
 
 class Killing:
-    """Carries out one session's KILL statements."""
+    """This object executes one session's KILL statements."""
 
     def __init__(self, *, runner: Runner, backends: Backends, session_id: int) -> None:
         self._runner = runner
@@ -29,10 +29,10 @@ class Killing:
         self._session_id = session_id
 
     async def run(self, sql: bytes) -> int:
-        """Carry out a KILL; how many sessions were killed, where it named a user.
+        """Execute a KILL statement; return the number of sessions killed by KILL USER, or 0 otherwise.
 
         Raises:
-            ProxyError: to be told to the client: there is none, it may not, or it has killed itself.
+            ProxyError: the session does not exist, the client may not kill it, or the client killed itself.
         """
         mode = self._runner.settings.mode
         kill = parse_kill(with_session_id(sql, mode, self._session_id), mode)
@@ -53,7 +53,7 @@ class Killing:
         return 0
 
     async def kill(self, number: int, *, connection: bool) -> None:
-        """Kill a session, by the id that its client knows or by that of its connection on the leader.
+        """Kill a session by the id that its client knows, or by its connection id on the leader.
 
         Raises:
             ProxyError: as `run`.
@@ -112,7 +112,7 @@ class Killing:
         return killed.done
 
     async def _ask(self, call: KillCall) -> Killed:
-        """Kill; with the caller's privilege only where that is needed, since the leader has to be asked."""
+        """Send a kill call, and check the caller's privilege only if needed, since that costs a query."""
         killed = await self._backends_kill(call)
         if killed.denied and await may_kill_others(self._runner):
             killed += await self._backends_kill(msgspec.structs.replace(call, privileged=True))
@@ -128,7 +128,7 @@ class Killing:
             ) from error
 
     async def _evaluate(self, expression: bytes) -> int:
-        # KILL takes no subqueries and no stored functions either.
+        # MariaDB's own KILL accepts no subqueries or stored functions either.
         try:
             rows = await self._runner.ask_leader(value_query(expression))
         except ServerError as error:
@@ -161,21 +161,21 @@ def _number(rows: list[tuple[bytes | None, ...]]) -> int:
 
 
 async def may_kill_others(runner: Runner) -> bool:
-    """Whether the client has the privilege that MariaDB asks for (CONNECTION ADMIN, of old SUPER).
+    """Return whether the client has the privilege to kill others (CONNECTION ADMIN, formerly SUPER).
 
-    MariaDB looks at the privilege before it looks at the value, which no variable of this one's type takes.
+    The probe is a SET GLOBAL with a value of the wrong type: MariaDB checks the privilege before the value.
 
     Raises:
-        ProxyError: no server can be asked.
+        ProxyError: no server can be queried.
     """
     return await _error_of(runner, b"SET GLOBAL slow_launch_time = 'x'") != Errno.SPECIFIC_ACCESS_DENIED_ERROR
 
 
 async def may_see_others(runner: Runner) -> bool:
-    """Whether the client has the privilege PROCESS, without which this table is empty.
+    """Return whether the client has the PROCESS privilege, without which INNODB_CMP is empty.
 
     Raises:
-        ProxyError: no server can be asked.
+        ProxyError: no server can be queried.
     """
     try:
         return bool(
@@ -194,7 +194,7 @@ async def _error_of(runner: Runner, query: bytes) -> int:
 
 
 async def _ask(runner: Runner, query: bytes) -> list[tuple[bytes | None, ...]]:
-    """Ask the server beside the node if it can be: accounts are the same there, and it needs no leader."""
+    """Run a privilege query locally if possible: the accounts are the same there, and no leader is needed."""
     connections = runner.connections
     reader = await connections.local()
     if reader is not None:

@@ -1,13 +1,13 @@
-"""A session as SHOW PROCESSLIST would show it (pure)."""
+"""These functions format a session's command and statement as SHOW PROCESSLIST would."""
 
 import re
 
 from wolfscale.mysql.constants import Command
 
 INFO_CHARACTERS = 100
-"""So much of a statement is shown, as SHOW PROCESSLIST does without FULL."""
+"""This many characters of a statement are shown, as in SHOW PROCESSLIST without FULL."""
 SHOWN_BYTES = 4 * INFO_CHARACTERS
-"""What is shown stands in them, in any character set."""
+"""The characters that are shown of a statement fit into this many bytes, in any character set."""
 
 # MariaDB sql/sql_parse.cc, command_name.
 _NAMES: dict[int, str] = {
@@ -33,14 +33,14 @@ _SECRET = re.compile(r"identified|password", re.IGNORECASE)
 
 
 def command_name(code: int) -> str:
-    """A command as MariaDB calls it."""
+    """Return MariaDB's name for a command code."""
     return _NAMES.get(code, "Query")
 
 
 def shown_text(sql: bytes | bytearray) -> str:
-    """The beginning of a statement, without what may be a password.
+    """Return the beginning of a statement for display, without anything that may be a password.
 
-    Of a statement that speaks of passwords nothing after the first such word is shown.
+    Everything after the first IDENTIFIED or PASSWORD is hidden.
     """
     text = bytes(sql[:SHOWN_BYTES]).decode("utf-8", "replace")
     secret = _SECRET.search(text)
@@ -50,5 +50,5 @@ def shown_text(sql: bytes | bytearray) -> str:
 
 
 def node_name(id: str) -> str:
-    """A node's name: its id without what makes that unique."""
+    """Return a node's name, which is its id without the unique suffix."""
     return id.rpartition(".")[0] or id

@@ -1,4 +1,4 @@
-"""SHOW PROCESSLIST and what else one session asks about all sessions of the cluster."""
+"""The proxy runs SHOW PROCESSLIST and SHOW EXPLAIN FOR over the sessions of the whole cluster."""
 
 import re
 
@@ -49,15 +49,15 @@ SHOWN = (
     Column(name=b"Info", length=65535),
     _number("Progress", ColumnType.DOUBLE, 7, 3),
 )
-"""The columns of SHOW PROCESSLIST."""
+"""SHOW PROCESSLIST returns these columns."""
 _PLACES = [COLUMNS.index(column.name.decode().upper()) for column in SHOWN]
 
 
 class ProcessLists:
-    """The process lists that one session asks for.
+    """This object builds the cluster-wide process lists that one session asks for.
 
     Attributes:
-        missing: why the newest list is not whole, until `warn`; "" if it is.
+        missing: why the newest list is incomplete, kept until `warn`; "" if it is complete.
     """
 
     def __init__(self, runner: Runner, backends: Backends) -> None:
@@ -66,10 +66,10 @@ class ProcessLists:
         self._backends = backends
 
     async def shown(self, *, full: bool) -> list[list[bytes | None]]:
-        """The rows of SHOW PROCESSLIST.
+        """Return the rows of SHOW PROCESSLIST.
 
         Raises:
-            ProxyError: the node cannot tell.
+            ProxyError: the node cannot list the sessions.
         """
         shown = [[row[place] for place in _PLACES] for row in await self._rows()]
         return [
@@ -78,21 +78,21 @@ class ProcessLists:
         ]
 
     async def fill(self, sql: bytes) -> bytes:
-        """A text of `with_process_table` with the rows of now.
+        """Fill the current process list into a statement that `with_process_table` has rewritten.
 
         Raises:
-            ProxyError: the node cannot tell.
+            ProxyError: the node cannot list the sessions.
         """
         return with_processes(sql, await self._rows())
 
     async def explain(self, sql: bytes) -> bytes | None:
-        """Carry out SHOW EXPLAIN FOR a session whose statement the server beside the node runs.
+        """Execute SHOW EXPLAIN FOR a session if the local server runs that session's statement.
 
         Returns:
-            None when that was done; else the text for the leader, by the leader's own id of the session.
+            None if it was executed. Otherwise the SQL for the leader, with the leader's own connection id.
 
         Raises:
-            ProxyError: another server runs it.
+            ProxyError: a third server runs the session's statement.
         """
         asked = _EXPLAINS.match(sql)
         place = (await self._processes()).places.get(asked[1].decode()) if asked is not None else None
@@ -121,7 +121,7 @@ class ProcessLists:
             ) from error
 
     async def _rows(self) -> list[Row]:
-        """The client's own, and those of others if it may see them."""
+        """Return the process list rows of the client's user, or of all users if the client may see them."""
         processes = await self._processes()
         own = processes.of(self._runner.connections.credentials.response.user_name)
         if processes.silent:
@@ -132,11 +132,11 @@ class ProcessLists:
         return own
 
     def explains(self, sql: bytes) -> bool:
-        """Whether a text asks for the plan of what a session runs."""
+        """Return whether a statement asks for the query plan of another session."""
         return _EXPLAINS.match(sql) is not None
 
     async def warn(self) -> None:
-        """Have SHOW WARNINGS tell what is missing."""
+        """Raise a warning on the session's last connection, so that SHOW WARNINGS names the missing nodes."""
         missing, self.missing = self.missing, ""
         last = self._runner.last
         signal = f"SIGNAL SQLSTATE '01000' SET MESSAGE_TEXT = {literal(missing)}, MYSQL_ERRNO = 1105"

@@ -1,4 +1,4 @@
-"""The answers to statements that are addressed to the proxy (`proxy_statements`), as rows of text."""
+"""This module builds the result sets of statements that address the proxy (`proxy_statements`)."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 
@@ -32,9 +32,9 @@ SESSION_COLUMNS = (
     *("Id", "User", "Host", "Db", "Command", "Time", "State", "Info"),
     *("Runs_on", "Connected_seconds", "Leader_id"),
 )
-"""Those of SHOW PROCESSLIST first, then what only the proxy knows."""
+"""SHOW WOLFSCALE SESSIONS has the columns of SHOW PROCESSLIST, followed by the proxy's own."""
 Rows = tuple[Sequence[str], list[Sequence[str]]]
-"""Column names, and rows of as many values."""
+"""A result consists of column names, and of rows with one value per column."""
 
 _KINDS = {
     Kind.READ: "a plain read",
@@ -47,7 +47,7 @@ _KINDS = {
 
 
 class ProxyResponses:
-    """Answers one session's statements to the proxy."""
+    """This object builds the results of the statements that one session addresses to the proxy."""
 
     def __init__(
         self,
@@ -63,10 +63,10 @@ class ProxyResponses:
         self._statistics = statistics
 
     async def answer(self, asked: Question) -> Rows:
-        """What was asked for.
+        """Return the column names and rows for a statement that addresses the proxy.
 
         Raises:
-            ProxyError: it cannot be told now.
+            ProxyError: the node cannot supply the data now.
         """
         match asked:
             case Explain(sql):
@@ -84,7 +84,7 @@ class ProxyResponses:
                 columns = ("Name", "Value", "Set_by", "Changed_at")
                 return await self._table(columns, lambda node: node.settings(), "what is set for the cluster")
             case ShowReplicas():
-                # MariaDB would name the node's own connection, as a server at port 0.
+                # MariaDB would list the node's own connection, as a replica at port 0.
                 return ("Server_id", "Host", "Port", "Master_id"), []
             case ShowLevel(column):
                 return (column,), [(self._runner.consistency.level.value,)]
@@ -95,27 +95,27 @@ class ProxyResponses:
         ask: Callable[[NodeLink], Awaitable[Sequence[Mapping[str, str]]]],
         what: str,
     ) -> Rows:
-        """What the node tells, under its own column names, or these when it has no row.
+        """Fetch rows from the node with its own column names, or with `columns` if there are no rows.
 
         Raises:
-            ProxyError: it cannot tell.
+            ProxyError: the node cannot supply the rows.
         """
         try:
-            told = await ask(self._backends.node)
+            reported = await ask(self._backends.node)
         except ControlLost as error:
             raise ProxyError(Errno.UNKNOWN_ERROR, "HY000", f"The node cannot tell {what}: {error}") from error
-        names = list(told[0]) if told else list(columns)
-        return names, [[row.get(name, "") for name in names] for row in told]
+        names = list(reported[0]) if reported else list(columns)
+        return names, [[row.get(name, "") for name in names] for row in reported]
 
     async def _sessions(self) -> Rows:
-        """The client's own, and those of others if it may see them."""
+        """Return the sessions of the client's user, or of all users if the client may see them."""
 
         async def sessions(node: NodeLink) -> Sequence[Mapping[str, str]]:
             return [row for row in await node.sessions() if SPARE not in row]
 
-        told, rows = await self._table(SESSION_COLUMNS, sessions, "which sessions there are")
-        columns = [name for name in told if name in SESSION_COLUMNS]
-        rows = [[value for name, value in zip(told, row, strict=True) if name in columns] for row in rows]
+        reported, rows = await self._table(SESSION_COLUMNS, sessions, "which sessions there are")
+        columns = [name for name in reported if name in SESSION_COLUMNS]
+        rows = [[value for name, value in zip(reported, row, strict=True) if name in columns] for row in rows]
         user = self._runner.connections.credentials.response.user_name
         own = [row for row in rows if row[1] == user]
         if len(own) < len(rows) and await may_see_others(self._runner):
@@ -155,7 +155,7 @@ class ProxyResponses:
 
     @property
     def _here(self) -> str:
-        """The node that the session reads at, as its client may call it."""
+        """Return the name under which the client knows the node that its session reads from."""
         view = self._backends.views.current
         return node_name(view.node) if view.elsewhere else "this node"
 

@@ -1,16 +1,15 @@
-"""Statements that are addressed to the proxy and not to MariaDB.
+"""This module parses the statements that address the proxy instead of MariaDB. It does no I/O.
 
-    WOLFSCALE EXPLAIN <statement>            where it would run, and why
-    SHOW WOLFSCALE STATUS [LIKE '<pattern>'] what this session, this node and its proxy know
+    WOLFSCALE EXPLAIN <statement>            where the statement would run, and why
+    SHOW WOLFSCALE STATUS [LIKE '<pattern>'] the status of this session, this node and its proxy
     SHOW WOLFSCALE MEMBERS                   the cluster's members
     SHOW WOLFSCALE SESSIONS                  the sessions of this node's proxy
     SHOW WOLFSCALE SETTINGS                  the global variables that clients have set for the cluster
     SET [SESSION] wolfscale_consistency = session | eventual | strong | leader | DEFAULT
     SELECT @@wolfscale_consistency
-    SHOW SLAVE HOSTS, SHOW REPLICA HOSTS     none: members are no replicas that a tool may look after
+    SHOW SLAVE HOSTS, SHOW REPLICA HOSTS     no rows: tools must not manage members as replicas
 
-and the comment `/* wolfscale_consistency = strong */` in a query, which holds for that query. Pure: texts in,
-what was asked out.
+The comment `/* wolfscale_consistency = strong */` in a query sets the level for that query alone.
 """
 
 import re
@@ -32,51 +31,51 @@ _SCOPE_WORDS = ("SESSION", "LOCAL", "GLOBAL")
 
 @dataclass(frozen=True, slots=True)
 class Explain:
-    """Where would this run?"""
+    """WOLFSCALE EXPLAIN asks where a statement would run, and why."""
 
     sql: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class ShowStatus:
-    """Names and values, those whose name is LIKE the pattern."""
+    """SHOW WOLFSCALE STATUS asks for the proxy's status variables whose names are LIKE the pattern."""
 
     pattern: str | None
 
 
 @dataclass(frozen=True, slots=True)
 class ShowMembers:
-    """The cluster's members."""
+    """SHOW WOLFSCALE MEMBERS asks for the cluster's members."""
 
 
 @dataclass(frozen=True, slots=True)
 class ShowSessions:
-    """The sessions of this node's proxy, by the ids that KILL takes."""
+    """SHOW WOLFSCALE SESSIONS asks for the sessions of this node's proxy, with the ids that KILL takes."""
 
 
 @dataclass(frozen=True, slots=True)
 class ShowSettings:
-    """The global variables that clients have set for the cluster."""
+    """SHOW WOLFSCALE SETTINGS asks for the global variables that clients have set for the cluster."""
 
 
 @dataclass(frozen=True, slots=True)
 class ShowReplicas:
-    """The replicas that have told the server their address."""
+    """SHOW REPLICA HOSTS asks for the replicas that have registered with the server."""
 
 
 @dataclass(frozen=True, slots=True)
 class Choose:
-    """The session's level from now on; None: the configured one."""
+    """SET wolfscale_consistency chooses the session's level; None restores the configured level."""
 
     level: Level | None
 
 
 @dataclass(frozen=True, slots=True)
 class ShowLevel:
-    """The session's level, as the value of a column.
+    """SELECT @@wolfscale_consistency asks for the session's consistency level.
 
     Attributes:
-        column: its name.
+        column: the name of the result column.
     """
 
     column: str
@@ -84,30 +83,30 @@ class ShowLevel:
 
 @dataclass(frozen=True, slots=True)
 class Hint:
-    """A statement for MariaDB, with a level of its own."""
+    """A hint comment gives one statement for MariaDB its own consistency level."""
 
     level: Level
 
 
 Question = Explain | ShowStatus | ShowMembers | ShowSessions | ShowSettings | ShowReplicas | ShowLevel
-"""What is answered with rows."""
+"""The proxy responds to these statements with a result set."""
 ProxyStatement = Question | Choose | Hint
 
 
 def may_address_proxy(sql: bytes) -> bool:
-    """Whether a text may be addressed to the proxy; if not, nothing here has to look at it."""
+    """Return whether a statement may address the proxy; if not, it need not be parsed here."""
     if len(sql) > _MAX_BYTES:
         return False
     lower = sql.lower()
-    # The pattern is tried at each byte, which takes twenty times as long as these.
+    # The regex is tried at each byte, which takes twenty times as long as these substring searches.
     return (b"wolfscale" in lower or b"hosts" in lower) and _MENTION.search(lower) is not None
 
 
 def parse_proxy_statement(sql: bytes, mode: LexerMode) -> ProxyStatement | None:
-    """What a text asks of the proxy; None when it asks nothing.
+    """Parse a statement that addresses the proxy, or return None for any other statement.
 
     Raises:
-        ProxyError: it is addressed to the proxy, and wrong.
+        ProxyError: the statement addresses the proxy but is invalid.
     """
     text = sql.decode("latin-1")
     lexed = tokenize(text, mode)
@@ -214,14 +213,14 @@ def _selected_level(tokens: Sequence[Token], text: str) -> str | None:
 
 def _hint(text: str, tokens: Sequence[Token]) -> Hint | None:
     for found in _HINT.finditer(text):
-        # What looks like a comment may stand in a string.
+        # Something that looks like a hint comment may be inside a string literal.
         if not any(token.start <= found.start() < token.end for token in tokens):
             return Hint(_level(found[1]))
     return None
 
 
 def is_like(name: str, pattern: str) -> bool:
-    """MariaDB's LIKE, as SHOW STATUS uses it: `%`, `_`, `\\` before either; case does not count."""
+    """Return whether a name matches a LIKE pattern as in SHOW STATUS: `%`, `_`, `\\` escapes, any case."""
     parts = re.findall(r"\\.|.", pattern, re.DOTALL)
     wildcards = {"%": ".*", "_": "."}
     expression = "".join(
