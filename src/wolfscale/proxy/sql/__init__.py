@@ -1,1 +1,1 @@
-"""Reading SQL, with no knowledge of clusters (pure)."""
+"""This package tokenizes and scans SQL, and knows nothing about clusters (pure)."""

@@ -1,4 +1,4 @@
-"""Calls of functions without arguments, and system variables, whose value is put into a text (pure)."""
+"""The proxy finds argumentless function calls and system variables in SQL to substitute values (pure)."""
 
 from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
@@ -8,7 +8,7 @@ from wolfscale.proxy.sql.splitting import is_compound
 
 _MAX_NAME = 200
 _HEAD_TOKENS = 200
-"""Tokens after which a statement is known to be a compound one, or not."""
+"""This many leading tokens show whether a statement is a compound statement."""
 
 _LIST_BEGINS = frozenset({"SELECT", "RETURNING"})
 _LIST_ENDS = frozenset(
@@ -25,17 +25,18 @@ _BEFORE_OPERAND = {
     *("IS", "NOT", "AND", "OR", "XOR", "DIV", "MOD", "LIKE", "RLIKE", "REGEXP", "BETWEEN", "IN", "ESCAPE"),
     *("COLLATE", "BINARY", "INTERVAL", "CASE", "WHEN", "THEN", "ELSE", "OVER", "DATE", "TIME", "TIMESTAMP"),
 }
-"""Words after which no name can stand, but more of the expression."""
+"""These words are always followed by more of the expression, never by an alias."""
 _AFTER_ITEM = _LIST_ENDS | {",", ";", ")"}
 
 
 @dataclass(frozen=True, slots=True)
 class FunctionCall:
-    """Where a call begins and ends.
+    """A function call is located by its start and end offsets in the SQL.
 
     Attributes:
-        is_item: it is an item of a SELECT list, without a name of its own.
-        kept: it stands where its value would be kept and used again: a stored program, a view, a default.
+        is_item: whether the call is a whole item of a SELECT list and has no alias.
+        kept: whether a substituted value would be stored and reused, as in a stored program, a view or a
+            column default.
     """
 
     start: int
@@ -45,14 +46,14 @@ class FunctionCall:
 
 
 def find_calls(tokens: Sequence[Token], name: str) -> Iterator[FunctionCall]:
-    """The calls of a function, by its upper-case name, or the places of a variable, by `@@NAME`."""
+    """Yield the calls of a function (`name` in upper case) or the uses of a system variable (`@@NAME`)."""
     outer: list[bool] = []
     in_list = kept = compound = False
     first = 0
     sign = name[:2] if name.startswith("@@") else name
     for number, token in enumerate(tokens):
         if number == first and token.word != ";":
-            # A compound statement goes on after its semicolons.
+            # A compound statement continues after its semicolons.
             compound = compound or is_compound(tokens[first : first + _HEAD_TOKENS])
             kept = compound or token.word in ("CREATE", "ALTER")
         match token.word:
@@ -75,7 +76,7 @@ def find_calls(tokens: Sequence[Token], name: str) -> Iterator[FunctionCall]:
 
 
 def select_items(tokens: Sequence[Token]) -> Iterator[Sequence[Token]]:
-    """The items of a query's own list, which name the columns of its result; nothing for other statements."""
+    """Yield the items of a query's outermost SELECT list; yield nothing for other statements."""
     if not tokens or tokens[0].word != "SELECT":
         return
     first = 1
@@ -96,7 +97,7 @@ def select_items(tokens: Sequence[Token]) -> Iterator[Sequence[Token]]:
 
 
 def has_name(item: Sequence[Token]) -> bool:
-    """Whether an item of a SELECT list has a name of its own."""
+    """Return whether an item of a SELECT list has an alias."""
     words = [token.word for token in item]
     depth = 0
     for word in words:
@@ -116,12 +117,12 @@ def has_name(item: Sequence[Token]) -> bool:
 
 
 def split_at(sql: bytes, calls: Sequence[FunctionCall]) -> tuple[bytes, ...]:
-    """What stands before, between and after the calls, with the name that each result column had."""
+    """Split the SQL at the calls, and add aliases so that the result columns keep their names."""
     parts: list[bytes] = []
     after, position = b"", 0
     for call in calls:
         parts.append(after + sql[position : call.start])
-        # A blank, since a letter may follow: `wolfscale_id()AS id`.
+        # The space is needed because a letter may follow: `wolfscale_id()AS id`.
         text = sql[call.start : call.end].replace(b"`", b"``")
         after = b" AS `" + text + b"` " if call.is_item else b" "
         position = call.end
@@ -132,16 +133,16 @@ def split_at(sql: bytes, calls: Sequence[FunctionCall]) -> tuple[bytes, ...]:
 def text_around_calls(
     sql: bytes, mode: LexerMode, name: str, *, left_alone: Set[str] = frozenset()
 ) -> tuple[bytes, ...]:
-    """What stands before, between and after a function's calls, so that a value can be put in their places.
+    """Split the SQL at the calls of a function, so that the caller can substitute a value for them.
 
-    Columns keep the names that they would have, unless those are very long. The whole text where there is no
-    call, or where values would be kept and used again.
+    Result columns keep their names, unless the names are very long. Calls whose value would be stored and
+    reused are skipped. If no call remains, the SQL is returned as one part.
 
     Args:
-        sql: the text.
-        mode: how the session's server reads it.
-        name: the function's, upper case.
-        left_alone: names that keep the calls in a text as they are.
+        sql: one or more statements.
+        mode: the session's lexer mode.
+        name: the function name, in upper case.
+        left_alone: identifiers whose presence in the SQL leaves all calls unchanged.
     """
     lexed = tokenize(sql.decode("latin-1"), mode)
     if not lexed.complete or any(token.name in left_alone for token in lexed.tokens):
@@ -149,7 +150,7 @@ def text_around_calls(
     calls = [call for call in find_calls(lexed.tokens, name) if not call.kept]
     if all(call.is_item for call in calls):
         return split_at(sql, calls)
-    # Of an item that only holds a call, the name is its text.
+    # An item that contains a call in a larger expression is named after its original SQL.
     ends: dict[int, bytes] = {
         call.end: as_named(sql[call.start : call.end]) for call in calls if call.is_item
     }
@@ -178,12 +179,12 @@ def _with_names(sql: bytes, calls: Sequence[FunctionCall], ends: Mapping[int, by
 
 
 def as_named(text: bytes) -> bytes:
-    """What gives an item of a SELECT list the name that it had with this text."""
+    """Return the AS clause that gives a SELECT item the column name that its original SQL would have had."""
     return b" AS `" + text.replace(b"`", b"``") + b"` "
 
 
 def _length(tokens: Sequence[Token], number: int, name: str) -> int:
-    """How many tokens a call or variable has that may begin here; 0: it is none."""
+    """Return the number of tokens in the call or variable that starts at this token, or 0 if none starts."""
     after = [token.word for token in tokens[number + 1 : number + 4]]
     if name.startswith("@@"):
         scope = 2 if after[:2] in (["SESSION", "."], ["LOCAL", "."]) else 0

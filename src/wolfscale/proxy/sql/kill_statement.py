@@ -1,4 +1,4 @@
-"""KILL, taken apart (pure)."""
+"""This module parses KILL statements (pure)."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -6,22 +6,22 @@ from dataclasses import dataclass
 from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, tokenize
 from wolfscale.proxy.sql.splitting import split_statements
 
-_SAME_ANSWER = b"DO 0"
-"""What MariaDB answers as it does a KILL: an OK of no rows."""
+_SAME_RESPONSE = b"DO 0"
+"""MariaDB responds to this statement as it does to a KILL: with an OK packet and no affected rows."""
 _CAST = ["CAST", "(", "", "AS", "UNSIGNED", ")"]
-"""Around the id that the proxy puts in the place of CONNECTION_ID()."""
+"""These tokens surround the id that the proxy substitutes for CONNECTION_ID()."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Kill:
-    """What a KILL asks for; one of `id`, `user` and `expression` says whom.
+    """A parsed KILL statement names its target in one of `id`, `user` and `expression`.
 
     Attributes:
-        connection: whether the session ends, not only its statement.
-        by_query_id: `id` is a statement's, as MariaDB counts them.
-        id: a session's.
-        user: all sessions of an account's name.
-        expression: gives the id; to be evaluated.
+        connection: whether the whole session is killed, not only its statement.
+        by_query_id: whether `id` is a MariaDB query id (KILL QUERY ID).
+        id: the id of the session to kill.
+        user: the user name whose sessions are all killed.
+        expression: an expression that has to be evaluated to get the id.
     """
 
     connection: bool
@@ -32,7 +32,10 @@ class Kill:
 
 
 def parse_kill(sql: bytes, mode: LexerMode) -> Kill | None:
-    """KILL [HARD | SOFT] [CONNECTION | QUERY [ID]] expression | USER name; None when it is no such thing."""
+    """Parse a KILL statement, or return None if the SQL is not one.
+
+    The syntax is KILL [HARD | SOFT] [CONNECTION | QUERY [ID]] {expression | USER name}.
+    """
     tokens: Sequence[Token] = [
         token for token in tokenize(sql.decode("latin-1"), mode).tokens if token.word != ";"
     ]
@@ -62,11 +65,11 @@ def parse_kill(sql: bytes, mode: LexerMode) -> Kill | None:
 
 
 def first_kill(sql: bytes, mode: LexerMode) -> tuple[bytes, bytes] | None:
-    """Take a KILL of one session off the beginning of a text of several statements.
+    """Split a leading KILL of one session off a multi-statement query.
 
     Returns:
-        The KILL, and the text for MariaDB with a statement in its place that answers alike; None when the
-        text begins with something else, or with a KILL USER, whose answer counts.
+        The KILL, and the SQL for MariaDB in which a statement with the same response replaces it. None if the
+        query starts with another statement, or with KILL USER, whose response carries a count.
     """
     tokens = tokenize(sql.decode("latin-1"), mode)
     parts = split_statements(tokens.tokens)
@@ -74,15 +77,15 @@ def first_kill(sql: bytes, mode: LexerMode) -> tuple[bytes, bytes] | None:
         return None
     start, end = parts[0][0].start, parts[0][-1].end
     if tokens.tokens[0].start != start:
-        return None  # MariaDB ends with the empty statement that is the first
+        return None  # MariaDB stops at the leading empty statement
     kill = parse_kill(sql[start:end], mode)
     if kill is None or kill.user is not None:
         return None
-    return sql[start:end], sql[:start] + _SAME_ANSWER + sql[end:]
+    return sql[start:end], sql[:start] + _SAME_RESPONSE + sql[end:]
 
 
 def _kill_user(tokens: Sequence[Token], *, connection: bool) -> Kill | None:
-    """The name, without the host: sessions know by which name they have logged in."""
+    """Parse the account of KILL USER, ignoring the host, since sessions know only their login's user name."""
     if not tokens or not tokens[0].value:
         return None
     name = tokens[0].value.encode("latin-1").decode(errors="replace")

@@ -1,10 +1,10 @@
-"""SQL text to tokens, as MariaDB's own lexer reads it: comments, executable comments, quotes.
+"""The lexer tokenizes SQL as MariaDB does, including comments, executable comments and quotes.
 
-The classifier's safety rests on reading a statement as the server will. So this follows sql/sql_lex.cc of
-MariaDB 10.11: which executable comments are code (by version), that a regular comment has none inside, that
-`--` opens a comment only before a blank or the end, what NO_BACKSLASH_ESCAPES changes. Text arrives as bytes
-and is read as Latin-1: every byte is one character, and all that has a meaning here is ASCII. Character sets
-whose second bytes may be ASCII (gbk, big5, sjis, cp932) are decoded first, see `decode_sql`.
+The classifier is safe only if it reads a statement as the server will. The lexer therefore follows
+sql/sql_lex.cc of MariaDB 10.11: an executable comment is code depending on its version, a regular comment
+does not nest, `--` opens a comment only before whitespace or the end, and NO_BACKSLASH_ESCAPES changes how
+strings end. SQL arrives as bytes and is read as Latin-1, so every byte is one character; all syntax is ASCII.
+Character sets whose second bytes may be ASCII (gbk, big5, sjis, cp932) are decoded first, see `decode_sql`.
 """
 
 import functools
@@ -19,31 +19,31 @@ from wolfscale.mariadb_versions import REVERSED_COMMENTS
 
 
 class TokenKind(Enum):
-    """What a token is."""
+    """The lexer distinguishes these kinds of tokens."""
 
     WORD = auto()
-    """A keyword or a bare identifier."""
+    """The token is a keyword or an unquoted identifier."""
     QUOTED = auto()
-    """An identifier in backticks."""
+    """The token is a quoted identifier."""
     STRING = auto()
-    """A string in single or double quotes (under ANSI_QUOTES the latter is an identifier)."""
+    """The token is a string in single quotes, or in double quotes unless ANSI_QUOTES is set."""
     NUMBER = auto()
     PARAMETER = auto()
-    """A question mark of a prepared statement."""
+    """The token is a `?` placeholder of a prepared statement."""
     SYMBOL = auto()
-    """An operator or punctuation; `@`, `@@` and `:=` are one token each."""
+    """The token is an operator or punctuation; `@`, `@@` and `:=` are one token each."""
 
 
 class Token(msgspec.Struct, frozen=True, gc=False):
-    """One token.
+    """A token is one word, literal or symbol of a statement.
 
     Attributes:
-        kind: what it is.
-        word: the upper-cased text of a word or symbol, "" for everything else, so that no quoted text can be
-            mistaken for a keyword.
-        value: the text; without quotes and escapes where it was quoted.
-        start: where it begins in the text.
-        end: where it ends.
+        kind: the kind of token.
+        word: a word or symbol in upper case; "" for other tokens, so that nothing in quotes can be mistaken
+            for a keyword.
+        value: the token's characters, without quotes and with escapes resolved.
+        start: the offset in the SQL at which the token starts.
+        end: the offset at which the token ends.
     """
 
     kind: TokenKind
@@ -54,19 +54,20 @@ class Token(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def name(self) -> str:
-        """The upper-cased text of what may be an identifier, bare or in quotes, "" otherwise."""
+        """Return the token in upper case if it is a word, a symbol or a quoted identifier, otherwise ""."""
         return self.value.upper() if self.kind is TokenKind.QUOTED else self.word
 
 
 @dataclass(frozen=True, slots=True)
 class Tokens:
-    """A lexed text.
+    """The lexer returns the tokens together with what it found out about the SQL as a whole.
 
     Attributes:
-        text: what was lexed, one character a byte (or decoded, for the character sets named above).
-        tokens: in order.
-        executable_comment: whether it holds an executable comment, run by the server or not.
-        complete: false when a quote or comment stays open, so the server reads it differently or refuses it.
+        text: the SQL that was tokenized, as `decode_sql` returns it.
+        tokens: the tokens in order.
+        executable_comment: whether the SQL contains an executable comment, even one that the server skips.
+        complete: false if a quote or comment is not closed, so that the server reads the SQL differently or
+            rejects it.
     """
 
     text: str
@@ -79,32 +80,34 @@ _MULTIBYTE_CODECS = {"gbk": "gbk", "big5": "big5", "sjis": "shift_jis", "cp932":
 
 
 def codec_of(character_set: str) -> str:
-    """Python's name of what texts to lex are decoded by."""
+    """Return the Python codec that decodes SQL in this character set for the lexer."""
     return _MULTIBYTE_CODECS.get(character_set, "latin-1")
 
 
 def decode_sql(sql: bytes, character_set: str = "") -> str:
-    """The text to lex: Latin-1, or decoded where a character's second byte may look like a quote."""
+    """Decode SQL for the lexer: as Latin-1, unless a character's second byte may look like a quote."""
     return sql.decode(codec_of(character_set), "replace")
 
 
 def encode_sql(text: str, character_set: str = "") -> bytes:
-    """The reverse of `decode_sql`."""
+    """Encode SQL that `decode_sql` has decoded back to bytes."""
     return text.encode(codec_of(character_set), "replace")
 
 
 def is_multibyte_unsafe(character_set: str) -> bool:
-    """Whether bytes of this client character set cannot be lexed one by one."""
+    """Return whether SQL in this client character set cannot be tokenized byte by byte."""
     return character_set in _MULTIBYTE_CODECS
 
 
 ELSE_NOTHING = r"|(?!)"
-"""Matches nothing: the last alternative of a group that is repeated possessively (`*+`), if another one can
-fail after a repetition of its own. Python before 3.11.5 would go on from where that one failed (CPython's
-issue 106052)."""
-# A-Z, a-z, 0-9, _, $ and all beyond ASCII: said by what it is not, a pattern compiles in a tenth of the time.
+"""This regex alternative never matches.
+
+It must end a possessively repeated group (`*+`) in which another alternative can fail after a repetition of
+its own: Python before 3.11.5 would continue from where that alternative failed (CPython issue 106052).
+"""
+# This matches A-Z, a-z, 0-9, _, $ and all non-ASCII characters. A negated class compiles ten times as fast.
 WORD_CHARACTER = r"[^\x00-#%-/:-@\[-^`{-\x7f]"
-# Between double quotes is a string, or under ANSI_QUOTES a name, in which a backslash is nothing special.
+# Double quotes enclose a string, or under ANSI_QUOTES an identifier, in which a backslash escapes nothing.
 _TOKEN = {
     (backslash, ansi): re.compile(
         r"""(?P<space>[\x00-\x20]+)
@@ -131,7 +134,7 @@ _TOKEN = {
     for ansi in (True, False)
 }
 MAX_SHARED_CHARACTERS = 1 << 16
-"""The tokens of longer SQL are not kept, since they take some fifty times its memory."""
+"""The tokens of longer SQL are not cached, since they take about fifty times the memory of the SQL."""
 _VERSION = re.compile(r"[0-9]{5,6}")
 _KINDS = {
     "quoted": TokenKind.QUOTED,
@@ -144,12 +147,12 @@ _KINDS = {
 
 
 class LexerMode(msgspec.Struct, frozen=True):
-    """The part of a session's sql_mode that changes how its text is read, and the server that reads it.
+    """The lexer mode holds the sql_mode flags and the server version that affect how SQL is tokenized.
 
     Attributes:
         backslash_escapes: false under NO_BACKSLASH_ESCAPES.
-        ansi_quotes: double quotes make identifiers.
-        server_version: of the server that will read it, as MariaDB writes it (10.11.2 is 101102).
+        ansi_quotes: whether double quotes enclose identifiers.
+        server_version: the version of the server that parses the SQL, as a number (10.11.2 is 101102).
     """
 
     backslash_escapes: bool = True
@@ -157,24 +160,24 @@ class LexerMode(msgspec.Struct, frozen=True):
     server_version: int = 101100
 
     def with_other_escapes(self) -> "LexerMode":
-        """As if NO_BACKSLASH_ESCAPES were the other way."""
+        """Return this mode with NO_BACKSLASH_ESCAPES toggled."""
         return msgspec.structs.replace(self, backslash_escapes=not self.backslash_escapes)
 
     def escapes_between(self, quote: str) -> bool:
-        """Whether a backslash means something between these quotes: not in the name of an identifier."""
+        """Return whether a backslash is an escape between these quotes; in an identifier it never is."""
         return self.backslash_escapes and (quote == "'" or (quote == '"' and not self.ansi_quotes))
 
 
 def tokenize(text: str, mode: LexerMode) -> Tokens:
     """Return the tokens of a statement.
 
-    The rewrites, the classifier and the session's bookkeeping all ask for the same statement in a row, and
-    share one scan. SQL that a rewrite has changed is scanned anew: it must be classified as the server will
-    read it.
+    The rewrites, the classifier and the session's bookkeeping all tokenize the same statement in a row, so
+    they share one scan. SQL that a rewrite has changed is scanned again, because it must be classified as the
+    server will read it.
 
     Args:
-        text: from `decode_sql`.
-        mode: how the session's server reads it.
+        text: the SQL, as `decode_sql` returns it.
+        mode: the session's lexer mode.
     """
     return _shared_scan(text, mode) if len(text) <= MAX_SHARED_CHARACTERS else _scan(text, mode)
 
@@ -232,7 +235,7 @@ def _scan(text: str, mode: LexerMode) -> Tokens:
     )
 
 
-# A second entry holds the statement that a PREPARE quotes, or the one before a rewrite.
+# The second cache entry holds the statement that a PREPARE quotes, or the statement before a rewrite.
 _shared_scan = functools.lru_cache(maxsize=2)(_scan)
 
 
@@ -242,7 +245,7 @@ def _is_run(version: int, server_version: int, *, maria: bool) -> bool:
 
 
 def _skip_comment(text: str, position: int) -> int:
-    """The end of an executable comment that is not run; one level of comments may lie inside; -1: open."""
+    """Return the end of a skipped executable comment, or -1 if it is open; comments may nest one level."""
     while True:
         close = text.find("*/", position)
         inner = text.find("/*", position)
@@ -273,7 +276,7 @@ _ESCAPES = {"0": "\0", "b": "\b", "n": "\n", "r": "\r", "t": "\t", "Z": "\x1a", 
 
 
 def string_value(raw: str, *, backslash_escapes: bool = True) -> str:
-    """What a quoted string means, quotes removed and escapes resolved."""
+    """Return the value of a quoted string, with the quotes removed and the escapes resolved."""
     quote, body = raw[0], raw[1:-1]
     if backslash_escapes and "\\" in body:
         parts = re.split(r"(\\.)", body, flags=re.DOTALL)
@@ -285,7 +288,7 @@ def string_value(raw: str, *, backslash_escapes: bool = True) -> str:
 
 
 def starts_with(tokens: Sequence[Token], words: Sequence[str]) -> bool:
-    """Whether the text begins with these bare words."""
+    """Return whether the tokens start with these unquoted words."""
     if len(tokens) < len(words):
         return False
     for place, word in enumerate(words):
@@ -295,5 +298,5 @@ def starts_with(tokens: Sequence[Token], words: Sequence[str]) -> bool:
 
 
 def words_of(tokens: Sequence[Token]) -> set[str]:
-    """The words among the tokens, in upper case."""
+    """Return the unquoted words among the tokens, in upper case."""
     return {token.word for token in tokens if token.kind is TokenKind.WORD}

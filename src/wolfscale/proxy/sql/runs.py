@@ -1,7 +1,7 @@
-"""Compiled patterns for as much of a long text as is read in one step (pure).
+"""These compiled patterns let the long-statement scanner consume a long run of SQL in one step (pure).
 
-Each matches anywhere, be it nothing, and never goes back: so it takes time as long as its match, and at most
-once what is left of the piece.
+Each pattern matches at any position, possibly the empty string, and never backtracks. Its time is therefore
+linear in the length of the match, plus at most one pass over the rest of the chunk.
 """
 
 import functools
@@ -10,24 +10,24 @@ import re
 from wolfscale.proxy.sql.lexer import ELSE_NOTHING, WORD_CHARACTER, LexerMode
 
 COUNTS = ("found_rows", "row_count")
-"""Functions that ask about earlier statements; without a parenthesis they are columns."""
+"""These functions refer to earlier statements; without a parenthesis the names are columns."""
 SYSTEM_SCHEMAS = ("mysql", "sys", "information_schema", "performance_schema")
-"""Schemas whose tables are no application's."""
+"""These schemas hold system tables, not an application's tables."""
 MEANING = (
     *("get_lock", "wolfscale_id", "select", "returning", "execute"),
     *COUNTS,
     *SYSTEM_SCHEMAS,
 )
-"""What the rules and `rewrites` look for in a row change, beside the signs of variables."""
+"""The rules and `rewrites` look for these words in DML, in addition to `@` and `:=`."""
 _MINUS = r"-(?!-[\x00-\x20\x7f])(?=..)"
-"""A dash that begins no comment."""
+"""This pattern matches a dash that does not start a comment."""
 _HIDE_QUOTES = ("\\", '"', "`", "#", "--", "/*")
-"""What a quote may stand behind that begins no string."""
+"""After one of these characters, a single quote may not be the start of a string."""
 
 
 @functools.lru_cache(maxsize=32)
 def kept_whole(mode: LexerMode, longest: int) -> re.Pattern[str]:
-    """As much as is kept as it is: short strings, too, so that many of them cost little."""
+    """Return a pattern for a run of SQL that is kept verbatim; it includes short strings, to save steps."""
     strings = "|".join(_short(quote, mode, longest) for quote in ("'", '"', "`"))
     return re.compile(f"(?:[^'\"`;#/-]++|{strings}|{_MINUS}|/(?=[^*]){ELSE_NOTHING})*+", re.DOTALL)
 
@@ -39,19 +39,20 @@ def _short(quote: str, mode: LexerMode, longest: int) -> str:
 
 @functools.lru_cache(maxsize=32)
 def meaningless(mode: LexerMode, *, several: bool) -> re.Pattern[str]:
-    """As much as means nothing in a row change: whole strings and comments, and all names but those that do.
+    """Return a pattern for a run of DML that does not affect classification.
 
-    Most of it are strings and numbers, so the steps between them are few.
+    The run covers whole strings, whole comments, and all words except those in `MEANING`. DML consists mostly
+    of strings and numbers, so the pattern takes few steps between them.
 
     Args:
-        mode: how the text is read.
-        several: it has several statements, to which one more row change adds nothing.
+        mode: the session's lexer mode.
+        several: whether the query is known to have several statements, so that more DML changes nothing.
     """
     initials = "".join(name[0] + name[0].upper() for name in MEANING)
     signs = r"[\x00-!%&(-,.0-9<-?\[-^{-\x7f]*+"
     others = [_string(quote, mode) for quote in ("'", '"', "`")]
     others += [
-        # A letter that none of the names begins with is told the fastest.
+        # The fastest case comes first: a word whose first letter starts none of the words in MEANING.
         rf"{WORD_CHARACTER[:-1]}{initials}]{WORD_CHARACTER}*+(?=.)",
         _MINUS,
         r"/(?=[^*])",
@@ -65,13 +66,14 @@ def meaningless(mode: LexerMode, *, several: bool) -> re.Pattern[str]:
 
 
 def past_values(text: str, position: int, mode: LexerMode) -> int:
-    """Where the text's last whole string ends, if all up to there is `meaningless`; else the position.
+    """Skip to the end of the last complete string if all SQL up to there matches `meaningless`.
 
-    For the rows of a dump this takes half the time of the pattern, which has a step for each string.
+    Return the new position, or the given one if nothing can be skipped. For the rows of a dump this takes
+    half the time of the pattern, which needs a step for each string.
     """
     rest = text[position:]
     if mode.backslash_escapes:
-        # One that stands outside of a string stays to be seen there.
+        # A backslash remains, so that the check below still sees one that is outside a string.
         rest = rest.replace("\\\\", "\\_").replace("\\'", "\\_")
     parts = rest.split("'")
     end = len(text) if len(parts) % 2 else len(text) - len(parts.pop()) - 1
@@ -84,19 +86,19 @@ def past_values(text: str, position: int, mode: LexerMode) -> int:
 
 @functools.lru_cache(maxsize=32)
 def more_commas(mode: LexerMode, number: int) -> re.Pattern[str]:
-    """A text up to the comma that is one more than this number."""
+    """Return a pattern that matches SQL up to and including comma `number + 1`, ignoring quoted commas."""
     strings = "|".join(_string(quote, mode) for quote in ("'", '"', "`"))
     return re.compile(rf"(?:(?:[^,'\"`]++|{strings}{ELSE_NOTHING})*+,){{{number + 1}}}", re.DOTALL)
 
 
 def name_quotes(mode: LexerMode) -> str:
-    """The quotes that names stand in."""
+    """Return the quote characters that enclose identifiers in this mode."""
     return '`"' if mode.ansi_quotes else "`"
 
 
 def _string(quote: str, mode: LexerMode) -> str:
     if mode.escapes_between(quote):
-        # The first quote ends it if no backslash stands before that, which is found out the fastest.
+        # The first alternative is the fast path: the next quote ends the string if no backslash precedes it.
         return rf"{quote}[^{quote}]*+(?<!\\){quote}|{quote}[^{quote}\\]*+(?:\\.[^{quote}\\]*+)*+{quote}"
     schema = f"(?!(?i:{'|'.join(SYSTEM_SCHEMAS)}){quote})" if quote in name_quotes(mode) else ""
     return f"{quote}{schema}[^{quote}]*+{quote}"
@@ -104,7 +106,11 @@ def _string(quote: str, mode: LexerMode) -> str:
 
 @functools.lru_cache(maxsize=64)
 def literal_content(quote: str, mode: LexerMode) -> re.Pattern[str]:
-    """What may stand between quotes, up to the closing one, or what may be one or an escape at the end."""
+    """Return a pattern for the content of a quoted literal.
+
+    The match stops at the closing quote, or at a final quote or backslash whose meaning depends on the next
+    chunk.
+    """
     if mode.escapes_between(quote):
         return re.compile(rf"(?:[^{quote}\\]++|\\.|{quote}{quote})*+", re.DOTALL)
     return re.compile(f"(?:[^{quote}]++|{quote}{quote})*+", re.DOTALL)

@@ -1,14 +1,14 @@
-"""Shortens long statements for classification, piece by piece: the same ones without their data (pure).
+"""The long-statement scanner strips the data from long SQL, chunk by chunk, before classification (pure).
 
-What a statement is does not depend on what its long literals hold. Of a row change or a call nothing after
-its first word matters but some names and signs (`runs.MEANING`), and a query of very many tokens is judged by
-their number alone. So a text of 60 MiB comes down to some KiB, which the lexer and the rules read as they
-would read the whole of it. Comments become empty ones. What PREPARE or EXECUTE IMMEDIATE runs is a statement
-inside a literal, and is condensed itself.
+The classification of a statement does not depend on the content of its long literals. In DML or a CALL, only
+a few words and symbols matter after the first word (`runs.MEANING`), and a query with very many tokens is
+classified by their number alone. So 60 MiB of SQL shrink to a few KiB, which the lexer and the rules classify
+as they would the original. Comments are emptied. The literal of a PREPARE or EXECUTE IMMEDIATE is a
+statement, and is shortened recursively. The scan takes linear time on any input.
 
-Nothing is left out any more after what would take the lexer itself to read: an executable comment that is
-more than words and short strings. Nor, in a literal that is a statement, after a backslash or an executable
-comment, since such a literal is read in several ways (`rules.refusals`).
+The scanner stops shortening at anything that only the lexer can read: an executable comment with more than
+words and short strings in it. In a literal that is a statement it also stops at a backslash or at any
+executable comment, since `rules.refusals` reads such a literal in several modes.
 """
 
 import math
@@ -27,58 +27,59 @@ from wolfscale.proxy.sql.runs import (
 )
 
 KEPT_CHARACTERS = 512
-"""A literal up to this length stays as it is."""
+"""The scanner keeps a literal of up to this length unchanged."""
 PIECE_BYTES = 1 << 16
-"""What is fed at a time: some hundred microseconds of work."""
+"""The scanner is fed chunks of this size, each a few hundred microseconds of work."""
 MAX_QUERY_TOKENS = 4000
-"""Longer queries are not judged, so that their rest is left out."""
+"""A query with more tokens is not parsed, so the scanner drops the rest of it."""
 _POLL_CHARACTERS = 16 * 1024
-"""A query that is as long as this may have more tokens."""
+"""The scanner starts counting a query's commas at this length, since it may have too many tokens."""
 _FAR_CHARACTERS = 64 * 1024
-"""An executable comment's end is looked for so far."""
+"""The scanner searches this far for the end of an executable comment."""
 _DEEPEST = 8
 _PLACEHOLDER = "long"
 _ROW_WORDS = frozenset({"INSERT", "REPLACE", "UPDATE", "DELETE", "LOAD", "CALL"})
-"""First words of statements of which only `runs.MEANING` matters."""
+"""In statements that start with these words, only the words in `runs.MEANING` matter."""
 QUERY_WORDS = frozenset({"SELECT", "WITH", "VALUES", "("})
-"""First words of queries."""
+"""A query starts with one of these tokens."""
 _MAX_NAME = 32
-"""More than any of these names has, with its quotes."""
+"""Every word that the scanner looks for is shorter than this, including its quotes."""
 _AFTER_DASHES = frozenset(map(chr, range(0x21))) | {"\x7f"}
 _EMPTY_COMMENT = "/**/"
 _LEFT_OUT = " _ "
-"""Stands for what was left out where something follows it."""
+"""This placeholder replaces dropped SQL when more SQL follows."""
 _BLANKS = re.compile(r"(?:[\x00-\x20]|/\*\*/)+")
 _FIRST_WORD = re.compile(rf"[\x00-\x20;]*+(\(|{WORD_CHARACTER}*+)")
 _NAME = re.compile(rf"{WORD_CHARACTER}++|@@?+(?:{WORD_CHARACTER}|\.)*+|:=?+|`[^`]*+|\"[^\"]*+")
-"""What `runs.meaningless` stops at, or its beginning where the text is cut there."""
+"""This pattern matches the token at which `runs.meaningless` stops, or its start at the end of a chunk."""
 _ALONE = frozenset({"@", "@@", ":"})
-"""Signs that mean something with what follows them only."""
+"""The meaning of these symbols depends on the token that follows."""
 _NO_CALL = re.compile(r"[\x00-\x20]*+[^(/#-]")
-"""What follows one of `runs.COUNTS` where it is certainly no function's."""
+"""A word of `runs.COUNTS` is certainly not a function call if this pattern follows it."""
 _BEFORE_STATEMENT = re.compile(r"(?i)(?<![\w$])(?:FROM|IMMEDIATE(?: ?\(| \w+)?) ?\Z")
-"""What stands before a literal that is a statement, blanks taken together."""
+"""This pattern matches the SQL before a literal that is a statement, with whitespace collapsed."""
 _SIMPLE_EXECUTABLE = re.compile(
     r"/\*M?!(?:[^'\"`#/*\\-]++|'[^'\\]*+'|`[^`]*+`" + ELSE_NOTHING + r")*+\*/",
 )
-"""An executable comment that ends there, however it is read."""
+"""This pattern matches an executable comment that ends at the same place in every lexer mode."""
 
 
 class LongStatementScanner:
-    """Reads one text and gives it back short.
+    """A scanner reads the SQL of one command in chunks and returns a shortened version.
 
-    Its characters must be such that all that means anything is ASCII, see `lexer.decode_sql`.
+    The SQL must be decoded so that all syntax is ASCII, see `lexer.decode_sql`.
 
     Attributes:
-        first_word: of its first statement, upper case; "" if that begins with none.
+        first_word: the first word of the first statement in upper case; "" if it does not start with a word.
     """
 
     def __init__(self, mode: LexerMode, *, depth: int = 0) -> None:
-        """Begin a text.
+        """Start a scan.
 
         Args:
-            mode: how its server reads it.
-            depth: of how many literals it is inside; those are read in both ways (see `rules.refusals`).
+            mode: the session's lexer mode.
+            depth: the number of literals in which the SQL is nested. Nested SQL is read both with and without
+                backslash escapes (see `rules.refusals`).
         """
         self.first_word = ""
         self._mode = mode
@@ -86,37 +87,37 @@ class LongStatementScanner:
         self._out: list[str] = []
         self._statements = 0
         self._begins = True
-        """Whether nothing of the next statement has come yet."""
+        """This flag is set until the first token of the next statement arrives."""
         self._first = 0
-        """Where in `_out` the statement under way begins."""
+        """The current statement starts at this index of `_out`."""
         self._size = 0
-        """How much of it is there."""
+        """The current statement has this many characters in `_out`."""
         self._look: float = math.inf
-        """The size at which its commas are counted."""
+        """The scanner counts the current statement's commas when it reaches this size."""
         self._dropping = False
-        """Whether what means nothing is left out."""
+        """While this flag is set, SQL that does not affect classification is dropped."""
         self._names: set[str] = set()
-        """What was kept of that."""
+        """These words have already been kept from the dropped part of the statement."""
         self._forgets = False
         self._executable = False
         self._verbatim = False
-        """Whether all that follows is kept as it is."""
+        """Once this flag is set, all remaining SQL is kept verbatim."""
         self._rest = ""
-        """Up to some characters that mean something only with those that follow."""
+        """These last characters of a chunk are held back, since their meaning depends on the next chunk."""
         self._inside = ""
-        """What ends the quotes or comment that the text read so far leaves open; empty: it leaves none."""
+        """This delimiter closes the quote or comment that is open; it is empty if none is open."""
         self._held: str | None = None
-        """The beginning of the literal under way, as long as it is short."""
+        """The current literal is buffered here as long as it is short."""
         self._child: LongStatementScanner | None = None
-        """Condenses the literal under way, which is a statement."""
+        """This nested scanner shortens the current literal if that literal is a statement."""
 
     @property
     def several(self) -> bool:
-        """Whether there is more than one statement, or an executable comment, which may hold anything."""
+        """Return whether the SQL has several statements or an executable comment, which may hide some."""
         return self._statements > 1 or self._executable
 
     def forget(self) -> str:
-        """Give away what has come so far, and keep nothing from now on, but what `several` needs."""
+        """Return the output so far, and from now on track only what `several` needs."""
         kept = "".join(self._out)
         self._out.clear()
         self._forgets = True
@@ -124,13 +125,13 @@ class LongStatementScanner:
         return kept
 
     def feed(self, text: str) -> None:
-        """Read the next piece."""
+        """Scan the next chunk of SQL."""
         text, self._rest = self._rest + text, ""
         while self._size >= self._look and not self._inside:
             text = self._without_rest() + text
         end = len(text)
         if self._depth and not self._verbatim:
-            # To both ways to read it the text is the same up to its first backslash.
+            # Up to the first backslash, the SQL reads the same with and without backslash escapes.
             backslash = text.find("\\")
             end = end if backslash < 0 else backslash
         self._read(text[:end] if end < len(text) else text)
@@ -140,7 +141,7 @@ class LongStatementScanner:
             self._rest = ""
 
     def finish(self) -> str:
-        """The text, when all of it was read; what its end leaves open is open in it too."""
+        """Return the shortened SQL after the last chunk; an unclosed quote or comment stays unclosed."""
         if self._size >= self._look:
             self.feed("")
         if self._inside and self._inside not in ("\n", "*/"):
@@ -166,13 +167,13 @@ class LongStatementScanner:
             if self._inside:
                 position = self._to_end(text, position)
             elif self._dropping and not is_tried:
-                # Once in a piece, since it looks at all that is left of it.
+                # This is tried once per chunk, since it scans the whole rest of the chunk.
                 position, is_tried = past_values(text, position, self._mode), True
             else:
                 position = self._outside(text, position)
 
     def _outside(self, text: str, position: int) -> int:
-        """Read on outside of quotes and comments; where to go on."""
+        """Scan SQL outside quotes and comments, and return the position at which to continue."""
         if self._begins:
             found = _FIRST_WORD.match(text, position)
             assert found is not None
@@ -214,18 +215,18 @@ class LongStatementScanner:
         return position + 1
 
     def _begin(self, word: str) -> None:
-        """A statement begins."""
+        """Start a new statement with its first word."""
         self._emit(word)
         word = word.upper()
         if self._statements == 1:
             self.first_word = word
-        # The end of an executable comment, which may be open, must be seen.
+        # Nothing is dropped after an executable comment, since it may be open and its end must be seen.
         if not self._executable:
             self._dropping = word in _ROW_WORDS
             self._look = _POLL_CHARACTERS if word in QUERY_WORDS and not self._forgets else math.inf
 
     def _name(self, text: str, position: int) -> int:
-        """What is left out is interrupted by what matters, or by what is cut off here; where to go on."""
+        """Handle a significant or truncated token in dropped SQL, and return the next position."""
         found = _NAME.match(text, position)
         assert found is not None
         name, end = found.group(), found.end()
@@ -238,7 +239,7 @@ class LongStatementScanner:
             return end
         may_be_called = name.lower() in COUNTS and not _NO_CALL.match(text, end)
         if name in _ALONE or name[0] in '"`' or name.lower() in SYSTEM_SCHEMAS or may_be_called:
-            # What it means is told by what follows.
+            # The meaning of this token depends on what follows.
             self._resume()
             return position
         if name not in self._names:
@@ -247,13 +248,13 @@ class LongStatementScanner:
         return end
 
     def _resume(self) -> None:
-        """Leave out no more of this statement."""
+        """Stop dropping SQL for the rest of the current statement."""
         if self._dropping:
             self._dropping = False
             self._emit(_LEFT_OUT)
 
     def _without_rest(self) -> str:
-        """Take back what a query has after the tokens that count, to be read as what is left out."""
+        """Remove the output beyond a query's token limit, and return it to be scanned again and dropped."""
         kept = "".join(self._out[self._first :])
         found = more_commas(self._mode, MAX_QUERY_TOKENS).match(kept)
         if found is None:
@@ -301,11 +302,11 @@ class LongStatementScanner:
 
     def _comment(self, closing: str) -> None:
         self._inside = closing
-        # A blank would make a comment of two dashes before it.
+        # A space instead would turn two preceding dashes into a comment.
         self._emit(_EMPTY_COMMENT)
 
     def _to_end(self, text: str, position: int) -> int:
-        """Read on inside quotes or a comment; where to go on."""
+        """Scan SQL inside quotes or a comment, and return the position at which to continue."""
         closing = self._inside
         if closing in ("\n", "*/"):
             found = text.find(closing, position)
@@ -322,14 +323,14 @@ class LongStatementScanner:
         if self._verbatim:
             return position
         if len(text) - position < 2:
-            # A backslash, or a quote that may be doubled.
+            # The chunk ends in a backslash, or in a quote that the next chunk may double.
             self._rest = text[position:]
             return len(text)
         self._close()
         return position + 1
 
     def _literal(self, content: str) -> None:
-        """The next piece of a literal's content, as it stands."""
+        """Take the next piece of a literal's content, with its escapes unresolved."""
         if self._held is not None:
             self._held += content
             if len(self._held) <= KEPT_CHARACTERS:
@@ -346,11 +347,11 @@ class LongStatementScanner:
             self._child.feed(string_value(quote + content + quote, backslash_escapes=escapes))
 
     def _is_statement(self) -> bool:
-        """Whether the literal that begins here is one that is prepared or run."""
+        """Return whether the current literal is the statement of a PREPARE or EXECUTE IMMEDIATE."""
         if self._inside == "`" or self._dropping:
             return False
         if self._executable:
-            return True  # what stands before it is not plain to see
+            return True  # an executable comment may hide the preceding words
         tail, number = "", len(self._out)
         while number and len(tail) < 100:
             number -= 1
@@ -358,22 +359,22 @@ class LongStatementScanner:
         return _BEFORE_STATEMENT.search(tail) is not None
 
     def _close(self) -> None:
-        """The literal ends."""
+        """Write the current literal to the output after its closing quote."""
         quote, child, held = self._inside, self._child, self._held
         self._inside, self._child, self._held = "", None, None
         if child is not None:
-            held = self._condensed(child, quote)
+            held = self._shortened(child, quote)
         self._emit(quote + (_PLACEHOLDER if held is None else held) + quote)
 
-    def _condensed(self, child: "LongStatementScanner", quote: str) -> str:
-        """A literal's content, or its beginning, as it stands between quotes."""
+    def _shortened(self, child: "LongStatementScanner", quote: str) -> str:
+        """Return a nested scanner's output so far, escaped for use between these quotes."""
         content = child.finish()
         if self._mode.backslash_escapes:
             content = content.replace("\\", "\\\\")
         return content.replace(quote, quote * 2)
 
     def _keep_all(self) -> None:
-        """Keep what follows as it is, the rest of a literal or comment that is under way too."""
+        """Keep all remaining SQL verbatim, including the rest of an open literal or comment."""
         self._verbatim = True
         self._look = math.inf
         self._resume()
@@ -384,7 +385,7 @@ class LongStatementScanner:
         elif self._inside:
             child, held = self._child, self._held
             if child is not None:
-                held = self._condensed(child, self._inside)
+                held = self._shortened(child, self._inside)
             self._emit(self._inside + (held or ""))
         self._inside, self._child, self._held = "", None, None
 

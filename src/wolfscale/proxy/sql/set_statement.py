@@ -1,4 +1,4 @@
-"""SET statements, taken apart: which variables, in which scope, from what kind of value."""
+"""This module parses SET statements into variables, scopes and kinds of values."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -9,32 +9,33 @@ from wolfscale.proxy.sql.lexer import Token, TokenKind
 
 
 class Scope(Enum):
-    """Where a SET writes to."""
+    """The scope says what an item of a SET statement changes."""
 
     SESSION = auto()
     GLOBAL = auto()
     USER = auto()
-    """A user variable (`@x`)."""
+    """The item sets a user variable (`@x`)."""
     CHARACTER_SET = auto()
-    """SET NAMES and SET CHARACTER SET: several session variables at once."""
+    """The item is SET NAMES or SET CHARACTER SET, which change several session variables at once."""
     ROLE = auto()
     ACCOUNT = auto()
-    """SET PASSWORD and SET DEFAULT ROLE, which are account statements."""
+    """The item is SET PASSWORD or SET DEFAULT ROLE, which change an account."""
     NEXT_TRANSACTION = auto()
-    """SET TRANSACTION without a scope: the next transaction's properties only."""
+    """The item is SET TRANSACTION without a scope, which affects only the next transaction."""
     TRANSACTION = auto()
-    """SET SESSION TRANSACTION."""
+    """The item is SET SESSION TRANSACTION, which affects all later transactions of the session."""
 
 
 @dataclass(frozen=True, slots=True)
 class Assignment:
-    """One item of a SET list.
+    """An assignment is one item of a SET list.
 
     Attributes:
-        scope: where it writes to.
-        name: the variable, upper case; several words for a transaction's properties.
-        constant: whether the value means the same on every server and at every time: literals, keywords.
-        tokens: the value's.
+        scope: the kind of variable or property that the item sets.
+        name: the variable name in upper case, or several words for transaction characteristics.
+        constant: whether the value has only literals and keywords, and so is the same on every server and at
+            any time.
+        tokens: the tokens of the value.
     """
 
     scope: Scope
@@ -51,13 +52,13 @@ NAMES_VARIABLES = frozenset(
         "COLLATION_CONNECTION",
     }
 )
-"""What SET NAMES sets."""
+"""SET NAMES sets these session variables."""
 
 _SCOPES = {"GLOBAL": Scope.GLOBAL, "SESSION": Scope.SESSION, "LOCAL": Scope.SESSION}
 
 
 def split_list(tokens: Sequence[Token]) -> Iterator[tuple[Token, ...]]:
-    """The parts between commas that are in no parentheses."""
+    """Split tokens at the commas that are outside parentheses."""
     depth, first = 0, 0
     for number, token in enumerate(tokens):
         if token.kind is not TokenKind.SYMBOL:
@@ -73,9 +74,9 @@ def split_list(tokens: Sequence[Token]) -> Iterator[tuple[Token, ...]]:
 
 
 def parse_assignments(tokens: Sequence[Token]) -> list[Assignment] | None:
-    """The items of a SET list, given the tokens after SET; None where they make no sense.
+    """Parse the tokens after SET into assignments, or return None if they are malformed.
 
-    A scope word holds for the items after it that have none of their own, as in MariaDB's grammar.
+    As in MariaDB's grammar, a scope keyword also applies to later items that have none of their own.
     """
     assignments: list[Assignment] = []
     sticky = Scope.SESSION
@@ -109,7 +110,7 @@ def parse_assignments(tokens: Sequence[Token]) -> list[Assignment] | None:
 def _special(item: tuple[Token, ...], words: list[str], tokens: Sequence[Token]) -> Assignment | None:
     following = words[1] if len(words) > 1 else ""
     if following in ("=", ":=") and words[0] != "PASSWORD":
-        return None  # `names = 1` sets a variable (of a stored program) by that name
+        return None  # `names = 1` sets a stored program's variable of that name
     match words[0]:
         case "NAMES" | "CHARSET":
             return Assignment(Scope.CHARACTER_SET, words[0], _is_constant(item[1:]), item[1:])
@@ -154,7 +155,7 @@ def _assignment(item: tuple[Token, ...], words: list[str], scope: Scope) -> Assi
 
 
 def _is_constant(tokens: Sequence[Token]) -> bool:
-    """Literals and keywords only: no function, variable, subquery or parameter."""
+    """Return whether a value has only literals and keywords: no function, variable, subquery or parameter."""
     return all(
         token.kind in (TokenKind.STRING, TokenKind.NUMBER, TokenKind.WORD)
         or (token.kind is TokenKind.QUOTED)
@@ -164,6 +165,6 @@ def _is_constant(tokens: Sequence[Token]) -> bool:
 
 
 def role_command(role: bytes | None) -> bytes:
-    """Build the COM_QUERY that sets a role by its name, or none."""
+    """Build the COM_QUERY for SET ROLE with this role, or with NONE."""
     name = b"NONE" if role is None else b"`%b`" % role.replace(b"`", b"``")
     return b"%cSET ROLE %b" % (Command.QUERY, name)

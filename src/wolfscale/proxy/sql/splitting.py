@@ -1,4 +1,4 @@
-"""Splits a text into statements, and says which of them may hold others (pure)."""
+"""This module splits a multi-statement query, and recognizes compound statements (pure)."""
 
 from collections.abc import Sequence
 
@@ -9,7 +9,7 @@ _STORED_PROGRAMS = frozenset({"PROCEDURE", "FUNCTION", "TRIGGER", "EVENT", "PACK
 
 
 def split_statements(tokens: Sequence[Token]) -> list[Sequence[Token]]:
-    """Statements between semicolons; a compound one takes all that follows it."""
+    """Split tokens into statements at semicolons; a compound statement takes all remaining tokens."""
     parts: list[Sequence[Token]] = []
     first = 0
     for number, token in enumerate(tokens):
@@ -25,8 +25,11 @@ def split_statements(tokens: Sequence[Token]) -> list[Sequence[Token]]:
 
 
 def statement_texts(sql: bytes, mode: LexerMode) -> list[bytes]:
-    """The texts between a text's semicolons, comments and empty ones included; a compound one as above."""
-    # As MariaDB does: what the text ends with announces no further statement.
+    """Split SQL at its semicolons, keeping comments and empty statements.
+
+    A compound statement takes all the remaining SQL.
+    """
+    # As in MariaDB, trailing semicolons and whitespace do not start another statement.
     sql = sql.rstrip(b"; \t\n\v\f\r")
     texts: list[bytes] = []
     start = first = 0
@@ -41,13 +44,13 @@ def statement_texts(sql: bytes, mode: LexerMode) -> list[bytes]:
 
 
 def is_compound(tokens: Sequence[Token]) -> bool:
-    """Whether a statement may hold others: a stored program, or SQL/PSM outside of one."""
+    """Return whether a statement may contain others: it defines a stored program or is a SQL/PSM block."""
     first = tokens[0].word
     if first in ("CREATE", "ALTER"):
         head = {token.word for token in tokens[:16] if token.kind is TokenKind.WORD}
         return bool(head & _STORED_PROGRAMS)
     if first == "BEGIN":
-        # BEGIN NOT ATOMIC, or in sql_mode ORACLE a block; anything else would be a syntax error.
+        # This is BEGIN NOT ATOMIC, or a block in sql_mode ORACLE; anything else would be a syntax error.
         return len(tokens) > 1 and tokens[1].word != "WORK"
     if first == "SET" and starts_with(tokens, ("SET", "STATEMENT")):
         position = next((number for number, token in enumerate(tokens) if token.word == "FOR"), None)

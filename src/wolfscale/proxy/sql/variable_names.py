@@ -1,7 +1,7 @@
-"""User variables in texts: which a statement names, and those that a SET gives a literal (pure).
+"""This module finds the user variables that a statement names, and the literals that a SET assigns (pure).
 
-What a literal means must not depend on what is set later, so only those count that every sql_mode reads
-alike.
+The meaning of a literal must not depend on later settings, so only literals that read the same in every
+sql_mode are accepted.
 """
 
 import re
@@ -20,14 +20,14 @@ _WORDS = frozenset({"NULL", "TRUE", "FALSE"})
 
 @dataclass(frozen=True, slots=True)
 class UserVariable:
-    """One of them.
+    """A user variable is stored with its value as a SQL literal, so that it can be set on another connection.
 
     Attributes:
-        name: of `name_of`.
-        sql: its value as SQL, but for a string's bytes.
+        name: the name, as `name_of` returns it.
+        sql: the value as SQL, without the bytes of a string.
         is_text: whether the value takes its character set and collation from the connection.
-        value: a string's bytes, which belong after that; None: it has none.
-        collation: what belongs after these.
+        value: the bytes of a string, which follow `sql` as a hexadecimal literal; None if `sql` is complete.
+        collation: the COLLATE clause that follows the bytes.
     """
 
     name: str
@@ -38,55 +38,55 @@ class UserVariable:
 
     @property
     def literal(self) -> str:
-        """Its value as SQL."""
+        """Return the variable's value as a SQL literal."""
         return self.sql if self.value is None else f"{self.sql}X'{self.value.hex()}'{self.collation}"
 
     @property
     def size(self) -> int:
-        """The bytes of its name and value."""
+        """Return the size of the variable's name and value in bytes."""
         return len(self.name) + len(self.sql) + len(self.value or b"")
 
     @property
     def assignment(self) -> bytes:
-        """The SET that gives a session this variable; in UTF-8 if its name is not ASCII."""
+        """Return the SET statement that restores the variable, in UTF-8 if its name is not ASCII."""
         encoding = "latin-1" if self.name.isascii() else "utf-8"
         return f"SET {quoted(self.name)}={self.literal}".encode(encoding)
 
 
 def name_of(listed: bytes) -> str:
-    """The name of a variable that a server lists, in UTF-8: the same for the same variable.
+    """Return the canonical name of a user variable that the server has listed in UTF-8.
 
-    ASCII names are the same in any case. How others compare is the server's affair: it lists a variable as it
-    was spelled first, for as long as the session lasts.
+    ASCII names are case-insensitive. Only the server knows how other names compare (`@É` is `@é`, but `@ß` is
+    not `@ss`); for the whole session it lists a variable as it was first spelled.
     """
     name = listed.decode("utf-8", "replace")
     return name.upper() if name.isascii() else name
 
 
 def utf8_around(character_set_client: bytes) -> tuple[bytes, bytes]:
-    """The commands that go before and after texts of the proxy's own in UTF-8.
+    """Return the commands that switch character_set_client to UTF-8 and back, around the proxy's own SQL.
 
     Args:
-        character_set_client: the session's.
+        character_set_client: the session's current value.
     """
     query = bytes((Command.QUERY,)) + b"SET character_set_client="
     return query + b"utf8mb4", query + (character_set_client or b"DEFAULT")
 
 
 def quoted(name: str) -> str:
-    """A variable in SQL, whatever its name."""
+    """Return a user variable's name quoted for SQL, whatever characters it contains."""
     return "@`" + name.replace("`", "``") + "`"
 
 
 def is_charset_independent(name: str) -> bool:
-    """Whether a name that stands in a text reads the same in every character set."""
+    """Return whether a variable name in SQL reads the same in every character set."""
     return _NAME.fullmatch(name) is not None
 
 
 def variable_names(tokens: Sequence[Token]) -> frozenset[str] | None:
-    """The variables that a statement names, upper case; None where one's name is not plain to see.
+    """Return the user variables that a statement names, in upper case, or None if a name is uncertain.
 
-    A name in quotes that are a string's is such a one: texts that are classified alike may differ in it.
+    A name in string quotes is uncertain, because statements that share a digest may differ in it.
     """
     names = set()
     for number, token in enumerate(tokens):
@@ -104,7 +104,7 @@ def _name(tokens: Sequence[Token], number: int) -> str:
     first = tokens[number]
     if first.kind is not TokenKind.WORD:
         return first.name
-    # A dot may stand in a name, and what follows it at once belongs to it.
+    # A name may contain dots, so adjacent words and dots belong to it.
     name, end = first.word, first.end
     for token in tokens[number + 1 :]:
         if token.start != end or (token.kind is TokenKind.SYMBOL and token.word != "."):
@@ -117,7 +117,7 @@ def _name(tokens: Sequence[Token], number: int) -> str:
 
 
 def literal_variables(sql: bytes, mode: LexerMode) -> list[UserVariable] | None:
-    """What a SET of nothing but user variables gives them; None where any value is more than a literal."""
+    """Return the user variables that a SET assigns, or None unless it assigns only literals to them."""
     lexed = tokenize(sql.decode("latin-1"), mode)
     tokens = lexed.tokens[:-1] if lexed.tokens and lexed.tokens[-1].word == ";" else lexed.tokens
     if lexed.executable_comment or not lexed.complete or not tokens or tokens[0].word != "SET":
