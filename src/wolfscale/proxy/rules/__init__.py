@@ -1,1 +1,1 @@
-"""Rules for statements: what each is, and what it may do in a cluster (pure)."""
+"""These rules classify statements and decide what each may do in a cluster (pure)."""

@@ -1,4 +1,4 @@
-"""SET: what becomes of a session's, a user's and the servers' variables."""
+"""This module classifies SET statements for session, user and global variables."""
 
 from collections.abc import Sequence
 
@@ -8,11 +8,11 @@ from wolfscale.proxy.sql.set_statement import Assignment, Scope
 
 _SHARED_SCOPES = frozenset({Scope.SESSION, Scope.CHARACTER_SET, Scope.ROLE, Scope.TRANSACTION})
 _ISOLATION = frozenset({b"tx_isolation", b"transaction_isolation"})
-"""Two names of one variable, which may be told by either."""
+"""Session tracking may report the isolation level under either of these names."""
 
 
 def classify_assignments(assignments: tuple[Assignment, ...]) -> Statement:
-    """A SET of these variables."""
+    """Classify a SET statement by its assignments."""
     effects = Effect.NONE
     scopes = {assignment.scope for assignment in assignments}
     if Scope.ACCOUNT in scopes:
@@ -25,7 +25,7 @@ def classify_assignments(assignments: tuple[Assignment, ...]) -> Statement:
         effects |= expression_effects(assignment.tokens) & Effect.USER_LOCKS
     constant = all(assignment.constant for assignment in assignments)
     if Scope.GLOBAL in scopes:
-        # What is refused depends on a value, so the next such text is looked at again.
+        # A refusal may depend on the value, so the classification must not be cached.
         return other_statement(
             "sets global variables, on every node",
             assignments=assignments,
@@ -51,11 +51,11 @@ def classify_assignments(assignments: tuple[Assignment, ...]) -> Statement:
 
 
 def assigns_mode(assignments: Sequence[Assignment]) -> bool:
-    """Whether they change how the session's next text is read."""
+    """Return whether the assignments set the session's sql_mode, which affects how later SQL is parsed."""
     return any("SQL_MODE" in item.name and item.scope is not Scope.GLOBAL for item in assignments)
 
 
 def reported_names(assignments: Sequence[Assignment]) -> frozenset[bytes]:
-    """The variables' names as session tracking tells them."""
+    """Return the names of the assigned variables as session tracking reports them."""
     names = frozenset(item.name.lower().encode("latin-1", "replace") for item in assignments)
     return names | _ISOLATION if names & _ISOLATION else names

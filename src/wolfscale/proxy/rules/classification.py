@@ -1,7 +1,7 @@
-"""The rules: from a lexed text to a `Statement`, by its first words.
+"""These rules classify tokenized SQL as a `Statement`, going by its first words.
 
-Queries are judged in `queries`, refusals in `refusals`. What is not known here is `Kind.OTHER` with an intent
-mark: the leader's, and treated as if it changed anything.
+`queries` classifies queries, and `refusals` decides what is refused. An unknown statement is `Kind.OTHER`
+with an intent mark: it runs on the leader and is treated as if it could change anything.
 """
 
 import functools
@@ -35,20 +35,20 @@ from wolfscale.proxy.sql.splitting import is_compound, split_statements
 _ACCOUNT_WORDS = frozenset({"GRANT", "REVOKE"})
 
 SOURCE_AMONG_OTHERS = Refusal("a statement prepared from an expression must come by itself, to be looked at")
-"""The text can be run one by one, unless the client sends a file with it."""
+"""A query that is refused for this reason can run statement by statement, unless the client sends a file."""
 
 
 def classify_tokens(tokens: Tokens, mode: LexerMode, node_account: str) -> Statement:
-    """Classify a lexed text by the rules, without a cache."""
+    """Classify tokenized SQL by the rules, without a cache."""
     parts = split_statements(tokens.tokens)
     if not parts:
-        # Only comments or nothing: the server's error is the answer, and a ping-like one is harmless.
+        # The SQL is empty or only comments. The server's response is passed on, and is as harmless as a ping.
         return other_statement("empty", cacheable=False)
-    judged = [_judge_one(part, tokens, mode, node_account) for part in parts]
-    statement = judged[0] if len(judged) == 1 else _combine(judged, tokens, mode, node_account)
+    classified = [_classify_one(part, tokens, mode, node_account) for part in parts]
+    statement = classified[0] if len(classified) == 1 else _combine(classified, tokens, mode, node_account)
     if tokens.executable_comment or not tokens.complete:
         statement = _never_local(statement, tokens)
-    tables = _tables(parts, judged)
+    tables = _tables(parts, classified)
     return replace(
         statement,
         tables=tables,
@@ -59,17 +59,17 @@ def classify_tokens(tokens: Tokens, mode: LexerMode, node_account: str) -> State
     )
 
 
-def _tables(parts: list[Sequence[Token]], judged: list[Statement]) -> LoggedTables | None:
-    """The tables that a text makes, literals that it runs or prepares included."""
+def _tables(parts: list[Sequence[Token]], classified: list[Statement]) -> LoggedTables | None:
+    """Return the tables that the statements create, including those in literals that are prepared or run."""
     found: LoggedTables | None = None
-    for part, statement in zip(parts, judged, strict=True):
-        # What a stored program will do is not seen here.
+    for part, statement in zip(parts, classified, strict=True):
+        # The body of a stored program does not run now, so it is not examined.
         program = is_compound(part) and part[0].word in ("CREATE", "ALTER")
         for tables in (None if program else logged_tables(part), statement.tables):
             if tables is not None:
                 found = tables if found is None else found | tables
     if found is not None and len(parts) > 1:
-        # The other statements matter too.
+        # The other statements may change settings on which the tables depend.
         for part in parts:
             found |= what_changes(part)
     return found
@@ -98,41 +98,42 @@ def _never_local(statement: Statement, tokens: Tokens) -> Statement:
     )
 
 
-def _combine(judged: list[Statement], tokens: Tokens, mode: LexerMode, node_account: str) -> Statement:
+def _combine(classified: list[Statement], tokens: Tokens, mode: LexerMode, node_account: str) -> Statement:
     effects = Effect.NONE
-    for statement in judged:
+    for statement in classified:
         effects |= statement.effects
-    refusal = next((statement.refusal for statement in judged if statement.refusal is not None), None)
-    assignments = _assignments(judged)
+    refusal = next((statement.refusal for statement in classified if statement.refusal is not None), None)
+    assignments = _assignments(classified)
     if refusal is None and assigns_mode(assignments):
-        # A mode set by the first statement changes how the server reads the second.
+        # A sql_mode that the first statement sets changes how the server parses the second.
         refusal = other_mode_refusal(tokens.text, mode, node_account)
-    if refusal is None and any(statement.kill for statement in judged):
+    if refusal is None and any(statement.kill for statement in classified):
         refusal = NESTED_KILL
-    if refusal is None and any(statement.source is not None for statement in judged):
+    if refusal is None and any(statement.source is not None for statement in classified):
         refusal = SOURCE_AMONG_OTHERS
     return Statement(
         kind=Kind.OTHER,
         reason="several statements in one text",
-        intent=any(statement.intent for statement in judged),
+        intent=any(statement.intent for statement in classified),
         effects=effects,
         refusal=refusal,
         assignments=assignments,
-        schema=any(statement.schema for statement in judged),
+        schema=any(statement.schema for statement in classified),
         may_write=True,
         one_result=False,
-        prepares=judged[-1].prepares,
-        releases=judged[-1].releases,
-        # What the other mode makes of the text depends on its literals.
-        cacheable=all(statement.cacheable for statement in judged) and not assigns_mode(assignments),
-        passing=frozenset().union(*(statement.passing for statement in judged)) - reported_names(assignments),
+        prepares=classified[-1].prepares,
+        releases=classified[-1].releases,
+        # How the SQL parses in the other mode depends on its literals.
+        cacheable=all(statement.cacheable for statement in classified) and not assigns_mode(assignments),
+        passing=frozenset().union(*(statement.passing for statement in classified))
+        - reported_names(assignments),
     )
 
 
-def _assignments(judged: list[Statement]) -> tuple[Assignment, ...]:
-    """What several statements set, but for properties of a transaction that the text has begun itself."""
+def _assignments(classified: list[Statement]) -> tuple[Assignment, ...]:
+    """Return the assignments of several statements, except a SET TRANSACTION that one of them has used up."""
     kept: list[Assignment] = []
-    for statement in judged:
+    for statement in classified:
         if not is_no_transaction(statement):
             kept = [item for item in kept if item.scope is not Scope.NEXT_TRANSACTION]
         kept += statement.assignments
@@ -140,7 +141,7 @@ def _assignments(judged: list[Statement]) -> tuple[Assignment, ...]:
 
 
 def other_mode_refusal(text: str, mode: LexerMode, node_account: str) -> Refusal | None:
-    """Why a text of several statements is refused if a backslash means the opposite in it."""
+    """Return the refusal that a multi-statement query would get with NO_BACKSLASH_ESCAPES toggled, if any."""
     other = mode.with_other_escapes()
     for part in split_statements(tokenize(text, other).tokens):
         refusal = compound_refusal(part, node_account)
@@ -149,13 +150,13 @@ def other_mode_refusal(text: str, mode: LexerMode, node_account: str) -> Refusal
     return None
 
 
-def _judge_one(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_account: str) -> Statement:
+def _classify_one(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_account: str) -> Statement:
     if is_compound(tokens):
         return other_statement(
             "a stored program or compound statement",
             intent=True,
             refusal=compound_refusal(tokens, node_account),
-            # What runs at once may leave anything; what is stored only leaves itself.
+            # A block that runs at once may leave any state; defining a stored program leaves none.
             effects=Effect.NONE if tokens[0].word in ("CREATE", "ALTER") else Effect.PERHAPS_TEMPORARY_TABLES,
             may_write=True,
             one_result=tokens[0].word in ("CREATE", "ALTER"),
@@ -164,8 +165,8 @@ def _judge_one(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_acco
     refusal = refusal_of(tokens, node_account)
     if refusal is not None:
         return other_statement("refused", refusal=refusal, cacheable=False)
-    statement = with_user_variables(_judge_by_words(tokens, text, mode, node_account), tokens)
-    # In a definition a parenthesis may follow the table's name.
+    statement = with_user_variables(_classify_by_words(tokens, text, mode, node_account), tokens)
+    # In DDL, a parenthesis after the table name is not a function call.
     calls = statement.kind is Kind.OTHER and not statement.effects & Effect.TEMPORARY_TABLES
     if calls and not statement.may_write and may_call_a_writer(tokens):
         statement = replace(statement, may_write=True)
@@ -174,7 +175,9 @@ def _judge_one(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_acco
     return statement
 
 
-def _judge_by_words(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_account: str) -> Statement:
+def _classify_by_words(
+    tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_account: str
+) -> Statement:
     first = tokens[0].word
     second = tokens[1].word if len(tokens) > 1 else ""
     if first in QUERY_WORDS:
@@ -211,7 +214,7 @@ def _judge_by_words(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node
                 read_only_start=reads,
             )
         case "PREPARE" | "EXECUTE":
-            return _judge_prepare(tokens, text, mode, node_account)
+            return _classify_prepare(tokens, text, mode, node_account)
         case "DEALLOCATE" | "DROP" if first == "DEALLOCATE" or second == "PREPARE":
             return other_statement("drops a prepared statement", effects=Effect.NAMED_STATEMENTS)
         case "EXPLAIN" | "DESCRIBE" | "DESC":
@@ -267,7 +270,7 @@ def _judge_by_words(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node
 
 
 def _releases(tokens: Sequence[Token]) -> bool | None:
-    """Whether a COMMIT or ROLLBACK ends the session; see `Statement.releases`."""
+    """Return whether a COMMIT or ROLLBACK ends the session; see `Statement.releases`."""
     if tokens[-1].word == "RELEASE":
         return tokens[-2].word != "NO"
     return False if "TO" in words_of(tokens) else None
@@ -282,7 +285,7 @@ def _row_change(tokens: Sequence[Token]) -> Statement:
         token.name in SYSTEM_SCHEMAS and tokens[number + 1].word == "."
         for number, token in enumerate(tokens[:-1])
     )
-    # The tables of `mysql` are Aria: a change of them is no plain transaction.
+    # The tables of `mysql` use Aria, so a change to them is a non-transactional group.
     if system:
         return other_statement("changes a system table", intent=True, may_write=True, effects=effects)
     return Statement(kind=Kind.WRITE, reason="a change of rows", may_write=True, effects=effects)
@@ -293,7 +296,7 @@ def _judge_set(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_acco
         position = next((number for number, token in enumerate(tokens) if token.word == "FOR"), None)
         if position is None or position + 1 >= len(tokens):
             return UNKNOWN
-        inner = _judge_one(tokens[position + 1 :], text, mode, node_account)
+        inner = _classify_one(tokens[position + 1 :], text, mode, node_account)
         settings = parse_assignments(tokens[2:position]) or ()
         return Statement(
             kind=Kind.WRITE if inner.kind is Kind.WRITE else Kind.OTHER,
@@ -318,7 +321,7 @@ def _judge_set(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_acco
 
 
 def _using(tokens: Sequence[Token]) -> int:
-    """Where the USING of EXECUTE IMMEDIATE stands, not that of a CONVERT; else the number of tokens."""
+    """Return the index of the USING of EXECUTE IMMEDIATE (not of a CONVERT), or else the number of tokens."""
     depth = 0
     for number, token in enumerate(tokens):
         depth += (token.word == "(") - (token.word == ")")
@@ -327,8 +330,8 @@ def _using(tokens: Sequence[Token]) -> int:
     return len(tokens)
 
 
-def _judge_prepare(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_account: str) -> Statement:
-    """PREPARE name FROM x, EXECUTE IMMEDIATE x, EXECUTE name."""
+def _classify_prepare(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_account: str) -> Statement:
+    """Classify PREPARE name FROM x, EXECUTE IMMEDIATE x or EXECUTE name."""
     immediate = starts_with(tokens, ("EXECUTE", "IMMEDIATE"))
     if tokens[0].word == "EXECUTE" and not immediate:
         return other_statement(
@@ -360,7 +363,7 @@ def _judge_prepare(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_
             releases=immediate and inner.releases,
             assignments=inner.assignments if immediate else (),
             cacheable=False,
-            # A statement that prepares another from an expression, inside a literal: known when it runs.
+            # The literal itself prepares a statement from an expression, which is known only at run time.
             source=(source[0].start, source[0].end) if inner.source is not None else None,
             tables=replace(inner.tables, alone=False) if inner.tables is not None else None,
         )

@@ -1,4 +1,4 @@
-"""From a text to a `Statement`: a digest without literals, a bounded cache, and the rules on a miss."""
+"""The classifier caches each `Statement` by the digest of its SQL, and applies the rules on a miss."""
 
 import functools
 
@@ -11,15 +11,15 @@ from wolfscale.proxy.sql.lexer import LexerMode, decode_sql, is_multibyte_unsafe
 
 CACHE_ENTRIES = 10_000
 MAX_MODES = 16
-"""Server versions times sql_modes; more is somebody playing."""
+"""The cache holds this many combinations of server version and sql_mode; no real workload needs more."""
 
 
 class Classifier:
-    """Classifies texts, and remembers.
+    """A classifier classifies SQL and caches the results.
 
     Attributes:
-        hits: how many came from the cache.
-        misses: how many did not.
+        hits: the number of cache hits.
+        misses: the number of cache misses.
     """
 
     def __init__(self, *, node_account: str = "", entries: int = CACHE_ENTRIES) -> None:
@@ -27,19 +27,19 @@ class Classifier:
 
         Args:
             node_account: the name of the node's own account, which clients may not touch.
-            entries: how many digests are kept.
+            entries: the maximum number of cached digests for each lexer mode.
         """
         self.hits = 0
         self.misses = 0
         self._node_account = node_account
         self._entries = entries
         self._digests: dict[tuple[LexerMode, bool], Digests] = {}
-        # One thread beside that of the sessions is enough to share the interpreter with.
+        # The sessions' thread shares the interpreter lock with at most one classifying thread.
         self._apart = trio.CapacityLimiter(1)
 
     @property
     def node_account(self) -> str:
-        """The name of the node's own account; setting it forgets what was judged under another."""
+        """Return the name of the node's own account; setting another name clears the cache."""
         return self._node_account
 
     @node_account.setter
@@ -52,13 +52,13 @@ class Classifier:
     def classify(
         self, sql: bytes, mode: LexerMode, *, prepared: bool = False, character_set: str = ""
     ) -> Statement:
-        """Classify a text, which may hold several statements.
+        """Classify SQL, which may contain several statements.
 
         Args:
-            sql: as the client sent it.
-            mode: how the session's server reads it.
-            prepared: it is to be prepared in the binary protocol, so it may hold parameters.
-            character_set: the session's character_set_client, "" when it is one that needs no care.
+            sql: the SQL as the client sent it.
+            mode: the session's lexer mode.
+            prepared: whether the SQL comes from COM_STMT_PREPARE, and so may contain parameters.
+            character_set: the session's character_set_client, or "" if the lexer can read it byte by byte.
         """
         if is_multibyte_unsafe(character_set):
             self.misses += 1
@@ -75,7 +75,7 @@ class Classifier:
         return statement
 
     def find(self, sql: bytes, mode: LexerMode, *, prepared: bool) -> Statement | None:
-        """Return a statement's classification if it is cached and the relay may go by it."""
+        """Return a statement's classification if it is cached and the relay may use it."""
         statement = self.digests(mode, prepared=prepared).find(sql)
         self.hits += statement is not None
         return statement
@@ -83,9 +83,11 @@ class Classifier:
     async def classify_apart(
         self, sql: bytes, mode: LexerMode, *, prepared: bool = False, character_set: str = ""
     ) -> Statement:
-        """Classify a text that it takes long to judge: in another thread, so that other sessions get turns.
+        """Classify long SQL in another thread, so that other sessions keep running.
 
-        The arguments are those of `classify`.
+        One such thread runs at a time. It shares the interpreter lock, so other sessions wait a few
+        milliseconds at each switch instead of for the whole classification. The arguments are those of
+        `classify`.
         """
         is_remembered = len(sql) <= MAX_DIGESTED_BYTES and not is_multibyte_unsafe(character_set)
         digests = self.digests(mode, prepared=prepared)
@@ -104,10 +106,10 @@ class Classifier:
         return statement
 
     def classify_uncached(self, sql: bytes, mode: LexerMode, *, character_set: str = "") -> Statement:
-        """Classify a text by the rules alone.
+        """Classify SQL by the rules alone, bypassing the cache.
 
-        In a character set that needs care nothing is a local read: our reading of such a text may differ from
-        the server's in a corner.
+        In gbk, big5, sjis and cp932 no statement is a local read, because the proxy may parse such SQL
+        differently from the server in corner cases.
         """
         statement = classify_tokens(tokenize(decode_sql(sql, character_set), mode), mode, self._node_account)
         if statement.kind is Kind.READ and is_multibyte_unsafe(character_set):
@@ -115,7 +117,7 @@ class Classifier:
         return statement
 
     def digests(self, mode: LexerMode, *, prepared: bool = False) -> Digests:
-        """What is known of the texts of a mode; stays true while the classifier lives."""
+        """Return the cache for a lexer mode; the caller may keep it as long as the classifier lives."""
         digests = self._digests.get((mode, prepared))
         if digests is None:
             if len(self._digests) >= MAX_MODES:

@@ -1,4 +1,4 @@
-"""Statements that define something: what they leave in the session, and in the log."""
+"""This module classifies DDL statements by what they leave in the session and in the binary log."""
 
 from collections.abc import Sequence
 
@@ -11,11 +11,11 @@ _KINDS_OF_INDEXES = frozenset({"UNIQUE", "FULLTEXT", "SPATIAL"})
 
 
 def classify_ddl(tokens: Sequence[Token]) -> Statement:
-    """What a CREATE, ALTER, DROP, RENAME or TRUNCATE is."""
+    """Classify a CREATE, ALTER, DROP, RENAME or TRUNCATE statement."""
     words = [token.word for token in tokens[:5] if token.kind is TokenKind.WORD]
     accounts = "USER" in words or "ROLE" in words or "SERVER" in words
     reason, effects = "defines or drops something", Effect.NONE
-    # What is gone with the connection cannot outlive a crash.
+    # A temporary table cannot outlive a crash, so it needs no intent mark.
     temporary = "TEMPORARY" in words and words[0] in ("CREATE", "DROP")
     if temporary and words[0] == "CREATE":
         reason, effects = "makes a temporary table", Effect.TEMPORARY_TABLES
@@ -33,9 +33,9 @@ def classify_ddl(tokens: Sequence[Token]) -> Statement:
 
 
 def _is_logged_once(words: Sequence[str]) -> bool:
-    """Whether a definition of a table or an index leaves one entry in the log, or none if it fails.
+    """Return whether a statement is table or index DDL that logs one group, or none if it fails.
 
-    Where CREATE OR REPLACE fails, it may have logged that it dropped the old table.
+    CREATE OR REPLACE does not qualify: when it fails, it may have logged that it dropped the old table.
     """
     kinds = [word for word in words[1:] if word not in _KINDS_OF_INDEXES]
     return words[0] in _LOGGED_ONCE and bool(kinds) and kinds[0] in ("TABLE", "TABLES", "INDEX")

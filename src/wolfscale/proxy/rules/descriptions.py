@@ -1,4 +1,4 @@
-"""SHOW, EXPLAIN and DESCRIBE: which of them tell the same on every node."""
+"""This module decides which SHOW, EXPLAIN and DESCRIBE statements give the same result on every node."""
 
 from collections.abc import Sequence
 
@@ -12,12 +12,12 @@ _EXPLAIN_OPTIONS = frozenset({"EXTENDED", "PARTITIONS"})
 
 
 def classify_show(tokens: Sequence[Token]) -> Statement:
-    """SHOW: a plain read only if every node shows the same."""
+    """Classify a SHOW statement; it is a local read only if every node returns the same result."""
     rest = tokens[1:]
     if starts_with(rest, ("WARNINGS",)) or starts_with(rest, ("ERRORS",)) or starts_with(rest, ("COUNT",)):
         return Statement(kind=Kind.DIAGNOSTICS, reason="asks about the session's previous statement")
     if any(starts_with(rest, words) for words in REPLICA_SAFE_SHOWS) and not _names_system_schema(rest):
-        # WHERE takes expressions, functions among them.
+        # A WHERE clause takes expressions, which may call functions.
         if "WHERE" in words_of(rest):
             where = next(number for number, token in enumerate(rest) if token.word == "WHERE")
             query = (Token(TokenKind.WORD, "SELECT", "SELECT", 0, 0), *rest[where + 1 :])
@@ -34,7 +34,7 @@ def _names_system_schema(tokens: Sequence[Token]) -> bool:
 
 
 def classify_explain(tokens: Sequence[Token]) -> Statement:
-    """EXPLAIN of a statement, or DESCRIBE of a table."""
+    """Classify the EXPLAIN of a statement or the DESCRIBE of a table."""
     rest = tokens[1:]
     while rest and rest[0].word in _EXPLAIN_OPTIONS:
         rest = rest[1:]

@@ -1,8 +1,8 @@
-"""What a statement asks about earlier ones, and which of their answers it leaves as they are (pure).
+"""These rules say which diagnostics of earlier statements a statement reads, and which it preserves (pure).
 
-ROW_COUNT() is that of the last statement. FOUND_ROWS() and the warnings may be those of an older one, which
-ran on another server: `tests/proxy/execution/test_diagnostics_mariadb.py`
-compares with MariaDB what is said here.
+ROW_COUNT() always refers to the last statement. FOUND_ROWS() and the warnings may come from an older
+statement, which may have run on another server. `tests/proxy/execution/test_diagnostics_mariadb.py` checks
+these rules against MariaDB.
 """
 
 from collections.abc import Sequence
@@ -13,13 +13,13 @@ from wolfscale.proxy.sql.splitting import is_compound
 
 
 class Asked(IntFlag):
-    """What a statement asks about the ones before it."""
+    """These flags name the diagnostics of earlier statements that a statement reads."""
 
     NOTHING = 0
     FOUND_ROWS = 1
     ROW_COUNT = 2
     WARNINGS = 4
-    """Also errors, and how many there are."""
+    """The statement reads the warnings, the errors or their counts."""
 
 
 _FUNCTIONS = {"FOUND_ROWS": Asked.FOUND_ROWS, "ROW_COUNT": Asked.ROW_COUNT}
@@ -34,7 +34,7 @@ _DIRECT_SHOWS = frozenset(
         *("MASTER", "SLAVE", "BINARY", "BINLOG", "RELAYLOG", "AUTHORS", "CONTRIBUTORS"),
     }
 )
-"""What SHOW answers without a query on a table of information_schema."""
+"""MariaDB executes these SHOW statements without querying an information_schema table."""
 _TABLE_WORDS = frozenset({"TABLE", "TABLES", "VIEW", "INDEX", "SEQUENCE", "TRIGGER"})
 _DEFINITIONS = frozenset({"CREATE", "ALTER", "DROP", "RENAME", "SHOW"})
 _WITHOUT_TABLES = frozenset(
@@ -46,7 +46,7 @@ _WITHOUT_TABLES = frozenset(
 
 
 def asked_by(tokens: Sequence[Token]) -> Asked:
-    """What one statement asks about the ones before it."""
+    """Return the diagnostics of earlier statements that one statement reads."""
     words = [token.word for token in tokens]
     if words[0] == "GET":
         return Asked.WARNINGS | (Asked.ROW_COUNT if "ROW_COUNT" in words else Asked.NOTHING)
@@ -62,7 +62,7 @@ def asked_by(tokens: Sequence[Token]) -> Asked:
 
 
 def keeps_found_rows(tokens: Sequence[Token]) -> bool:
-    """Whether FOUND_ROWS() is the same after a statement as before it."""
+    """Return whether a statement leaves FOUND_ROWS() unchanged."""
     first, second = _first_words(tokens)
     if first == "SHOW":
         return second in _DIRECT_SHOWS
@@ -74,7 +74,7 @@ def keeps_found_rows(tokens: Sequence[Token]) -> bool:
 
 
 def keeps_warnings(tokens: Sequence[Token]) -> bool:
-    """Whether a statement that causes no warnings leaves older ones: it has nothing to do with tables."""
+    """Return whether a statement uses no table, and so keeps older warnings unless it causes new ones."""
     first, second = _first_words(tokens)
     if is_compound(tokens):
         return first in ("CREATE", "ALTER") and _TABLE_WORDS.isdisjoint(_head(tokens))
@@ -98,7 +98,7 @@ def _head(tokens: Sequence[Token]) -> set[str]:
 
 
 def _names_table(tokens: Sequence[Token]) -> bool:
-    """Whether a query has a table, or a sequence; a FROM may also be a function's, as in EXTRACT."""
+    """Return whether a query uses a table or a sequence; the FROM in a function like EXTRACT is ignored."""
     in_query = [True]
     for number, token in enumerate(tokens):
         following = tokens[number + 1].word if number + 1 < len(tokens) else ""

@@ -1,4 +1,4 @@
-"""Digests of texts: without their literals, with what is known of them; the hot half of classification."""
+"""A digest is SQL without its literals, and keys the cache that is the fast path of classification."""
 
 import functools
 import hashlib
@@ -8,16 +8,16 @@ from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.sql.lexer import ELSE_NOTHING, LexerMode
 
 MAX_KEY_BYTES = 1024
-"""A longer digest is kept as its hash."""
+"""A longer digest is cached under its hash."""
 MAX_DIGESTED_BYTES = 64 * 1024
-"""The digest of a longer text would cost a turn of some length itself."""
+"""Longer SQL gets no digest, since computing one would noticeably block the event loop."""
 MAX_WHOLE_BYTES = 4 * 1024
-"""A text up to this length is read as it is, a longer one as `long_text.condensed` makes it short."""
+"""SQL up to this length is classified as it is; `long_statements.shortened` shortens longer SQL first."""
 
 _HASH, _SLASH, _DASH, _QUOTE, _DOUBLE_QUOTE, _BACKTICK, _BACKSLASH = b"#/-'\"`\\"
 
-# Each pattern begins with a character or a set of them, or the engine would try it at each byte: the
-# lookbehinds tell which of them it was.
+# Each pattern starts with a character or a character class, because the regex engine would otherwise try it
+# at every byte. The lookbehinds then check which character matched.
 _NUMBER_REST = (
     rb"(?<![\w$@\x80-\xff][0-9])[0-9]*+(?:\.[0-9]*+)?+"
     rb"(?:[eE][+-]?[0-9]++|x(?<=0x)(?<![0-9.]0x)[0-9A-Fa-f]++)?(?![\w$\x80-\xff])"
@@ -26,8 +26,10 @@ _substitute = re.compile(rb"[0-9]" + _NUMBER_REST).sub
 _LISTS = re.compile(rb"\?\s*+,\s*+\?\s*+,\s*+(?:\?\s*+,\s*+)*")
 
 _has_plain_names = re.compile(rb"[^`]*+(?:`[A-Za-z_$\x80-\xff][\w$\x80-\xff]*+`[^`]*+)*+").fullmatch
-"""Whether what stands between backquotes holds nothing that would be taken for a literal, nor can be a piece
-of two strings: then names need no attention."""
+"""This function matches SQL whose backquoted identifiers need no special handling.
+
+None of them contains anything that looks like a literal, and none can span two strings.
+"""
 _is_query = re.compile(rb"\s*+SELECT\b", re.IGNORECASE).match
 _COMMENTS = (
     rb"(?<=#)[^\n]*+",
@@ -38,11 +40,11 @@ _UNREADABLE = b"\0"
 _savepoint = re.compile(
     rb"((?:RELEASE\s++|ROLLBACK\s++TO\s++)?+SAVEPOINT\s++)`[^`]++`\s*+;?\s*+", re.IGNORECASE
 ).fullmatch
-"""A savepoint in quotes: Django gives each a name of its own."""
+"""This function matches a statement with a quoted savepoint name; Django gives each savepoint a new name."""
 
 
 def _string(quote: bytes, *, escapes: bool) -> bytes:
-    """The rest of what stands between these quotes, without the one that ends it."""
+    """Return the pattern for the content of a quoted string, between its opening and closing quotes."""
     if escapes:
         return rb"(?<=%b)(?:[^%b\\]++|\\.|%b%b)*+" % (quote, quote, quote, quote)
     return rb"(?<=%b)(?:[^%b]++|%b%b)*+" % (quote, quote, quote, quote)
@@ -50,9 +52,9 @@ def _string(quote: bytes, *, escapes: bool) -> bytes:
 
 @functools.cache
 def _literals(*, backslash_escapes: bool, long: bool = False) -> re.Pattern[bytes]:
-    """Finds strings and numbers in a text without comments, where nothing else has quotes.
+    """Return a pattern that finds strings and numbers in SQL without comments or quotes in identifiers.
 
-    In a long text an open string goes to the end, or the rest would be read again at each quote in it.
+    In long SQL an unclosed string matches to the end; otherwise the rest would be rescanned at each quote.
     """
     ends = {quote: b"(?:" + quote + rb"|\\?\Z)" if long else quote for quote in (b"'", b'"')}
     strings = [_string(quote, escapes=backslash_escapes) + end for quote, end in ends.items()]
@@ -61,10 +63,11 @@ def _literals(*, backslash_escapes: bool, long: bool = False) -> re.Pattern[byte
 
 @functools.cache
 def _everything(*, backslash_escapes: bool, ansi_quotes: bool, quoted_names: bool) -> re.Pattern[bytes]:
-    """Finds strings, numbers and comments in any text, and quoted names, or it would find those in them.
+    """Return a pattern that finds the strings, numbers, comments and quoted identifiers of any SQL.
 
-    A group has matched where a string, name or comment is open, or a comment is executable. What is open is
-    read to its end at once, so that no text takes longer than its length tells.
+    Identifiers are matched so that their content is not mistaken for a literal or a comment. A capture group
+    matches if a string, identifier or comment is unclosed, or if a comment is executable. An unclosed token
+    is consumed to the end at once, so matching takes linear time.
     """
     end = rb"|(\\?\Z))"
     single = _string(b"'", escapes=backslash_escapes) + b"(?:'" + end
@@ -77,15 +80,15 @@ def _everything(*, backslash_escapes: bool, ansi_quotes: bool, quoted_names: boo
 
 
 def has_comment(sql: bytes) -> bool:
-    """Whether a comment may be in it; comments may hold anything, only the lexer removes them properly."""
-    # A single byte is looked for by its number: `b"#" in sql` first tries the bytes as a number, and fails.
+    """Return whether the SQL may contain a comment, which can hide anything and needs careful scanning."""
+    # Single bytes are searched for as integers: `b"#" in sql` first tries, and fails, to convert to one.
     return _HASH in sql or (_SLASH in sql and b"/*" in sql) or (_DASH in sql and b"--" in sql)
 
 
 def _around_strings(sql: bytes) -> bytes | None:
-    """What stands around the strings of a text, if all of them are in single quotes and end at the next one.
+    """Replace the strings in SQL with `?`, or return None unless all are single-quoted and have no escapes.
 
-    Most texts are like that, and a byte is searched for ten times as fast as a pattern reads a string.
+    Most SQL qualifies, and searching for a byte is ten times as fast as matching a string with a pattern.
     """
     if _BACKSLASH in sql or b"''" in sql:
         return None
@@ -96,19 +99,21 @@ def _around_strings(sql: bytes) -> bytes | None:
     return rest if _BACKTICK not in rest or _has_plain_names(rest) else None
 
 
-_ANSWERED_BY_TASK = re.compile(
+_NEEDS_TASK = re.compile(
     rb"connection_id|processlist|\A\s*show\s+(?:(?:session|local)\s+)?status\b", re.IGNORECASE
 )
-"""What may get its answer, or a part of it, in the session's task, so that nobody else may recognise it:
-CONNECTION_ID(), the list of all sessions, and SHOW STATUS, which may be about the client's TLS
-(`stream_status`)."""
+"""SQL that matches this pattern is never cached, so that the relay leaves it to the session's task.
+
+The task may produce all or part of the response to CONNECTION_ID(), the process list, and SHOW STATUS, which
+may ask about the client's TLS (`session.stream_status`).
+"""
 
 
 class Digests:
-    """Classifications of texts that are read in one mode, by their digest.
+    """This cache maps digests to classifications for one lexer mode.
 
     Attributes:
-        statements: by what `_key` makes of their digest, the oldest first.
+        statements: the classifications by the `_key` of their digest, oldest first.
     """
 
     __slots__ = ("_literals", "_mode", "statements")
@@ -119,10 +124,10 @@ class Digests:
         self.statements: dict[bytes, Statement] = {}
 
     def digest(self, sql: bytes) -> bytes:
-        """A text, literals replaced and comments empty: texts with the same digest are classified alike.
+        """Return the SQL with literals replaced and comments emptied; equal digests are classified alike.
 
         Returns:
-            Nothing if only the lexer can read it, since it has an executable comment or an open quote.
+            The digest, or b"" if only the lexer can read the SQL (an executable comment or an open quote).
         """
         if _QUOTE in sql and len(sql) <= MAX_WHOLE_BYTES and (rest := _around_strings(sql)) is not None:
             digest = _substitute(b"?", rest)
@@ -133,7 +138,7 @@ class Digests:
         return digest if len(digest) <= 200 else _LISTS.sub(b"?+", digest)
 
     def _without_comment(self, sql: bytes) -> bytes:
-        """A text that has no comment, its literals replaced."""
+        """Replace the literals in SQL that has no comment."""
         if not (_QUOTE in sql or _DOUBLE_QUOTE in sql or _BACKTICK in sql):
             return _substitute(b"?", sql)
         if (self._mode.ansi_quotes and _DOUBLE_QUOTE in sql) or (
@@ -144,7 +149,7 @@ class Digests:
             return self._literals.sub(b"?", sql)
         literals = _literals(backslash_escapes=self._mode.backslash_escapes, long=True)
         digest = literals.sub(b"?", sql + b" ")
-        # An open string has taken the blank with it.
+        # An unclosed string has consumed the appended space.
         return digest[:-1] if digest.endswith(b" ") else b""
 
     def _read_with_care(self, sql: bytes) -> bytes:
@@ -167,13 +172,17 @@ class Digests:
         return b"/**/" if opening in b"#-/" else b"?"
 
     def find(self, sql: bytes) -> Statement | None:
-        """What is known of a text; nothing if it may be addressed to the proxy, or is long and no query."""
-        # The same as `has_comment` does, without the call: this runs for each statement.
+        """Return the cached classification of the SQL, or None on a miss.
+
+        SQL that may carry a hint for the proxy always misses, as does long SQL with quotes or comments unless
+        it is a query.
+        """
+        # `has_comment` is inlined here, since this runs for every statement.
         commented = _HASH in sql or (_SLASH in sql and b"/*" in sql) or (_DASH in sql and b"--" in sql)
         if commented and b"wolfscale" in sql.lower():
             return None
         if commented or _QUOTE in sql or _DOUBLE_QUOTE in sql or _BACKTICK in sql:
-            # Of a long text that is no query parts are left out before it is classified.
+            # Long SQL other than a query is shortened before it is classified.
             is_long = len(sql) > MAX_WHOLE_BYTES
             if is_long and (len(sql) > MAX_DIGESTED_BYTES or not _is_query(sql)):
                 return None
@@ -184,19 +193,19 @@ class Digests:
         return self.statements.get(digest)
 
     def get(self, digest: bytes) -> Statement | None:
-        """What is known of the texts of a digest."""
+        """Return the cached classification for a digest, or None."""
         return self.statements.get(digest) or self.statements.get(_key(digest))
 
     def remember(self, digest: bytes, statement: Statement, *, entries: int) -> None:
-        """Keep a classification, if it holds for all texts of this digest; at most so many entries."""
-        if digest and statement.cacheable and not _ANSWERED_BY_TASK.search(digest):
+        """Cache a classification if it holds for all SQL with this digest; evict the oldest at `entries`."""
+        if digest and statement.cacheable and not _NEEDS_TASK.search(digest):
             if len(self.statements) >= entries:
                 del self.statements[next(iter(self.statements))]
             self.statements[_key(digest)] = statement
 
 
 def _key(digest: bytes) -> bytes:
-    """What a digest is kept by."""
+    """Return the cache key for a digest."""
     if len(digest) > MAX_KEY_BYTES:
         return hashlib.blake2b(digest, digest_size=16).digest()
     savepoint = _savepoint(digest)

@@ -1,4 +1,4 @@
-"""What a statement's expressions leave in its session: user variables and user locks."""
+"""The expressions of a statement may leave user variables and named locks in the session."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -12,7 +12,7 @@ _USER_LOCKS = frozenset({"GET_LOCK", "RELEASE_LOCK", "RELEASE_ALL_LOCKS"})
 
 
 def expression_effects(tokens: Sequence[Token]) -> Effect:
-    """Whether user variables are named, and user locks taken or released."""
+    """Return flags that say whether the tokens name user variables, and take or release named locks."""
     effects = Effect.NONE
     for token in tokens:
         if token.kind is TokenKind.SYMBOL and token.word == "@":
@@ -23,18 +23,18 @@ def expression_effects(tokens: Sequence[Token]) -> Effect:
 
 
 def with_user_variables(statement: Statement, tokens: Sequence[Token]) -> Statement:
-    """The same, with the user variables that it may give other values."""
+    """Return the classification extended by the user variables that the statement may assign."""
     symbols = {token.word for token in tokens if token.kind is TokenKind.SYMBOL}
     effects = statement.effects
     if "@" not in symbols:
         if tokens[0].word in QUERY_WORDS and effects & Effect.USER_VARIABLES:
-            # INTO a file.
+            # Without an `@`, the INTO writes to a file.
             return replace(statement, effects=effects & ~Effect.USER_VARIABLES)
         return statement
     if ":=" in symbols:
         effects |= Effect.USER_VARIABLES
     if not effects & Effect.USER_VARIABLES:
         return statement
-    # What a text inside this one names is not seen here.
+    # The variables that an executed statement names are not visible here.
     names = None if "EXECUTE" in words_of(tokens) else variable_names(tokens)
     return replace(statement, effects=effects, user_variables=names)

@@ -1,6 +1,7 @@
-"""Global variables that a client may not set, although it may set the others on every node (pure).
+"""A client may not set these global variables; all others are set on every node (pure).
 
-A table with reasons, which docs/refused.md repeats. What no session may set either is in `refusals`.
+docs/refused.md repeats the table and its reasons. `refusals` lists the variables that may not be set in
+session scope either.
 """
 
 from wolfscale.proxy.sql.lexer import TokenKind
@@ -8,7 +9,7 @@ from wolfscale.proxy.sql.set_statement import Assignment, Scope
 
 MIN_CONNECTIONS = 50
 MAX_PACKET_BYTES = 1 << 30
-"""MariaDB's own limit of max_allowed_packet."""
+"""This is the highest max_allowed_packet that MariaDB accepts."""
 
 _REPLICA_THREADS = "it decides how a node applies the log, and the node keeps it"
 _BINLOG = "capture and recovery read the binary log, and the node keeps its settings"
@@ -63,7 +64,7 @@ REFUSED_GLOBALS: dict[str, str] = {
     "DEBUG_DBUG": _ACTION,
     "DEBUG_SYNC": _ACTION,
 }
-"""Upper-case names, and why they may not be set for the cluster."""
+"""This table maps each refused global variable, in upper case, to the reason for refusing it."""
 
 REFUSED_FAMILIES: tuple[tuple[str, str], ...] = (
     ("BINLOG_", _BINLOG),
@@ -77,10 +78,10 @@ REFUSED_FAMILIES: tuple[tuple[str, str], ...] = (
     ("SYNC_RELAY_", _REPLICA_THREADS),
     ("WSREP_", "Galera and WolfScale cannot both order the commits"),
 )
-"""The same for names that begin so."""
+"""Global variables that start with these prefixes are refused for the given reasons."""
 
 ALLOWED = frozenset({"BINLOG_ANNOTATE_ROW_EVENTS", "BINLOG_ROW_METADATA"})
-"""What may be set although its family may not: readers of the log get statements and column names by it."""
+"""These variables are allowed despite their prefix; they give binlog readers statements and column names."""
 
 NESTED = (
     "SET GLOBAL here would change one server only and be lost with the next leader; send it by the MySQL "
@@ -89,7 +90,7 @@ NESTED = (
 
 
 def why_not_global(assignment: Assignment) -> str | None:
-    """Why a global variable may not be set so on every node; None when it may."""
+    """Return the reason why a global assignment is refused, or None if it is allowed."""
     name = variable_name(assignment)
     if "." in name:
         return "a key cache of its own name is one server's alone"
@@ -108,30 +109,30 @@ def why_not_global(assignment: Assignment) -> str | None:
 
 
 def variable_name(assignment: Assignment) -> str:
-    """The global variable that an assignment sets, upper case."""
+    """Return the name of the global variable that an assignment sets, in upper case."""
     if assignment.name.startswith("TRANSACTION ISOLATION"):
         return "TX_ISOLATION"
     return assignment.name
 
 
 def is_default(assignment: Assignment) -> bool:
-    """Whether the value is the word DEFAULT."""
+    """Return whether the assigned value is the keyword DEFAULT."""
     return len(assignment.tokens) == 1 and assignment.tokens[0].word == "DEFAULT"
 
 
 def sets_globals(assignments: tuple[Assignment, ...]) -> bool:
-    """Whether any of the assignments is global."""
+    """Return whether any of the assignments has global scope."""
     return any(assignment.scope is Scope.GLOBAL for assignment in assignments)
 
 
 def _properties(assignment: Assignment) -> set[str]:
-    """The first words of what SET GLOBAL TRANSACTION says: ISOLATION, READ."""
+    """Return the first word of each characteristic in a SET GLOBAL TRANSACTION: ISOLATION or READ."""
     texts = assignment.name.removeprefix("TRANSACTION ").split(",")
     return {text.split()[0] for text in texts if text.split()}
 
 
 def _is_least(assignment: Assignment, least: int) -> bool:
-    """Whether the value is a plain number that is as great as this, or greater."""
+    """Return whether the assigned value is an integer literal of at least `least`."""
     token = assignment.tokens[0] if len(assignment.tokens) == 1 else None
     return (
         token is not None

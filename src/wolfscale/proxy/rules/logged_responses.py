@@ -1,7 +1,7 @@
-"""The answer to a change of rows, worked out from the rows that the log has of it (pure).
+"""The proxy reconstructs the response to a DML statement from its row events in the log (pure).
 
-For a client whose leader died before it could answer. Where rows and statement leave two answers possible,
-there is none: a wrong count would be worse than an error.
+A client needs this when the leader died before it could respond. If the rows and the statement allow two
+different responses, none is built: a wrong row count would be worse than an error.
 """
 
 import itertools
@@ -19,7 +19,10 @@ _CHANGES = {
     "DELETE": EventType.DELETE_ROWS,
 }
 _UNCLEAR_WORDS = frozenset({"RETURNING", "DUPLICATE", "LAST_INSERT_ID"})
-"""Rows in the answer, rows that were looked at and not changed, an id that no row has."""
+"""With these words the row events do not determine the response.
+
+The response may contain rows, count rows that were matched but not changed, or report an id that no row has.
+"""
 _BEFORE_TABLE = frozenset({"INSERT", "INTO", "IGNORE", "LOW_PRIORITY", "HIGH_PRIORITY", "DELAYED"})
 _AFTER_CONDITIONS = frozenset({"ORDER", "LIMIT"})
 _UINT64 = (1 << 64) - 1
@@ -27,12 +30,12 @@ _UINT64 = (1 << 64) - 1
 
 @dataclass(frozen=True, slots=True)
 class Column:
-    """A column of a table.
+    """This record describes one column of a table.
 
     Attributes:
-        name: in upper case.
-        type: as MariaDB writes it, such as "int(10) unsigned".
-        numbered: it is the AUTO_INCREMENT one.
+        name: the column name, in upper case.
+        type: the type as MariaDB writes it, such as "int(10) unsigned".
+        numbered: whether this is the AUTO_INCREMENT column.
     """
 
     name: str
@@ -42,11 +45,11 @@ class Column:
 
 @dataclass(frozen=True, slots=True)
 class Definition:
-    """What has to be known of a table.
+    """This record holds the parts of a table's definition that are needed to reconstruct a response.
 
     Attributes:
-        columns: all of them, in order.
-        keys: the columns' names of each unique key.
+        columns: all columns, in order.
+        keys: the column names of each unique key.
     """
 
     columns: Sequence[Column]
@@ -54,10 +57,10 @@ class Definition:
 
 
 def own_changes(tokens: Sequence[Token], changes: Sequence[ChangedRows]) -> list[ChangedRows]:
-    """What a statement changed in its table, without what triggers did in others; none: it is not certain."""
+    """Return the changes to the statement's own table, without those of triggers; [] if that is uncertain."""
     tables = {(change.table.schema, change.table.name) for change in changes}
     if len(tables) > 1:
-        # Texts are read as Latin-1, byte by byte.
+        # SQL is decoded as Latin-1, byte by byte.
         names = {token.name.encode("latin-1", "replace") for token in tokens}
         tables = {(schema, name) for schema, name in tables if name.upper().encode() in names}
     if len(tables) != 1:
@@ -66,7 +69,7 @@ def own_changes(tokens: Sequence[Token], changes: Sequence[ChangedRows]) -> list
 
 
 def needs_definition(tokens: Sequence[Token], *, counts_matches: bool) -> bool:
-    """Whether the answer depends on how the table is defined."""
+    """Return whether the response to a DML statement depends on the table's definition."""
     return tokens[0].word == "INSERT" or (tokens[0].word == "UPDATE" and counts_matches)
 
 
@@ -77,17 +80,17 @@ def logged_response(
     *,
     counts_matches: bool,
 ) -> Ok | None:
-    """What the server would have answered.
+    """Reconstruct the OK packet that the server would have sent for a DML statement.
 
     Args:
-        tokens: the statement: one change of rows.
-        changes: of the table that it changed itself.
-        definition: that table's; None where `needs_definition` says so.
-        counts_matches: the client wants the rows that an UPDATE found, not those that it changed
+        tokens: the tokens of one DML statement.
+        changes: the row changes in the statement's own table.
+        definition: the definition of that table; may be None if `needs_definition` returns false.
+        counts_matches: whether the client wants the rows that an UPDATE matched, not those that it changed
             (CLIENT_FOUND_ROWS).
 
     Returns:
-        The answer without status; None: it is not certain.
+        The OK packet without status flags, or None if the response is uncertain.
     """
     verb = tokens[0].word
     if {change.type for change in changes} != {_CHANGES.get(verb)} or words_of(tokens) & _UNCLEAR_WORDS:
@@ -104,7 +107,7 @@ def logged_response(
 
 
 def gives_number(tokens: Sequence[Token], definition: Definition) -> bool:
-    """Whether an INSERT leaves its AUTO_INCREMENT column out, so that all its rows are numbered."""
+    """Return whether an INSERT omits the AUTO_INCREMENT column, so that every row gets a generated value."""
     named = _named_columns(tokens)
     return named is not None and not any(
         column.numbered and column.name in named for column in definition.columns
@@ -114,7 +117,7 @@ def gives_number(tokens: Sequence[Token], definition: Definition) -> bool:
 def _inserted_id(
     tokens: Sequence[Token], change: ChangedRows, count: int, definition: Definition
 ) -> int | None:
-    """The id that an INSERT answers with: the first that was given, or the last that the statement named."""
+    """Return the insert id of an INSERT: the first generated value, or the last explicit one."""
     place = next((place for place, column in enumerate(definition.columns) if column.numbered), None)
     if place is None:
         return 0
@@ -125,7 +128,7 @@ def _inserted_id(
 
 
 def _named_columns(tokens: Sequence[Token]) -> frozenset[str] | None:
-    """The columns that an INSERT lists; None: it lists none."""
+    """Return the column list of an INSERT, or None if it has none."""
     rest = iter(tokens)
     for token in rest:
         if token.word in _BEFORE_TABLE:
@@ -139,7 +142,7 @@ def _named_columns(tokens: Sequence[Token]) -> frozenset[str] | None:
 
 
 def _names_one_row(tokens: Sequence[Token], definition: Definition) -> bool:
-    """Whether the condition of an UPDATE has all columns of a unique key equal to something."""
+    """Return whether the WHERE clause of an UPDATE fixes every column of a unique key with an equality."""
     conditions: list[list[Token]] = [[]]
     depth, inside = 0, False
     for token in tokens:
@@ -159,12 +162,12 @@ def _names_one_row(tokens: Sequence[Token], definition: Definition) -> bool:
 
 
 def _is_equality(condition: Sequence[Token], types: dict[str, str]) -> bool:
-    """Whether a condition is `column = value`, and holds for one value of the column only."""
+    """Return whether a condition is `column = value` and matches only one value of the column."""
     if len(condition) < 3 or condition[-2].word != "=":
         return False
     if any(token.word != "." for token in condition[1:-2:2]) or len(condition) % 2 == 0:
         return False
     value = condition[-1].kind
-    # Many texts equal one number: 'a' = 0.
+    # Many different strings compare equal to one number: 'a' = 0.
     is_integer = "int" in types.get(condition[-3].name, "").partition("(")[0]
     return value is TokenKind.STRING or (is_integer and value in (TokenKind.NUMBER, TokenKind.PARAMETER))

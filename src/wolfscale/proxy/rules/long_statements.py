@@ -1,4 +1,11 @@
-"""Texts of any length are judged alike: long ones are made short first, between other sessions' turns."""
+"""Long SQL is shortened before it is classified, in chunks between which other sessions run.
+
+Python needs about a second to tokenize a megabyte, and no other session would run meanwhile. So SQL of more
+than `MAX_WHOLE_BYTES` is read once by the `LongStatementScanner`, and the short result is classified as if
+the client had sent it. Two cases go to a thread instead (`Classifier.classify_apart`): SQL that is still
+long, such as a stored program or a long SET, and SQL whose original offsets are needed, such as a statement
+prepared from an expression or a CREATE TABLE without an engine.
+"""
 
 import codecs
 from collections.abc import Iterator
@@ -18,11 +25,11 @@ from wolfscale.proxy.sql.scanner import PIECE_BYTES, QUERY_WORDS, LongStatementS
 from wolfscale.proxy.sql.splitting import split_statements
 
 MAX_EXPRESSION_BYTES = 4 << 20
-"""A text with a statement that is prepared from an expression is taken apart where it stands."""
+"""SQL that prepares a statement from an expression is tokenized unshortened, up to this length."""
 
 
 class ExpressionTooLong(ProxyError):
-    """A statement is prepared from an expression in a text that is too long to be taken apart (1153)."""
+    """The SQL prepares a statement from an expression, and is too long to be tokenized (error 1153)."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -34,28 +41,28 @@ class ExpressionTooLong(ProxyError):
 
 
 def text_pieces(sql: bytes) -> Iterator[bytes]:
-    """A text in pieces of a size that is worked on at a time."""
+    """Yield the SQL in chunks that are small enough to process without blocking other sessions."""
     for start in range(0, len(sql), PIECE_BYTES):
         yield sql[start : start + PIECE_BYTES]
 
 
 async def shortened(sql: bytes, mode: LexerMode, character_set: str) -> bytes:
-    """What of a text means something to the proxy, see `LongStatementScanner`; a short one as it is.
+    """Return the SQL shortened by the `LongStatementScanner`, or unchanged if it is already short.
 
     Args:
-        sql: as the client sent it.
-        mode: how the session's server reads it.
-        character_set: the session's character_set_client, "" when it is one that needs no care.
+        sql: the SQL as the client sent it.
+        mode: the session's lexer mode.
+        character_set: the session's character_set_client, or "" if the lexer can read it byte by byte.
     """
     if len(sql) <= MAX_WHOLE_BYTES:
         return sql
-    condenser = LongStatementScanner(mode)
+    scanner = LongStatementScanner(mode)
     decoder = codecs.getincrementaldecoder(codec_of(character_set))("replace")
     for piece in text_pieces(sql):
-        condenser.feed(decoder.decode(piece))
+        scanner.feed(decoder.decode(piece))
         await trio.lowlevel.checkpoint()
-    condenser.feed(decoder.decode(b"", final=True))
-    return encode_sql(condenser.finish(), character_set)
+    scanner.feed(decoder.decode(b"", final=True))
+    return encode_sql(scanner.finish(), character_set)
 
 
 async def classify(
@@ -68,19 +75,20 @@ async def classify(
     prepared: bool = False,
     character_set: str = "",
 ) -> Statement:
-    """Classify a text of any length.
+    """Classify SQL of any length.
 
     Args:
-        classifier: judges what is short.
-        sql: the text.
-        short: what `condensed` makes of it.
+        classifier: the classifier for the shortened SQL.
+        sql: the original SQL.
+        short: the result of `shortened` for that SQL.
         mode: see `Classifier.classify`.
-        adds_engine: the session's engine is named in each CREATE TABLE without one: say where.
+        adds_engine: whether the caller adds the session's engine to a CREATE TABLE that names none, and so
+            needs the offset for it.
         prepared: see `Classifier.classify`.
-        character_set: likewise.
+        character_set: see `Classifier.classify`.
 
     Raises:
-        ExpressionTooLong: see there.
+        ExpressionTooLong: the SQL prepares a statement from an expression and exceeds `MAX_EXPRESSION_BYTES`.
     """
     if len(short) <= MAX_WHOLE_BYTES:
         statement = classifier.classify(short, mode, prepared=prepared, character_set=character_set)
@@ -95,12 +103,12 @@ async def classify(
     tables = statement.tables
     lacks_engine = tables is not None and tables.engine_at is not None
     if statement.source is not None or (lacks_engine and adds_engine):
-        # Where it stands in the text counts.
+        # The offsets must refer to the original SQL.
         return await classifier.classify_apart(sql, mode, prepared=prepared, character_set=character_set)
     if tables is not None and lacks_engine:
         statement = replace(statement, tables=replace(tables, engine_at=None))
     if statement.refusal is None and assigns_mode(statement.assignments):
-        # What is left out was read in this mode.
+        # The SQL was shortened in the current mode, so it is shortened again in the other mode.
         tokens = tokenize(decode_sql(short, character_set), mode).tokens
         if len(split_statements(tokens)) > 1:
             other = await shortened(sql, mode.with_other_escapes(), character_set)
@@ -110,12 +118,12 @@ async def classify(
 
 
 def classify_beginning(first_word: str) -> Statement | None:
-    """Classify the one statement of a text whose end has not come yet; None where that may matter.
+    """Classify a single statement whose end has not arrived yet, or return None if the end may matter.
 
-    What follows may assign user variables.
+    The classification assumes that the rest of the statement assigns user variables.
 
     Args:
-        first_word: the statement's, upper case.
+        first_word: the statement's first word, in upper case.
     """
     if first_word in WRITE_WORDS or first_word == "LOAD":
         return Statement(

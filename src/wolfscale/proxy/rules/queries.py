@@ -1,7 +1,8 @@
-"""Queries that are plain reads, and may leave the leader: two independent opinions, and both must agree.
+"""A query may run on a replica only if two independent checks agree that it is read-only.
 
-The first walks our own tokens and knows every name that may stand before a parenthesis; the second is
-sqlglot's tree. Either may say no, for the leader answers anything. A wrong yes is what must not happen.
+The first check walks the proxy's own tokens and knows every name that may precede a parenthesis. The second
+walks sqlglot's syntax tree. A wrong "no" is harmless, since the leader can run anything; a wrong "yes" must
+never happen.
 """
 
 import logging
@@ -26,16 +27,16 @@ from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.sql.lexer import Token, TokenKind
 from wolfscale.proxy.sql.scanner import MAX_QUERY_TOKENS
 
-# It warns about syntax that it falls back on; we ask only whether it understands.
+# sqlglot logs a warning for syntax that it does not support; the proxy only needs to know whether it parses.
 logging.getLogger("sqlglot").setLevel(logging.CRITICAL)
 
 MAX_NESTING = 40
-"""Parentheses and other nesting; sqlglot's compiled parser recurses on the C stack."""
+"""Parentheses may nest this deeply, because sqlglot's compiled parser recurses on the C stack."""
 
 _NESTING_WORDS = frozenset({"NOT", "CASE", "SELECT", "BINARY", "INTERVAL", "EXISTS", "WITH", "COLLATE"})
 _MAX_NESTING_WORDS = 200
 _MAX_BARE_JOINS = 6
-"""JOINs without ON or USING: sqlglot's parser tries each both ways, which doubles its work."""
+"""A query may have this many JOINs without ON or USING; each one doubles the work of sqlglot's parser."""
 _DENIED_WORDS = {
     "INTO": "writes to a file or variables",
     "OUTFILE": "writes to a file",
@@ -67,7 +68,7 @@ _DENIED_NODES = (
     exp.PropertyEQ,
     exp.NextValueFor,
 )
-# exp.DML and exp.DDL are bases of the very queries: Select, Subquery and set operations among them.
+# exp.DML and exp.DDL are also base classes of queries, including Select, Subquery and set operations.
 _ALLOWED_DESPITE_BASE = (exp.Query,)
 
 
@@ -80,7 +81,7 @@ class _LeaderOnly(Exception):
 
 
 def classify_query(tokens: Sequence[Token]) -> Statement:
-    """Classify a statement that begins like a query: SELECT, WITH, VALUES, TABLE or a parenthesis."""
+    """Classify a statement that starts like a query: with SELECT, WITH, VALUES, TABLE or a parenthesis."""
     try:
         about_previous = _check_tokens(tokens)
         _check_tree(tokens)
@@ -93,7 +94,7 @@ def classify_query(tokens: Sequence[Token]) -> Statement:
             effects=why.effects,
         )
     if about_previous and any(token.word == "FROM" for token in tokens):
-        # The one that knows may not have applied what the session must see.
+        # The server that has the diagnostics may not have applied the writes that the session must see.
         return Statement(
             kind=Kind.OTHER, reason="a query that also asks about the previous statement", evaluates=True
         )
@@ -103,8 +104,8 @@ def classify_query(tokens: Sequence[Token]) -> Statement:
 
 
 def _check_tokens(tokens: Sequence[Token]) -> bool:
-    """Whether the query asks about the previous statement; raises `_LeaderOnly`."""
-    # Parsing it would cost more than the trip.
+    """Return whether a query reads the previous statement's diagnostics; raise `_LeaderOnly` if unsafe."""
+    # Parsing such a query would cost more than the round trip to the leader.
     if len(tokens) > MAX_QUERY_TOKENS:
         raise _LeaderOnly("is too long to be judged", may_write=True)
     about_previous = False
@@ -144,10 +145,10 @@ def _check_tokens(tokens: Sequence[Token]) -> bool:
 
 
 def may_call_a_writer(tokens: Sequence[Token]) -> bool:
-    """Whether any part of a statement advances a sequence, or calls what may write.
+    """Return whether any part of a statement advances a sequence or calls a function that may write.
 
-    Whatever else makes it the leader's: that says where it runs, and this what becomes of it if its answer is
-    lost.
+    This check is independent of other reasons to run the statement on the leader. Those decide where it runs,
+    whereas this decides what happens if its response is lost.
     """
     for number, (token, following) in enumerate(pairwise(tokens)):
         if token.kind is TokenKind.WORD and (
@@ -169,7 +170,7 @@ def _variable_effects(tokens: Sequence[Token]) -> Effect:
 
 
 def _is_qualified(tokens: Sequence[Token], number: int) -> bool:
-    # `t.into` is a column. `s.nextval` is one too, or a sequence's next value in Oracle mode: the leader's.
+    # `t.into` is a column. `s.nextval` may be a sequence's next value in Oracle mode, which needs the leader.
     return number > 0 and tokens[number - 1].word == "." and tokens[number].word not in ("NEXTVAL", "LASTVAL")
 
 
@@ -183,7 +184,7 @@ def _check_schema(tokens: Sequence[Token], number: int) -> None:
 
 
 def _check_call(tokens: Sequence[Token], number: int) -> bool:
-    """Judge a name before a parenthesis; whether it asks about the previous statement."""
+    """Check a name that precedes a parenthesis; return whether it refers to the previous statement."""
     token = tokens[number]
     before = tokens[number - 1] if number else None
     qualified = before is not None and before.word == "."
@@ -213,7 +214,7 @@ def _check_call(tokens: Sequence[Token], number: int) -> bool:
 
 
 def _is_common_table(tokens: Sequence[Token], number: int) -> bool:
-    """Whether this is `name (columns) AS (` after WITH, or a comma of its list."""
+    """Return whether the token starts `name (columns) AS (`, a common table expression in a WITH list."""
     if number == 0 or tokens[number - 1].word not in ("WITH", "RECURSIVE", ","):
         return False
     for position in range(number + 2, len(tokens) - 2):
@@ -226,12 +227,12 @@ def _is_common_table(tokens: Sequence[Token], number: int) -> bool:
 
 
 def _check_variable(tokens: Sequence[Token], number: int) -> bool:
-    """Judge a system variable; whether it asks about the previous statement."""
+    """Check a system variable; return whether it refers to the previous statement."""
     words = [token.name or token.word for token in tokens[number + 1 : number + 4]]
     if len(words) == 3 and words[1] == "." and words[0] in ("GLOBAL", "SESSION", "LOCAL"):
         name = words[2]
         if words[0] == "GLOBAL":
-            # A node has a new value a moment after the leader.
+            # Other nodes get a new global value shortly after the leader.
             raise _LeaderOnly("reads a global variable, which the leader has first")
     else:
         name = words[0] if words else ""
@@ -243,11 +244,11 @@ def _check_variable(tokens: Sequence[Token], number: int) -> bool:
 
 
 def normalized_text(tokens: Sequence[Token]) -> str:
-    """The statement again, with blanks between tokens, neutral literals and ASCII names: for sqlglot."""
+    """Rebuild a statement for sqlglot, with spaces between tokens, neutral literals and ASCII identifiers."""
     parts: list[str] = []
     last: Token | None = None
     for token in tokens:
-        # Signs that stood together are one operator: ->, <=>, ||, &&.
+        # Adjacent symbols form one operator: ->, <=>, ||, &&.
         if last is None or not last.kind is token.kind is TokenKind.SYMBOL or last.end != token.start:
             parts.append(" ")
         last = token
@@ -271,7 +272,7 @@ def _check_tree(tokens: Sequence[Token]) -> None:
     try:
         trees = sqlglot.parse(normalized_text(tokens), dialect="mysql")
     except (SqlglotError, RecursionError, ValueError, TypeError, AttributeError, IndexError) as error:
-        # Whatever it stumbles over, the answer is the same: not understood.
+        # Any failure of sqlglot means that the query is not understood.
         raise _LeaderOnly("is not understood", may_write=True) from error
     if len(trees) != 1 or not isinstance(trees[0], _ALLOWED_ROOTS):
         raise _LeaderOnly("is no query after all", may_write=True)

@@ -1,11 +1,11 @@
-"""Statements that the cluster does not let through, for any account, and why.
+"""The cluster refuses these statements for every account, and gives the client the reason.
 
-A table: what is matched, and the reason that the client reads. It is matched against tokens at every place
-where a statement may begin, so that comments, executable comments, SET lists, SET STATEMENT, compound
-statements, bodies of procedures and several statements in one text hide nothing. What a procedure that was
-created elsewhere does when it is called, or one that puts a text together, is not seen here; it needs the
-privileges that an application's account does not have (BINLOG ADMIN, REPLICATION SLAVE ADMIN, ...). What it
-does to variables of its session is noticed afterwards, see `WATCHED_VARIABLES`.
+The tables in this module are matched against the tokens at every position where a statement may start. So
+comments, executable comments, SET lists, SET STATEMENT, compound statements, procedure bodies and
+multi-statement queries hide nothing. These rules cannot see into a called procedure that was created
+elsewhere or that builds dynamic SQL. Such a procedure needs privileges that an application's account does not
+have (BINLOG ADMIN, REPLICATION SLAVE ADMIN, ...). Its changes to session variables are detected afterwards,
+see `WATCHED_VARIABLES`.
 """
 
 import sys
@@ -28,13 +28,13 @@ from wolfscale.proxy.sql.set_statement import Assignment, Scope, parse_assignmen
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """Why a statement is refused."""
+    """A refusal holds the reason and the error number with which a statement is refused."""
 
     reason: str
     errno: int = Errno.SPECIFIC_ACCESS_DENIED_ERROR
 
     def error(self) -> RefusedStatement:
-        """The error to answer with."""
+        """Return the error that the client gets for the refused statement."""
         return RefusedStatement(self.errno, "42000", f"WolfScale does not allow this: {self.reason}")
 
 
@@ -69,7 +69,7 @@ CASCADES_IN_HISTORY = Refusal(
     "history of its own; leave one of the two out, or change these rows by a trigger of the other table",
     Errno.NOT_SUPPORTED_YET,
 )
-"""Also raised where a table has one of the two already."""
+"""This refusal also applies when a table already has system versioning or a cascading foreign key."""
 
 _TABLE_FILE = Refusal(
     "the other servers would not have the file; import it on a server outside the cluster, and copy the rows "
@@ -109,7 +109,7 @@ REFUSED_STATEMENTS: tuple[tuple[tuple[str, ...], Refusal], ...] = (
     (("ALTER", "SERVER"), _SERVER),
     (("DROP", "SERVER"), _SERVER),
 )
-"""First words of statements, and why they are refused."""
+"""Statements that start with these words are refused for the given reasons."""
 
 _OWN_LOG = "it would take this session's changes out of the log that keeps the servers identical"
 _OWN_GTID = "transaction ids are given by the cluster; two servers would differ without an error"
@@ -149,7 +149,7 @@ REFUSED_VARIABLES: dict[str, str] = {
     "READ_ONLY": "which server takes writes is decided by the cluster's election",
     "SUPER_READ_ONLY": "which server takes writes is decided by the cluster's election",
 }
-"""Variables that no SET may touch in any scope; `_refused_variable` adds two families by prefix."""
+"""No SET may change these variables in any scope; `_refused_variable` adds two families by prefix."""
 
 _OFF = frozenset({"OFF", "FALSE", "0", "DEFAULT"})
 _PASSING_VALUES = {
@@ -157,7 +157,7 @@ _PASSING_VALUES = {
     "INNODB_STRICT_MODE": frozenset({"ON", "TRUE", "1", "DEFAULT"}),
     "OLD_PASSWORDS": _OFF,
 }
-"""What such a variable may be set to all the same."""
+"""These otherwise refused variables may be set to these harmless values."""
 
 WATCHED_VARIABLES = frozenset(
     {
@@ -171,7 +171,7 @@ WATCHED_VARIABLES = frozenset(
         b"pseudo_slave_mode",
     }
 )
-"""Those of them that are a session's: the leader tells when a stored program has set one, whatever to."""
+"""The leader's MariaDB tracks these refused session variables, and reports any SET by a stored program."""
 
 _FAMILIES = (
     ("GTID_", _OWN_GTID),
@@ -195,7 +195,7 @@ _ACCOUNT_HEADS = (
     ("GRANT",),
     ("REVOKE",),
 )
-# Inside these a statement may begin after any of the words, not only after a semicolon.
+# Inside a compound statement, a statement may start after any of these words, not only after a semicolon.
 _STARTERS = frozenset(
     {
         "AS",
@@ -220,15 +220,15 @@ _ROW_CHANGES = frozenset({"UPDATE", "INSERT", "REPLACE", "LOAD"})
 
 
 def refusal_of(tokens: Sequence[Token], node_account: str = "", *, nested: bool = False) -> Refusal | None:
-    """Why a single statement is refused; None when it may pass.
+    """Return the refusal for a single statement, or None if the statement is allowed.
 
     Args:
-        tokens: the statement's, without the semicolon.
-        node_account: the name of the node's own account on its MariaDB, "" when there is none.
-        nested: it is inside another, so that the proxy does not see when it runs.
+        tokens: the statement's tokens, without the semicolon.
+        node_account: the name of the node's own account on its MariaDB, or "" if there is none.
+        nested: whether the statement is inside another one, so that the proxy does not see when it runs.
     """
     if len(tokens) > 1 and tokens[1].word == ":=":
-        # Oracle's way to set a variable of the program or, where it has none of that name, of the session.
+        # In Oracle mode this sets a program variable or, if there is none of that name, a session variable.
         return _refused_variable(tokens[0].value.upper())
     for words, refusal in REFUSED_STATEMENTS:
         if starts_with(tokens, words) and not _is_harmless(tokens, words):
@@ -255,7 +255,7 @@ def refusal_of(tokens: Sequence[Token], node_account: str = "", *, nested: bool 
 
 
 def _literal_refusal(tokens: Sequence[Token], node_account: str) -> Refusal | None:
-    """What the literal of PREPARE s FROM '...' or EXECUTE IMMEDIATE '...' says, in both ways to read it."""
+    """Check the literal of PREPARE s FROM '...' or EXECUTE IMMEDIATE '...', with and without escapes."""
     for token in tokens[2:4]:
         if token.kind is TokenKind.STRING:
             for backslash_escapes in (True, False):
@@ -267,12 +267,12 @@ def _literal_refusal(tokens: Sequence[Token], node_account: str) -> Refusal | No
 
 
 def _is_harmless(tokens: Sequence[Token], words: tuple[str, ...]) -> bool:
-    # START ALL and STOP ALL are only statements about replicas when SLAVES or REPLICAS follows.
+    # START ALL and STOP ALL control replication only when SLAVES or REPLICAS follows.
     return words[-1] == "ALL" and (len(tokens) < 3 or tokens[2].word not in ("SLAVES", "REPLICAS"))
 
 
 def compound_refusal(tokens: Sequence[Token], node_account: str = "") -> Refusal | None:
-    """Why something inside a compound statement or a stored program is refused; None when nothing is."""
+    """Return the first refusal for a statement inside a compound statement or stored program, if any."""
     for start in _statement_starts(tokens):
         end = next(
             (
@@ -303,8 +303,8 @@ def _statement_starts(tokens: Sequence[Token]) -> Iterator[int]:
             changes_rows = True
             continue
         elif word == "SET":
-            # After HANDLER FOR ... and a header's properties there is no word to go by: every SET is a
-            # statement but that of UPDATE, INSERT, LOAD and CHARACTER SET.
+            # No keyword marks the start of a statement after HANDLER FOR ... or a routine's characteristics.
+            # So every SET counts as a statement, except in UPDATE, INSERT, LOAD and CHARACTER SET.
             if not changes_rows and number and tokens[number - 1].word not in ("CHARACTER", "CHAR"):
                 yield number
             continue
@@ -330,7 +330,7 @@ def _set_refusal(tokens: Sequence[Token], node_account: str, *, nested: bool) ->
 def _assignments_refusal(tokens: Sequence[Token], node_account: str, *, nested: bool) -> Refusal | None:
     assignments = parse_assignments(tokens)
     if assignments is None:
-        # The server will not understand it either; if it does, no refused name may be among it.
+        # The server will probably reject this SET too. In case it does not, no refused name may occur in it.
         for item in split_list(tokens):
             for token in item:
                 refusal = NESTED_GLOBAL if token.name == "GLOBAL" else _refused_variable(token.name)
@@ -357,21 +357,22 @@ def _assignment_refusal(assignment: Assignment, node_account: str, *, nested: bo
 
 
 def passes_by_value(tokens: Sequence[Token]) -> bool:
-    """Whether a SET that is not refused would be with another value, as far as the names in it tell."""
+    """Return whether a SET names a variable that is allowed or refused depending on its value."""
     return any(token.name in _PASSING_VALUES for token in tokens)
 
 
 def _passes(assignment: Assignment) -> bool:
-    """Whether the value is one that does no harm."""
+    """Return whether an otherwise refused variable is set to one of its harmless values."""
     value = assignment.tokens[0].value.upper() if len(assignment.tokens) == 1 else ""
     return value in _PASSING_VALUES.get(assignment.name, ())
 
 
 def _names_account(tokens: Sequence[Token], account: str) -> bool:
-    """Whether an account name stands at a place where account names may stand.
+    """Return whether the tokens contain this account name in a position where an account may appear.
 
-    That is a string, quoted or bare word equal to it that no `@` precedes (a host) and no `.` is next to (a
-    schema). Bare words compare without case, since the lexer upper-cases them: MariaDB's user names do not.
+    A string, quoted identifier or bare word counts unless it follows `@` (a host) or is next to `.` (a
+    schema). Bare words are compared case-insensitively, since the lexer upper-cases them, although MariaDB's
+    user names are case-sensitive.
     """
     for number, token in enumerate(tokens):
         before = tokens[number - 1].word if number else ""

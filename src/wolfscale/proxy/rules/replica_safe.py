@@ -1,8 +1,8 @@
-"""The functions, variables, tables and SHOW statements that are the same on every node.
+"""These functions, variables, tables and SHOW statements behave the same on every node.
 
-Whatever is not in these lists is answered by the leader: a function of a user's own may write, a variable may
-differ from server to server, a table of information_schema may speak of one server's sessions.
-Source: MariaDB 10.11 sql/lex.h, sql/item_create.cc and the documentation of each, and of later versions.
+Anything that is not listed here runs on the leader: a user's own function may write, a variable may differ
+between servers, and an information_schema table may describe the sessions of one server. The sources are
+sql/lex.h and sql/item_create.cc of MariaDB 10.11, and the documentation of that and later versions.
 """
 
 from wolfscale.proxy.sql import runs
@@ -53,7 +53,7 @@ REPLICA_SAFE_FUNCTIONS = _words(
     STARTPOINT TOUCHES WITHIN X Y
     """
 )
-"""Built-in functions without a side effect; `is_replica_safe_function` adds the spatial ones, `ST_...`."""
+"""These built-in functions have no side effects; `is_replica_safe_function` adds the `ST_...` functions."""
 
 WORDS_BEFORE_PARENTHESES = _words(
     """
@@ -63,17 +63,17 @@ WORDS_BEFORE_PARENTHESES = _words(
     SEPARATOR STRAIGHT_JOIN TABLE THEN UNION USE USING VARBINARY VARCHAR WHEN WHERE WITH XOR GROUP
     """
 )
-"""Reserved words that may stand before an opening parenthesis: none can be the name of a function."""
+"""These reserved words may precede an opening parenthesis, and cannot be the name of a function."""
 
 TYPE_NAMES = _words(
     """
     DATETIME NCHAR NVARCHAR TIME TIMESTAMP YEAR BIT TEXT BLOB UNSIGNED SIGNED
     """
 )
-"""Names of types with a size, as in CAST(x AS DATETIME(6)): they call nothing after AS."""
+"""These type names take a size, as in CAST(x AS DATETIME(6)); after AS they are not function calls."""
 
 PREVIOUS_STATEMENT_FUNCTIONS = frozenset({"FOUND_ROWS", "ROW_COUNT"})
-"""They speak of the session's previous statement, so they run where that one ran."""
+"""These functions refer to the session's previous statement, so they run on the server that ran it."""
 
 PREVIOUS_STATEMENT_VARIABLES = frozenset({"WARNING_COUNT", "ERROR_COUNT"})
 
@@ -91,7 +91,7 @@ REPLICA_SAFE_VARIABLES = _words(
     WAIT_TIMEOUT
     """
 )
-"""System variables that read the same on every node of a cluster."""
+"""These system variables have the same value on every node of a cluster."""
 
 SYSTEM_SCHEMAS = frozenset(name.upper() for name in runs.SYSTEM_SCHEMAS)
 
@@ -103,7 +103,7 @@ REPLICA_SAFE_INFORMATION_TABLES = _words(
     SQL_FUNCTIONS STATISTICS TABLES TABLE_CONSTRAINTS TABLE_PRIVILEGES TRIGGERS USER_PRIVILEGES VIEWS
     """
 )
-"""Tables of information_schema that describe replicated objects; EVENTS is not one: replicas disable them."""
+"""These information_schema tables describe replicated objects; EVENTS differs, as replicas disable events."""
 
 REPLICA_SAFE_SHOWS: tuple[tuple[str, ...], ...] = (
     ("DATABASES",),
@@ -139,11 +139,11 @@ REPLICA_SAFE_SHOWS: tuple[tuple[str, ...], ...] = (
     ("PACKAGE", "STATUS"),
     ("PRIVILEGES",),
 )
-"""What may follow SHOW and stay local; SHOW EVENTS may not (see above), SHOW VARIABLES neither."""
+"""These SHOW statements may run on a replica; SHOW EVENTS and SHOW VARIABLES differ between nodes."""
 
 
 def is_replica_safe_function(name: str) -> bool:
-    """Whether a built-in function of this upper-case name has no side effect and needs no leader."""
+    """Return whether a replica can run the function with this upper-case name without side effects."""
     return name in REPLICA_SAFE_FUNCTIONS or (name.startswith("ST_") and name in _SPATIAL)
 
 

@@ -1,4 +1,4 @@
-"""The classification of a statement, known before it is sent."""
+"""A `Statement` holds what the proxy knows about a statement before sending it."""
 
 import re
 from dataclasses import dataclass, field
@@ -13,50 +13,50 @@ from wolfscale.proxy.sql.set_statement import Assignment
 
 
 class Kind(Enum):
-    """Kinds of statements, as far as routing goes."""
+    """Routing distinguishes these kinds of statements."""
 
     READ = auto()
-    """Known to be a plain read: the only kind that may leave the leader."""
+    """The statement is known to be read-only and safe on a replica; no other query may leave the leader."""
     DIAGNOSTICS = auto()
-    """About the session's previous statement, so it runs where that one ran."""
+    """The statement reads the diagnostics of the previous statement, so it runs on the same server."""
     SETTINGS = auto()
-    """Changes what both of the session's connections share: SET of session variables, USE."""
+    """The statement changes state that both of the session's connections share: session variables or USE."""
     TRANSACTION = auto()
-    """Begins or ends a transaction, or sets a savepoint."""
+    """The statement begins or ends a transaction, or sets a savepoint."""
     WRITE = auto()
-    """Plain DML."""
+    """The statement is ordinary DML."""
     OTHER = auto()
-    """Anything else, known or not: the leader's."""
+    """The statement is of any other kind, or unknown, and runs on the leader."""
 
 
 WRITE_WORDS = frozenset({"INSERT", "REPLACE", "UPDATE", "DELETE"})
-"""First words of changes of rows, LOAD DATA apart."""
+"""DML statements other than LOAD DATA start with these words."""
 RUNS_PROGRAMS = (Kind.WRITE, Kind.OTHER)
 """Statements of these kinds may fire a trigger, call a stored function or advance a sequence."""
 _RELAYABLE = frozenset({Kind.READ, Kind.WRITE, Kind.TRANSACTION, Kind.OTHER})
 
 
 class Effect(IntFlag):
-    """Lasting effects of a statement on the session that ran it."""
+    """These flags name the lasting effects of a statement on the session that runs it."""
 
     NONE = 0
     TEMPORARY_TABLES = 1
-    """It makes a temporary table."""
+    """The statement creates a temporary table."""
     TABLE_LOCKS = 2
     UNLOCKS_TABLES = 4
     USER_LOCKS = 8
-    """It takes, releases or looks at named locks; as an effect of the session, it may hold some."""
+    """The statement takes, releases or checks named locks; on a session, the flag means it may hold some."""
     USER_VARIABLES = 16
-    """It may give user variables other values."""
+    """The statement may assign user variables."""
     NAMED_STATEMENTS = 32
-    """PREPARE in SQL."""
+    """The statement prepares or deallocates a named statement (PREPARE in SQL)."""
     HANDLERS = 64
     TRACKING = 128
-    """It changes session_track_system_variables, on which the proxy relies."""
+    """The statement changes session_track_system_variables, on which the proxy relies."""
     NEW_ACCOUNT = 512
-    """It makes the session another account's, on that connection (SET SESSION AUTHORIZATION)."""
+    """The statement switches its connection to another account (SET SESSION AUTHORIZATION)."""
     PERHAPS_TEMPORARY_TABLES = 256
-    """It runs what the proxy does not see, which may make a temporary table."""
+    """The statement runs SQL that the proxy does not see, which may create a temporary table."""
     DROPS_TEMPORARY_TABLES = 1024
 
 
@@ -66,42 +66,43 @@ _COMMITTING = Effect.TABLE_LOCKS | Effect.UNLOCKS_TABLES
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Statement:
-    """The classification of a statement.
+    """The classification of a statement says where it may run and what it may do to the session.
 
     Attributes:
-        reason: why it is of this kind, for people.
-        intent: whether the node's intent mark must be on disk before it is sent to the leader: it is not
-            known to be plain DML, so its effect may outlive a crash without its log entry.
-        effects: what it leaves in the session.
-        refusal: why it is not let through, if it is not.
-        assignments: of a SET.
-        schema: whether it changes the default schema (USE).
+        reason: a human-readable explanation of the kind.
+        intent: whether the node's intent mark (DDL-in-progress marker) must be on disk before the statement
+            is sent to the leader. The statement is not known to be ordinary DML, so its effect may survive a
+            crash without its log entry.
+        effects: the state that the statement leaves in the session.
+        refusal: the reason for refusing the statement, or None if it is allowed.
+        assignments: the items of a SET.
+        schema: whether the statement changes the default schema (USE).
         may_write: whether it may have written although its response carries no GTID (rows, functions).
-        evaluates: whether it is a query, or evaluates as one does: what it calls may write, but not commit.
-        one_result: whether it answers with one result only.
-        cacheable: whether statements that differ in literals only are classified alike.
-        rollback: whether it is a plain ROLLBACK.
-        commit: whether it is a plain COMMIT.
-        releases: whether its session ends with it (COMMIT RELEASE); None: as completion_type says.
-        savepoint: whether it is about a savepoint, or a ROLLBACK of another form.
-        begins: whether it begins a transaction, ending one that is open.
-        prepares: whether it leaves an XA transaction prepared, which outlives the connection.
-        read_only_start: whether it begins one that only reads.
-        kill: whether it is a KILL, which the proxy carries out itself.
-        user_variables: those that it may give other values; None where its text does not tell.
-        defines: whether it makes, changes, renames or drops a table or an index, and is one group in the log:
-            what is not there was not done.
-        tables: the tables that it makes and MariaDB may log in other words; None: none.
-        sets_globals: whether it sets global variables, which the other nodes must be told.
-        relayable: whether it needs nothing on the leader but to be sent, and leaves nothing in the session.
-        head: what its results began with last; of no meaning to what it is.
-        passing: variables, in lower case, that it sets for itself only (SET STATEMENT). MariaDB tells the
-            passing value in its answer, and not that it has been taken back.
-        asks: what it asks about earlier statements.
-        keeps_found_rows: whether FOUND_ROWS() is an earlier statement's after it.
-        keeps_warnings: whether the warnings are, if it causes none.
-        source: of PREPARE and EXECUTE IMMEDIATE: where in the text the expression that gives the statement
-            begins and ends, where that is more than a literal and so not known yet.
+        evaluates: whether it is a query or is evaluated like one: its functions may write, but not commit.
+        one_result: whether its response has only one result.
+        cacheable: whether statements that differ only in literals are classified alike.
+        rollback: whether it is a simple ROLLBACK.
+        commit: whether it is a simple COMMIT.
+        releases: whether it ends the session (COMMIT RELEASE); None if completion_type decides.
+        savepoint: whether it is a savepoint statement, or a ROLLBACK with further clauses.
+        begins: whether it begins a transaction, and so ends an open one.
+        prepares: whether it prepares an XA transaction, which outlives the connection.
+        read_only_start: whether it is START TRANSACTION READ ONLY.
+        kill: whether it is a KILL, which the proxy executes itself.
+        user_variables: the user variables that it may assign; None if the SQL does not show which.
+        defines: whether it is DDL that creates, alters, renames or drops a table or an index and logs exactly
+            one group. If that group is not in the log, the statement had no effect.
+        tables: the tables that it creates or alters and that replicas may build differently, or None.
+        sets_globals: whether it sets global variables, which must be sent to the other nodes.
+        relayable: whether it can be sent to the leader without preparation and leaves no session state.
+        head: a cache of the packets that started its last result set; not part of the classification.
+        passing: the variables, in lower case, that it sets only for itself (SET STATEMENT). MariaDB reports
+            the temporary value in the response, but not that the old value is restored.
+        asks: the diagnostics of earlier statements that it reads.
+        keeps_found_rows: whether it leaves FOUND_ROWS() unchanged.
+        keeps_warnings: whether it leaves earlier warnings in place if it causes none.
+        source: the start and end offsets of the expression in a PREPARE or EXECUTE IMMEDIATE, if that is more
+            than a literal, so that the statement to run is not known yet.
     """
 
     kind: Kind
@@ -153,7 +154,7 @@ class Statement:
 
     @property
     def may_commit(self) -> bool:
-        """Whether it may commit an open transaction; false only where it certainly does not."""
+        """Return whether the statement may commit an open transaction; false only if it cannot."""
         match self.kind:
             case Kind.OTHER:
                 writes = self.may_write and not self.evaluates
@@ -164,23 +165,25 @@ class Statement:
 
 
 def is_no_transaction(statement: Statement) -> bool:
-    """Whether it is a SET or USE without a query in it: what SET TRANSACTION has said waits for another."""
+    """Return whether a statement is a SET or USE without a query, which leaves SET TRANSACTION pending."""
     return statement.kind is Kind.SETTINGS or (bool(statement.assignments) and not statement.may_write)
 
 
 def leaves_next_transaction(statement: Statement, sql: bytes) -> bool:
-    """Whether a statement without an error is no transaction: also SELECT 1 and the like, without a table.
+    """Return whether a successful statement leaves the characteristics of SET TRANSACTION pending.
+
+    A SET or USE does, and so does a query without a table, such as SELECT 1.
 
     Args:
-        statement: it.
-        sql: its text; b"" if that is not at hand.
+        statement: the statement's classification.
+        sql: the statement's SQL, or b"" if it is not available.
     """
     asks = statement.kind in (Kind.READ, Kind.DIAGNOSTICS, Kind.OTHER) and not statement.intent
     return is_no_transaction(statement) or (asks and bool(sql) and _FROM.search(sql) is None)
 
 
 def other_statement(reason: str, **more: object) -> Statement:
-    """A statement that is the leader's."""
+    """Return a classification of `Kind.OTHER`, for a statement that runs on the leader."""
     return Statement(kind=Kind.OTHER, reason=reason, **more)  # type: ignore[arg-type]
 
 

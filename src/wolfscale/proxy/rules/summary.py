@@ -1,6 +1,6 @@
-"""The summary of a statement by its first words, for those who do not relay it: without a parser (pure).
+"""A summary describes a statement by its first words, without a parser, for code outside the proxy (pure).
 
-The classifier knows more, but its parser costs a process some 40 MiB, which the node itself shall not have.
+The classifier knows more, but its parser adds about 40 MiB to a process, which the node's process avoids.
 """
 
 import itertools
@@ -15,17 +15,17 @@ from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, decode_sql, t
 from wolfscale.proxy.sql.splitting import split_statements
 
 _QUERY_VERBS = frozenset({"SELECT", "WITH", "VALUES", "SHOW", "DESCRIBE", "DESC", "EXPLAIN"})
-_DEFINITION_VERBS = frozenset({"CREATE", "ALTER", "DROP", "RENAME", "TRUNCATE"})
+_DDL_VERBS = frozenset({"CREATE", "ALTER", "DROP", "RENAME", "TRUNCATE"})
 _ACCOUNT_OBJECTS = frozenset({"USER", "ROLE", "SERVER"})
 _DATABASE_WORDS = frozenset({"DATABASE", "SCHEMA"})
 _BETWEEN_DATABASE_AND_NAME = frozenset({"IF", "NOT", "EXISTS"})
 _HEAD = 6
-"""Tokens within which the kind of object stands, as in CREATE OR REPLACE DEFINER = ... after it."""
+"""The object type of a DDL statement appears within this many tokens, even after OR REPLACE DEFINER = ..."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NamedParameter:
-    """A `:name` in a text; the positions are of its UTF-8 bytes."""
+    """A named parameter is a `:name` in SQL; its offsets count UTF-8 bytes."""
 
     name: str
     start: int
@@ -34,20 +34,20 @@ class NamedParameter:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StatementSummary:
-    """The summary of a text.
+    """A summary says what kind of statement some SQL contains, and whether clients may run it.
 
     Attributes:
-        statements: how many statements it holds.
-        complete: false when a quote or comment stays open.
-        verb: its first word, upper case.
-        is_query: it asks for rows, as far as its first word tells; a function in it may do anything.
-        is_definition: it defines, changes or drops something other than accounts.
-        is_temporary: what it defines is a temporary table.
-        schemas: names, lower case, that stand where a database's may stand.
-        refusal: why no client may run it, if none may.
-        order_queries: queries; one that has a row says that servers would carry it out differently, since
-            the rows of a table may be in another order on each.
-        parameters: the named ones, in order.
+        statements: the number of statements in the SQL.
+        complete: false if a quote or comment is not closed.
+        verb: the first word, in upper case.
+        is_query: whether the first word is that of a query; a function in the query may still do anything.
+        is_definition: whether the statement is DDL on something other than accounts.
+        is_temporary: whether the DDL is on a temporary table.
+        schemas: the names, in lower case, that appear where a database name may appear.
+        refusal: the reason why no client may run the statement, or None.
+        order_queries: queries to run first. If one returns a row, the statement would give different results
+            on different servers, since a table's rows may be in a different order on each.
+        parameters: the named parameters, in order.
     """
 
     statements: int
@@ -63,11 +63,11 @@ class StatementSummary:
 
 
 def summarize(sql: str, *, node_account: str = "") -> StatementSummary:
-    """Look at a text as a server with an sql_mode without ANSI_QUOTES and NO_BACKSLASH_ESCAPES reads it.
+    """Summarize SQL as a server reads it without ANSI_QUOTES and NO_BACKSLASH_ESCAPES.
 
     Args:
-        sql: the text.
-        node_account: the name of the node's own account, which nobody may touch.
+        sql: one or more statements.
+        node_account: the name of the node's own account, which no client may touch.
     """
     lexed = tokenize(decode_sql(sql.encode(errors="surrogateescape")), LexerMode())
     parts = split_statements(lexed.tokens)
@@ -77,23 +77,23 @@ def summarize(sql: str, *, node_account: str = "") -> StatementSummary:
     opened = next((number for number, token in enumerate(tokens) if token.word != "("), 0)
     verb = tokens[opened].word if tokens[opened].kind is TokenKind.WORD else ""
     head = [token.word for token in tokens[:_HEAD] if token.kind is TokenKind.WORD]
-    definition = verb in _DEFINITION_VERBS and not opened and not _is_about_accounts(tokens)
+    is_ddl = verb in _DDL_VERBS and not opened and not _is_about_accounts(tokens)
     refusal = compound_refusal(tokens, node_account)
     return StatementSummary(
         statements=1,
         complete=lexed.complete,
         verb=verb,
         is_query=verb in _QUERY_VERBS,
-        is_definition=definition,
-        is_temporary=definition and "TEMPORARY" in head,
+        is_definition=is_ddl,
+        is_temporary=is_ddl and "TEMPORARY" in head,
         schemas=frozenset(_schemas(tokens)),
         refusal=refusal.reason if refusal is not None else None,
-        order_queries=tuple(_order_questions(tokens)) if definition else (),
+        order_queries=tuple(_order_queries(tokens)) if is_ddl else (),
         parameters=tuple(_named_parameters(tokens)),
     )
 
 
-def _order_questions(tokens: Sequence[Token]) -> Iterator[str]:
+def _order_queries(tokens: Sequence[Token]) -> Iterator[str]:
     tables = logged_tables(tokens)
     for schema, name, _ in tables.numbered if tables is not None else ():
         yield order_query("DATABASE()" if schema is None else _literal(schema), _literal(name))
@@ -104,7 +104,7 @@ def _literal(name: str) -> str:
 
 
 def _is_about_accounts(tokens: Sequence[Token]) -> bool:
-    """CREATE [OR REPLACE] USER, DROP ROLE and their kind; a column may well be called user."""
+    """Return whether DDL is on a USER, ROLE or SERVER; a column that is named `user` does not count."""
     for token in tokens[1:4]:
         if token.word in _ACCOUNT_OBJECTS:
             return True

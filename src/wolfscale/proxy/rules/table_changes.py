@@ -1,9 +1,9 @@
-"""ALTER TABLE that fills or numbers rows with other values on each server (pure).
+"""These rules detect an ALTER TABLE that would fill or number rows differently on each server (pure).
 
-MariaDB logs ALTER TABLE as a statement, also where rows are logged otherwise. So each server fills the new
-column itself, with its own UUIDs, and nothing reports the difference. Nor where it numbers the rows
-(AUTO_INCREMENT), or keeps one of several (IGNORE): InnoDB goes through a table without a key in the order in
-which its rows were inserted there, and replicas insert in the order of the commits (tried with 10.11).
+MariaDB logs ALTER TABLE as a statement even with row-based logging. Each server therefore fills a new column
+itself, for example with its own UUIDs, and nothing reports the difference. The same holds when the statement
+numbers rows (AUTO_INCREMENT) or keeps one of several duplicates (IGNORE): InnoDB scans a table without a key
+in local insertion order, and replicas insert in commit order (observed on MariaDB 10.11).
 """
 
 import itertools
@@ -30,7 +30,7 @@ _FUNCTIONS = frozenset(
         *("NEXTVAL", "LASTVAL", "SETVAL", "LAST_INSERT_ID", "FOUND_ROWS", "ROW_COUNT", "CONNECTION_ID"),
         *("USER", "SESSION_USER", "SYSTEM_USER", "CURRENT_USER", "CURRENT_ROLE", "VERSION", "LOAD_FILE"),
         *("GET_LOCK", "RELEASE_LOCK", "RELEASE_ALL_LOCKS", "IS_FREE_LOCK", "IS_USED_LOCK"),
-        # Without a second argument it takes the session's default_week_format, which is not logged.
+        # Without a second argument, WEEK uses the session's default_week_format, which is not logged.
         "WEEK",
     }
 )
@@ -41,7 +41,7 @@ _WITHOUT_PARENTHESES = frozenset({"CURRENT_USER", "CURRENT_ROLE"})
 
 
 def has_nondeterministic_default(tokens: Sequence[Token]) -> bool:
-    """Whether a statement adds a column with such a default."""
+    """Return whether an ALTER TABLE adds a column whose default may differ between servers."""
     head = [token.word for token in tokens[:5]]
     if head[:1] != ["ALTER"] or "TABLE" not in head:
         return False
@@ -55,9 +55,9 @@ def has_nondeterministic_default(tokens: Sequence[Token]) -> bool:
 
 
 def counts_transactions(tokens: Sequence[Token]) -> bool:
-    """Whether a statement makes columns for InnoDB's numbers of transactions (ROW START, ROW END).
+    """Return whether DDL defines ROW START or ROW END columns that hold InnoDB transaction ids.
 
-    Each server counts its own, and those are what it writes into the rows, also where rows are logged.
+    Each server assigns its own transaction ids and writes those into the rows, even with row-based logging.
     """
     if not tokens or tokens[0].word not in ("CREATE", "ALTER"):
         return False
@@ -74,7 +74,7 @@ def counts_transactions(tokens: Sequence[Token]) -> bool:
 
 
 def exchanges_file(tokens: Sequence[Token]) -> bool:
-    """Whether an ALTER TABLE takes over a table's file, which one server has, or makes room for it."""
+    """Return whether an ALTER TABLE imports or discards a tablespace, whose file only one server has."""
     return (
         [token.word for token in tokens[:1]] == ["ALTER"]
         and "TABLESPACE" in (words := words_of(tokens))
@@ -83,15 +83,15 @@ def exchanges_file(tokens: Sequence[Token]) -> bool:
 
 
 def depends_on_order(tokens: Sequence[Token]) -> bool:
-    """Whether an ALTER TABLE numbers the rows, or keeps some of them, as they come.
+    """Return whether an ALTER TABLE numbers rows or drops duplicates, and so depends on the row order.
 
     Args:
-        tokens: of that statement alone.
+        tokens: the tokens of that one statement.
     """
     words = [token.word for token in tokens]
     if "SERIAL" in words or "IGNORE" in words[:4]:
         return True
-    # AUTO_INCREMENT = 5 only says where new rows go on.
+    # AUTO_INCREMENT = 5 only sets the next value for new rows.
     return any(
         token.word == "AUTO_INCREMENT" and following.word != "=" and following.kind is not TokenKind.NUMBER
         for token, following in itertools.pairwise([*tokens, _END])
@@ -99,27 +99,27 @@ def depends_on_order(tokens: Sequence[Token]) -> bool:
 
 
 def numbered_column(tokens: Sequence[Token]) -> str | None:
-    """The column that an ALTER TABLE numbers and that is there already, if no more of it goes by the order.
+    """Return the existing column that an ALTER TABLE makes AUTO_INCREMENT, or None if more depends on order.
 
-    MODIFY id INT AUTO_INCREMENT and CHANGE no id SERIAL number only rows without a number, each from the
-    highest that came before it.
+    MODIFY id INT AUTO_INCREMENT and CHANGE no id SERIAL number only the rows that have no value yet, each
+    continuing from the highest value before it.
 
     Args:
-        tokens: of that statement alone, which `depends_on_order`.
+        tokens: the tokens of one statement for which `depends_on_order` is true.
     """
     if "IGNORE" in [token.word for token in tokens[:4]]:
         return None
     columns = [_changed_column(item) for item in split_list(tokens) if depends_on_order(item)]
-    # MariaDB takes one column of them alone, and refuses more.
+    # MariaDB allows only one AUTO_INCREMENT column.
     return columns[0] if len(columns) == 1 else None
 
 
 def order_query(schema: str, name: str) -> str:
-    """The query that finds a table if the order of its rows may be another on each server.
+    """Build a query that returns a row if a table's rows may be in a different order on each server.
 
     Args:
-        schema: an expression for the table's schema.
-        name: a literal of its name.
+        schema: a SQL expression for the table's schema.
+        name: the table name as a SQL literal.
     """
     this = f"TABLE_SCHEMA={schema} AND TABLE_NAME={name}"
     return (
@@ -130,7 +130,7 @@ def order_query(schema: str, name: str) -> str:
 
 
 def _changed_column(item: Sequence[Token]) -> str | None:
-    """The column of a MODIFY or CHANGE, which may stand after ALTER TABLE and the table's name."""
+    """Return the column of a MODIFY or CHANGE clause, which may be preceded by ALTER TABLE and its name."""
     words = [token.word for token in item]
     for place, word in enumerate(words):
         if word in ("MODIFY", "CHANGE") and words[place - 1 : place] not in _BEFORE_NAMES:
@@ -143,14 +143,14 @@ def _changed_column(item: Sequence[Token]) -> str | None:
 
 
 def _is_own(tokens: Sequence[Token], number: int) -> bool:
-    """Whether a word there means what only one server knows."""
+    """Return whether the token at this index starts an expression whose value differs between servers."""
     token = tokens[number]
     following = tokens[number + 1].word if number + 1 < len(tokens) else ""
     if token.kind is TokenKind.SYMBOL:
         return token.word in ("@", "@@")
     if token.word in _WITHOUT_PARENTHESES or (token.word in _FUNCTIONS and following == "("):
         return True
-    # NEXT VALUE FOR s, PREVIOUS VALUE FOR s, and Oracle's s.nextval.
+    # Sequences are read by NEXT VALUE FOR s, PREVIOUS VALUE FOR s, and Oracle's s.nextval.
     if token.word == "VALUE" and following == "FOR":
         return True
     return token.word in ("NEXTVAL", "CURRVAL") and tokens[number - 1].word == "."

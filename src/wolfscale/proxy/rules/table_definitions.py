@@ -1,16 +1,16 @@
-"""CREATE TABLE statements that MariaDB puts into its binary log in words of its own (pure).
+"""These rules find table DDL from which replicas may build a different table than the leader (pure).
 
-`CREATE TABLE ... SELECT`, and `CREATE TABLE ... LIKE` a temporary table, are not logged as they were sent but
-as the table that was made (MariaDB sql/sql_table.cc, sql/sql_insert.cc). Two things may be missing from that
-text, and each of them is a difference between the servers that nobody reports:
+MariaDB does not log `CREATE TABLE ... SELECT`, or `CREATE TABLE ... LIKE` a temporary table, as they were
+sent. It logs the definition of the resulting table instead (sql/sql_table.cc, sql/sql_insert.cc). That
+definition may lack two things, and each makes the servers differ without an error:
 
-* of LIKE, the character set: replicas take their database's default;
-* what `SHOW CREATE TABLE` leaves out under the session's sql_mode: engine, character set, comments, and
-  under some modes AUTO_INCREMENT.
+* For LIKE it lacks the character set, so replicas use their database's default.
+* It lacks whatever `SHOW CREATE TABLE` omits under the session's sql_mode: engine, character set, comments,
+  and under some modes AUTO_INCREMENT.
 
-Others are logged as they were sent, and mean another thing on replicas: those that name no engine (see
-`table_engines`), those that number rows in the order in which a server has them (see `table_changes`), and
-RENAME TABLE of a temporary table, which replicas do not have.
+Other statements are logged as they were sent, but have a different effect on replicas: a CREATE that names no
+engine (see `table_engines`), an ALTER that depends on the order of the rows (see `table_changes`), and RENAME
+TABLE of a temporary table, which replicas do not have.
 """
 
 import itertools
@@ -36,14 +36,14 @@ LOSSY_MODES = (
     "ORACLE",
     "POSTGRESQL",
 )
-"""Parts of sql_mode under which SHOW CREATE TABLE does not show everything."""
+"""Under these sql_mode flags, SHOW CREATE TABLE omits parts of a table's definition."""
 
 _EXPRESSION_SETTINGS = ("DEFAULT_REGEX_FLAGS", "DEFAULT_WEEK_FORMAT", "DIV_PRECISION_INCREMENT")
 _ENCRYPTION_MODE = "BLOCK_ENCRYPTION_MODE"
 
 
 def expression_settings(version: Version) -> tuple[str, ...]:
-    """The variables that MariaDB does not log, and ALTER TABLE computes defaults and generated columns by."""
+    """Return the unlogged variables that affect how ALTER TABLE computes defaults and generated columns."""
     if BLOCK_ENCRYPTION_MODE.is_in(version):
         return (_ENCRYPTION_MODE, *_EXPRESSION_SETTINGS)
     return _EXPRESSION_SETTINGS
@@ -57,18 +57,18 @@ def _lossless_prefix() -> bytes:
 
 
 LOSSLESS = _lossless_prefix()
-"""Goes before a statement, which is still parsed in the session's sql_mode but carried out without these."""
+"""With this prefix, a statement is parsed in the session's sql_mode but executed without `LOSSY_MODES`."""
 
 
 @dataclass(frozen=True, slots=True)
 class TableCopy:
-    """A CREATE TABLE ... LIKE.
+    """This record names the new table and the source table of a CREATE TABLE ... LIKE.
 
     Attributes:
-        schema: where the new table will be; None: in the default schema.
-        name: its name.
-        source_schema: where the table is that it is like; None: in the default schema.
-        source: that table's name.
+        schema: the new table's schema, or None for the default schema.
+        name: the new table's name.
+        source_schema: the source table's schema, or None for the default schema.
+        source: the source table's name.
     """
 
     schema: str | None
@@ -78,31 +78,31 @@ class TableCopy:
 
     @property
     def source_sql(self) -> str:
-        """The table that it is like, as SQL."""
+        """Return the name of the source table, quoted for SQL."""
         return qualified(self.source_schema, self.source)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LoggedTables:
-    """The tables of a text that may be logged in other words.
+    """This record lists the table DDL in a query that must be checked before it runs on the leader.
 
     Attributes:
-        copies: its CREATE TABLE ... LIKE.
-        from_query: whether it has a CREATE TABLE ... SELECT.
-        alone: whether the one statement is all of the text.
-        temporary: the temporary tables that it makes, without their schemas.
-        changes_schema: whether it may change the default schema, or a schema's character set.
-        changes_mode: whether it may change sql_mode, to anything but a value without `LOSSY_MODES`.
-        renamed: the tables that its RENAME TABLE give other names, each with its schema or None.
-        altered: whether it has an ALTER TABLE.
-        numbered: the tables whose rows its ALTER TABLE number, or keep some of, as they come, each with the
-            column that has numbers already, or None.
-        versioned: the tables that its ALTER TABLE give system versioning.
-        cascading: those that they give a foreign key that changes rows.
-        default_engine: whether it makes a table or sequence in the session's default engine.
-        engine_at: where in the text that engine has to be named, if the one statement is all of it.
-        changes_engine: whether it may change the session's default engine.
-        changes_expressions: whether it may change one of `expression_settings`.
+        copies: the CREATE TABLE ... LIKE statements.
+        from_query: whether the SQL contains a CREATE TABLE ... SELECT.
+        alone: whether the SQL consists of one CREATE statement.
+        temporary: the temporary tables that the SQL creates, without their schemas.
+        changes_schema: whether the SQL may change the default schema, or a schema's character set.
+        changes_mode: whether the SQL may set sql_mode to a value that includes one of `LOSSY_MODES`.
+        renamed: the source tables of RENAME TABLE, each with its schema or None.
+        altered: whether the SQL contains an ALTER TABLE.
+        numbered: the tables whose ALTER TABLE depends on the row order, each with the existing column that
+            becomes AUTO_INCREMENT, or None.
+        versioned: the tables to which an ALTER TABLE adds system versioning.
+        cascading: the tables to which an ALTER TABLE adds a foreign key with CASCADE or SET NULL.
+        default_engine: whether the SQL creates a table or sequence in the session's default engine.
+        engine_at: the offset at which an ENGINE clause has to be inserted, if `alone` is true.
+        changes_engine: whether the SQL may change the session's default engine.
+        changes_expressions: whether the SQL may change one of `expression_settings`.
     """
 
     copies: tuple[TableCopy, ...] = ()
@@ -122,7 +122,7 @@ class LoggedTables:
     changes_expressions: bool = False
 
     def __or__(self, other: "LoggedTables") -> "LoggedTables":
-        """Those of a text that holds both."""
+        """Merge the table DDL of two statements of one multi-statement query."""
         return LoggedTables(
             copies=self.copies + other.copies,
             from_query=self.from_query or other.from_query,
@@ -141,12 +141,12 @@ class LoggedTables:
 
 
 def qualified(schema: str | None, name: str) -> str:
-    """A table in SQL, whatever its name."""
+    """Return a table name quoted for SQL, with its schema if one is given."""
     return ".".join("`" + part.replace("`", "``") + "`" for part in (schema, name) if part is not None)
 
 
 def logged_tables(tokens: Sequence[Token]) -> LoggedTables | None:
-    """What a text makes; None where nothing needs a look."""
+    """Return the table DDL that the tokens contain, or None if nothing needs to be checked."""
     words = words_of(tokens)
     renamed = tuple(_renamed(tokens)) if "RENAME" in words else ()
     altered = words >= {"ALTER", "TABLE"}
@@ -199,7 +199,7 @@ def logged_tables(tokens: Sequence[Token]) -> LoggedTables | None:
 
 
 def what_changes(tokens: Sequence[Token]) -> LoggedTables:
-    """What a text may change that tables depend on, by the words in it; nothing of what it makes."""
+    """Return the settings that the SQL may change and on which table DDL depends, going by its words."""
     words = words_of(tokens)
     return LoggedTables(
         changes_schema=bool(words & {"USE", "DATABASE", "SCHEMA"}),
@@ -210,7 +210,7 @@ def what_changes(tokens: Sequence[Token]) -> LoggedTables:
 
 
 def _alterations(tokens: Sequence[Token]) -> Iterator[tuple[tuple[str | None, str], Sequence[Token]]]:
-    """Each ALTER TABLE of a text: the table, and the statement."""
+    """Yield the table and the tokens of each ALTER TABLE in the SQL."""
     for start, token in enumerate(tokens):
         if token.word != "ALTER":
             continue
@@ -243,7 +243,7 @@ def _renamed(tokens: Sequence[Token]) -> Iterator[tuple[str | None, str]]:
 
 
 def _may_lose_options(tokens: Sequence[Token]) -> bool:
-    """Whether a text names sql_mode, other than to set it to a literal without `LOSSY_MODES`."""
+    """Return whether the SQL mentions sql_mode, except to set it to a literal without `LOSSY_MODES`."""
     for number, token in enumerate(tokens):
         if token.word != "SQL_MODE":
             continue
@@ -270,7 +270,7 @@ def _creations(tokens: Sequence[Token]) -> Iterator[int]:
 
 @dataclass(frozen=True, slots=True)
 class _Creation:
-    """A CREATE: the number of the token where the name stands, or of tokens if it makes no table."""
+    """In a parsed CREATE, `place` is the index of the table name, or the token count if there is no table."""
 
     place: int
     temporary: bool = False
@@ -278,7 +278,7 @@ class _Creation:
 
 
 def _creation(tokens: Sequence[Token], start: int) -> _Creation:
-    """CREATE [OR REPLACE] [TEMPORARY] TABLE | SEQUENCE [IF NOT EXISTS]."""
+    """Parse CREATE [OR REPLACE] [TEMPORARY] {TABLE | SEQUENCE} [IF NOT EXISTS]."""
     place, temporary = start + 1, False
     if starts_with(tokens[place:], ("OR", "REPLACE")):
         place += 2
@@ -294,10 +294,10 @@ def _creation(tokens: Sequence[Token], start: int) -> _Creation:
 
 
 def _table_name(tokens: Sequence[Token], place: int) -> tuple[str | None, str, int] | None:
-    """A table's schema and name, and where what follows begins; None where no name stands."""
+    """Return the schema, the name and the index after a table name, or None if no name starts at `place`."""
     names: list[str] = []
     if place < len(tokens) and tokens[place].word == ".":
-        place += 1  # ODBC's way to say: in the default schema
+        place += 1  # in ODBC syntax, a leading dot means the default schema
     while place < len(tokens) and tokens[place].kind in (TokenKind.WORD, TokenKind.QUOTED, TokenKind.NUMBER):
         names.append(tokens[place].value)
         place += 1

@@ -1,7 +1,7 @@
-"""CREATE TABLE and CREATE SEQUENCE that leave their engine to the session (pure).
+"""These rules find CREATE TABLE and CREATE SEQUENCE statements that use the session's default engine (pure).
 
-MariaDB logs such a statement as it was sent, and replicas take their own default, whatever the session's
-`default_storage_engine` was: another engine, without an error.
+MariaDB logs such a statement as it was sent. Replicas then use their own default, whatever the session's
+`default_storage_engine` was, and so may silently choose another engine.
 """
 
 from collections.abc import Sequence
@@ -9,16 +9,16 @@ from collections.abc import Sequence
 from wolfscale.proxy.sql.lexer import Token, TokenKind
 
 REPLICAS_ENGINE = "InnoDB"
-"""What a server makes that was not told otherwise when it was started."""
+"""A server uses this default engine unless it was started with another one."""
 
 _ENGINE_WORDS = frozenset({"ENGINE", "TYPE"})
 _REMOTE_ENGINE = "FEDERATED"
 
 
 def keeps_rows_elsewhere(tokens: Sequence[Token]) -> bool:
-    """Whether a statement makes a table whose rows are another server's, and that is no temporary one.
+    """Return whether DDL makes a non-temporary FEDERATED table, whose rows are on a remote server.
 
-    Replicas have that table too, and send the server each change that they apply once more.
+    Replicas have that table too, and would send every change that they apply to the remote server again.
     """
     head = [token.word for token in tokens[:4]]
     if head[:1] not in (["CREATE"], ["ALTER"]) or "TABLE" not in head or "TEMPORARY" in head:
@@ -32,12 +32,12 @@ def keeps_rows_elsewhere(tokens: Sequence[Token]) -> bool:
 
 
 def engine_place(tokens: Sequence[Token], after_name: int, *, sequence: bool) -> int | None:
-    """Where in the text ENGINE = ... has to be added; None where the statement names one.
+    """Return the offset at which ENGINE = ... has to be inserted, or None if the statement names an engine.
 
     Args:
-        tokens: of the text.
-        after_name: the number of the token after the name of the table that is made.
-        sequence: it is a sequence.
+        tokens: the tokens of the SQL.
+        after_name: the index of the token after the name of the new table.
+        sequence: whether the statement creates a sequence.
     """
     place = tokens[after_name - 1].end
     depth = 0
@@ -55,7 +55,7 @@ def engine_place(tokens: Sequence[Token], after_name: int, *, sequence: bool) ->
             if not sequence and (token.word == "AS" or _begins_query(tokens, number)):
                 break
         if sequence:
-            place = token.end  # its options stand before those of a table
+            place = token.end  # sequence options precede table options
     return place
 
 
@@ -64,10 +64,10 @@ def _begins_query(tokens: Sequence[Token], number: int) -> bool:
         case [Token(word="SELECT" | "VALUES" | "("), *_]:
             return True
         case [Token(word="WITH"), Token(word=following)]:
-            return following != "SYSTEM"  # WITH SYSTEM VERSIONING is an option
+            return following != "SYSTEM"  # WITH SYSTEM VERSIONING is a table option
     return False
 
 
 def with_engine(sql: bytes, place: int, engine: str) -> bytes:
-    """The text with the engine added."""
+    """Return the SQL with an ENGINE clause inserted at an offset."""
     return sql[:place] + f" ENGINE={engine} ".encode("ascii") + sql[place:]

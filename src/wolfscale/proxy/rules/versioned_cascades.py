@@ -1,9 +1,9 @@
-"""Foreign keys that change rows of a table with system versioning (pure).
+"""These rules detect foreign keys that change the rows of a system-versioned table (pure).
 
-MariaDB logs no rows that a foreign key's CASCADE or SET NULL changes: each server's InnoDB does that itself,
-writes the history of these rows as well, and gives them, on a server that applies the log, other microseconds
-than on the leader (tried with 10.11): `ROW END` of the former row and `ROW START` of the new one differ.
-Where the table has no primary key, replicas do not find such a row again, and stop.
+MariaDB does not log the rows that a foreign key's CASCADE or SET NULL changes. Each server's InnoDB changes
+them itself and writes their history, and a replica uses different microseconds than the leader (observed on
+MariaDB 10.11). So `ROW END` of the old row and `ROW START` of the new row differ. If the table has no primary
+key, replicas cannot find such a row again, and stop.
 """
 
 from collections.abc import Sequence
@@ -14,7 +14,7 @@ _RULES = "('CASCADE', 'SET NULL')"
 
 
 def is_versioned(tokens: Sequence[Token]) -> bool:
-    """Whether a CREATE or ALTER TABLE gives the table system versioning."""
+    """Return whether a CREATE or ALTER TABLE gives the table system versioning."""
     words = [token.word for token in tokens]
     return any(
         three in (("WITH", "SYSTEM", "VERSIONING"), ("ADD", "SYSTEM", "VERSIONING"), ("AS", "ROW", "START"))
@@ -23,7 +23,7 @@ def is_versioned(tokens: Sequence[Token]) -> bool:
 
 
 def cascades(tokens: Sequence[Token]) -> bool:
-    """Whether a CREATE or ALTER TABLE gives the table a foreign key that changes rows."""
+    """Return whether a CREATE or ALTER TABLE gives the table a foreign key with CASCADE or SET NULL."""
     words = [token.word for token in tokens]
     return any(
         one == "ON"
@@ -34,7 +34,7 @@ def cascades(tokens: Sequence[Token]) -> bool:
 
 
 def cascades_in_history(tokens: Sequence[Token]) -> bool:
-    """Whether one statement gives a table both."""
+    """Return whether one statement gives a table both system versioning and a cascading foreign key."""
     head = [token.word for token in tokens[:6]]
     if head[:1] not in (["CREATE"], ["ALTER"]) or "TABLE" not in head:
         return False
@@ -42,11 +42,11 @@ def cascades_in_history(tokens: Sequence[Token]) -> bool:
 
 
 def cascades_query(schema: str, name: str) -> str:
-    """The query that finds a table if it has such a foreign key.
+    """Build a query that returns a row if a table has a foreign key with CASCADE or SET NULL.
 
     Args:
-        schema: an expression for the table's schema.
-        name: a literal of its name.
+        schema: a SQL expression for the table's schema.
+        name: the table name as a SQL literal.
     """
     return (
         f"SELECT 1 FROM information_schema.REFERENTIAL_CONSTRAINTS WHERE CONSTRAINT_SCHEMA={schema} AND "
@@ -55,7 +55,7 @@ def cascades_query(schema: str, name: str) -> str:
 
 
 def versioned_query(schema: str, name: str) -> str:
-    """The query that finds a table if it has system versioning; the arguments as above."""
+    """Build a query that returns a row if a table is system-versioned; `schema` and `name` are SQL."""
     return (
         f"SELECT 1 FROM information_schema.TABLES WHERE TABLE_SCHEMA={schema} AND TABLE_NAME={name} "
         "AND TABLE_TYPE='SYSTEM VERSIONED' LIMIT 1"
