@@ -1,1 +1,1 @@
-"""Statements that are sent to MariaDB in other words (pure, but for asking the node for ids)."""
+"""The proxy rewrites some statements before it sends them to MariaDB (pure, except for fetching ids)."""

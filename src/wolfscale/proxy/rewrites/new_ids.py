@@ -1,9 +1,9 @@
-"""`wolfscale_id()` in a client's text: a new id takes its place before anything else reads the text.
+"""The proxy replaces each `wolfscale_id()` in a client's SQL with a new id before anything else reads it.
 
-MariaDB knows no such function, and a stored one could not ask the node. So each call gets its value once a
-statement, as NOW() does, however many rows the statement reads or writes; each of several calls in one
-statement gets another. A call that stands where its value would be kept and used again (a stored program, a
-view, a default) is refused. A prepared statement gets new ids at each execution.
+MariaDB has no such function, and a stored function could not ask the node. So each call is evaluated once per
+statement, like NOW(), however many rows the statement reads or writes. Several calls in one statement get
+different ids. A call is refused where its value would be stored and reused (a stored program, a view, a
+column default). A prepared statement gets new ids at each execution.
 """
 
 import functools
@@ -20,13 +20,13 @@ from wolfscale.proxy.sql.lexer import LexerMode, Token, decode_sql, tokenize
 
 _NAME = b"wolfscale_id"
 _EXAMPLE = 1 << 62
-"""Stands for an id while a statement is prepared: of the type and the width of all ids."""
+"""This number replaces an id while a statement is prepared; it has the type and width of a real id."""
 
 _SHORT_BYTES = 256
-"""Texts up to here are remembered: `SELECT wolfscale_id()` comes again and again."""
+"""Templates are cached for SQL up to this length, since `SELECT wolfscale_id()` is sent repeatedly."""
 
 MAX_TEXT_BYTES = 1 << 20
-"""A longer text is not taken apart, but for a plain INSERT or REPLACE."""
+"""Longer SQL may call `wolfscale_id()` only if it is a simple INSERT or REPLACE."""
 _PIECE_BYTES = 1 << 16
 
 _ROWS = re.compile(rb"[\x00-\x20]*+(?i:insert|replace)[\x00-\x20]")
@@ -34,45 +34,45 @@ _ROWS = re.compile(rb"[\x00-\x20]*+(?i:insert|replace)[\x00-\x20]")
 
 @dataclass(frozen=True, slots=True)
 class IdTemplate:
-    """A text with gaps in which ids belong.
+    """A template is SQL with a gap for each call of `wolfscale_id()`.
 
     Attributes:
-        parts: what stands before, between and after the gaps.
+        parts: the SQL before, between and after the gaps.
     """
 
     parts: tuple[bytes, ...]
 
     @property
     def count(self) -> int:
-        """How many ids it takes."""
+        """Return the number of ids that the template needs."""
         return len(self.parts) - 1
 
     def fill(self, ids: Sequence[int]) -> bytes:
-        """The text with these ids."""
+        """Return the SQL with these ids in its gaps."""
         pieces = [self.parts[0]]
         for id, part in zip(ids, self.parts[1:], strict=True):
             pieces += (b"%d" % id, part)
         return b"".join(pieces)
 
     def example(self) -> bytes:
-        """The text with numbers that are no ids: what it does to types, names and routing is the same."""
+        """Return the SQL with dummy ids, which give the same types, column names and routing as real ids."""
         return self.fill((_EXAMPLE,) * self.count)
 
 
 def mentions_ids(sql: bytes) -> bool:
-    """Whether a text may hold a call; if not, nothing here has to look at it."""
+    """Return whether the SQL may call `wolfscale_id()`; if not, it needs no further scanning."""
     if len(sql) <= _PIECE_BYTES:
         return _NAME in sql.lower()
-    # A copy of a long text at a time is enough.
+    # Long SQL is lower-cased chunk by chunk, to avoid copying all of it at once.
     starts = range(0, len(sql), _PIECE_BYTES)
     return any(_NAME in sql[start : start + _PIECE_BYTES + len(_NAME)].lower() for start in starts)
 
 
 async def take_ids(backends: Backends, count: int) -> list[int]:
-    """New ids, as many as a statement needs.
+    """Fetch `count` new ids from the node.
 
     Raises:
-        ProxyError: there are none now.
+        ProxyError: the node cannot supply ids now.
     """
     ids: list[int] = []
     try:
@@ -88,10 +88,10 @@ async def take_ids(backends: Backends, count: int) -> list[int]:
 
 
 async def with_ids(sql: bytes, mode: LexerMode, character_set: str, backends: Backends) -> bytes:
-    """The text with an id in the place of each call.
+    """Return the SQL with a new id in place of each call of `wolfscale_id()`.
 
     Raises:
-        ProxyError: a call stands where it must not, or there are no ids now.
+        ProxyError: a call is in a place where it is not allowed, or the node cannot supply ids now.
     """
     template = id_template(sql, mode, character_set)
     if template is None:
@@ -100,10 +100,10 @@ async def with_ids(sql: bytes, mode: LexerMode, character_set: str, backends: Ba
 
 
 def id_template(sql: bytes, mode: LexerMode, character_set: str = "") -> IdTemplate | None:
-    """Where ids belong in a text; None when it calls for none.
+    """Split the SQL at its calls of `wolfscale_id()`, or return None if it has none.
 
     Raises:
-        ProxyError: a call stands where it must not.
+        ProxyError: a call is in a place where it is not allowed.
     """
     if not mentions_ids(sql):
         return None
@@ -153,7 +153,7 @@ def _calls(tokens: Sequence[Token]) -> Iterator[FunctionCall]:
 
 
 def _calls_in_rows(sql: bytes, mode: LexerMode) -> list[FunctionCall] | None:
-    """The calls in one INSERT or REPLACE, which may be long; None when it is not as plain as that."""
+    """Find the id calls in one INSERT or REPLACE of any length; return None if that needs the lexer."""
     calls = []
     for found in _pattern(mode).finditer(sql):
         match found.lastgroup:
@@ -166,7 +166,10 @@ def _calls_in_rows(sql: bytes, mode: LexerMode) -> list[FunctionCall] | None:
 
 @functools.lru_cache(maxsize=16)
 def _pattern(mode: LexerMode) -> re.Pattern[bytes]:
-    """Finds what is quoted, calls as the group `call`, and as `other` what more than that depends on."""
+    """Return a pattern that skips quotes and comments and finds id calls as the group `call`.
+
+    The group `other` matches SQL that needs the lexer.
+    """
     parts = []
     for quote in (b"'", b'"'):
         plain, escape = (rb"\\", rb"\\.|") if mode.escapes_between(quote.decode()) else (b"", b"")

@@ -1,7 +1,7 @@
-"""information_schema.PROCESSLIST in a text, and the cluster's sessions in its place (pure).
+"""The proxy replaces information_schema.PROCESSLIST in a query with the sessions of the cluster (pure).
 
-The server beside the node, or the leader's, runs the query, with a JSON_TABLE where it names the table: so
-WHERE, joins, ORDER BY and all else mean what they mean.
+The local or the leader's MariaDB runs the query with a JSON_TABLE in place of the table, so WHERE, joins,
+ORDER BY and all other clauses work as usual.
 """
 
 import functools
@@ -31,20 +31,20 @@ _TYPES = {
     "MAX_STAGE": "TINYINT",
     "PROGRESS": "DECIMAL(7,3)",
 }
-"""Of the table's columns; the others are BIGINT."""
+"""These columns of the process list have these types; all other columns are BIGINT."""
 _NO_ROWS = b"_utf8mb4 X'5b5d'"
-"""An empty list, in whose place the rows come: hexadecimal, since no sql_mode reads that in another way."""
+"""This empty JSON array is the placeholder for the rows; a hex literal reads the same in every sql_mode."""
 _QUERIES = frozenset({"SELECT", "WITH", "(", "VALUES", "INSERT", "REPLACE", "UPDATE", "DELETE", "SET", "DO"})
-"""First words of statements that may read the table, and keep nothing of their text."""
+"""Statements that start with these words may read the process list, and do not store their SQL."""
 _OTHER_IDS = frozenset(
     {
         *("IS_USED_LOCK", "INNODB_TRX", "INNODB_LOCKS", "INNODB_LOCK_WAITS", "METADATA_LOCK_INFO"),
         *("PERFORMANCE_SCHEMA", "SYS"),
     }
 )
-"""What has one server's own ids, and is asked for together with that server's own list."""
+"""A query that uses these names gets one server's thread ids, so it needs that server's own process list."""
 _Change = tuple[int, int, bytes]
-"""From where to where in a text, and what comes there."""
+"""A change holds a start offset, an end offset and the SQL that replaces that range."""
 _BEFORE_TABLE = frozenset({"FROM", "JOIN", "STRAIGHT_JOIN", ",", "("})
 _AFTER_TABLE = frozenset(
     {
@@ -53,12 +53,12 @@ _AFTER_TABLE = frozenset(
         *("MINUS", "PROCEDURE", "INTO", "FOR", "LOCK", "SET", "USE", "FORCE", "IGNORE", "PARTITION"),
     }
 )
-"""Words after a table that are no name for it."""
+"""These words are not an alias when they follow a table name."""
 
 
 @functools.lru_cache(maxsize=8)
 def _rows(server_version: int) -> bytes:
-    """The table with no rows, with the columns that it has in this version."""
+    """Return an empty JSON_TABLE with the columns that PROCESSLIST has in this server version."""
     places = {name: place for place, name in enumerate(COLUMNS)}
     definitions = []
     for name in COLUMNS:
@@ -71,12 +71,12 @@ def _rows(server_version: int) -> bytes:
 
 
 def mentions_processes(sql: bytes) -> bool:
-    """Whether a text may ask for the list; if not, nothing here has to look at it."""
+    """Return whether the SQL may read the process list; if not, it needs no further scanning."""
     return len(sql) <= _MAX_BYTES and _MENTION in sql.lower()
 
 
 def shows_processes(sql: bytes, mode: LexerMode) -> bool | None:
-    """Whether a SHOW PROCESSLIST is a full one; None when the text is another."""
+    """Return True for SHOW FULL PROCESSLIST, False for SHOW PROCESSLIST, and None for other SQL."""
     lexed = tokenize(sql.decode("latin-1"), mode)
     words = [token.word for token in lexed.tokens]
     while words[-1:] == [";"]:
@@ -85,12 +85,12 @@ def shows_processes(sql: bytes, mode: LexerMode) -> bool | None:
 
 
 def with_process_table(sql: bytes, mode: LexerMode, *, in_schema: bool) -> bytes | None:
-    """A text with an empty list in the place of each table PROCESSLIST; None where there is none.
+    """Replace each PROCESSLIST table in the SQL with an empty JSON_TABLE, or return None if there is none.
 
     Args:
-        sql: the text.
-        mode: how its server reads it.
-        in_schema: the default schema is information_schema.
+        sql: one or more statements.
+        mode: the session's lexer mode.
+        in_schema: whether the default schema is information_schema.
     """
     full = shows_processes(sql, mode)
     if full is not None:
@@ -114,7 +114,7 @@ def with_process_table(sql: bytes, mode: LexerMode, *, in_schema: bool) -> bytes
 
 
 def _replaced(tokens: Sequence[Token], sql: bytes, table: bytes, *, in_schema: bool) -> Iterator[_Change]:
-    """The tables, and the schema before a column's."""
+    """Yield the changes that replace each PROCESSLIST table and remove its schema from column references."""
     for number, token in enumerate(tokens):
         if token.name != _TABLE:
             continue
@@ -123,7 +123,7 @@ def _replaced(tokens: Sequence[Token], sql: bytes, table: bytes, *, in_schema: b
         qualified = before == [_SCHEMA, "."]
         start = tokens[number - 2].start if qualified else token.start
         if after is not None and after.word == ".":
-            if qualified:  # of a column
+            if qualified:  # the schema is part of a column reference
                 yield start, token.start, b""
         elif qualified or (in_schema and before[-1:] and before[-1] in _BEFORE_TABLE):
             named = after is not None and (
@@ -134,7 +134,7 @@ def _replaced(tokens: Sequence[Token], sql: bytes, table: bytes, *, in_schema: b
 
 
 def _names(tokens: Sequence[Token], sql: bytes, changes: Sequence[_Change]) -> Iterator[_Change]:
-    """Names for the columns that would be called by their text, which is another now."""
+    """Yield aliases that keep the names of the result columns whose expressions are rewritten."""
     tables = [start for start, _, table in changes if table]
     for item in select_items(tokens) if tables else ():
         start, end = item[0].start, item[-1].end
@@ -143,11 +143,11 @@ def _names(tokens: Sequence[Token], sql: bytes, changes: Sequence[_Change]) -> I
 
 
 def judged(sql: bytes, mode: LexerMode) -> bytes:
-    """A text to judge it by: with a table of no meaning in the place of each list."""
+    """Return the SQL to classify, in which an ordinary table name replaces each process list JSON_TABLE."""
     return sql.replace(_rows(mode.server_version), b"processes")
 
 
 def with_processes(sql: bytes, rows: Sequence[Row]) -> bytes:
-    """The text with these rows in its empty lists."""
+    """Return the SQL with these rows filled into each empty process list JSON_TABLE."""
     literal = b"_utf8mb4 X'" + json.dumps(rows).encode().hex().encode() + b"'"
     return sql.replace(_NO_ROWS, literal)

@@ -1,8 +1,8 @@
-"""FOUND_ROWS(), ROW_COUNT() and @@warning_count where the server that runs a text cannot tell them (pure).
+"""The proxy supplies FOUND_ROWS(), ROW_COUNT() and @@warning_count when the server cannot (pure).
 
-That is after a query of the proxy's own, or of a statement that ran on another server. Their values are put
-into the text that asks for them, as an id is for CONNECTION_ID(). GET DIAGNOSTICS takes no value, so one that
-asks for ROW_COUNT becomes the SET that does the same.
+The server has the wrong values after one of the proxy's own queries, or when the earlier statement ran on
+another server. The proxy then substitutes the values into the SQL that reads them, as it does for
+CONNECTION_ID(). GET DIAGNOSTICS cannot take a value, so if it reads ROW_COUNT it becomes an equivalent SET.
 """
 
 import re
@@ -22,14 +22,14 @@ _MENTION = re.compile(rb"\b(?:found_rows|row_count|warning_count|error_count)\b"
 
 @dataclass(frozen=True, slots=True)
 class StatementCounts:
-    """What the session's statements have left; None: the server tells it.
+    """These counts come from the session's earlier statements; None means that the server has the value.
 
     Attributes:
-        found_rows: FOUND_ROWS().
-        row_count: ROW_COUNT().
-        warnings: @@warning_count.
-        errors: @@error_count.
-        found_rows_lost: FOUND_ROWS() was lost with its server.
+        found_rows: the value of FOUND_ROWS().
+        row_count: the value of ROW_COUNT().
+        warnings: the value of @@warning_count.
+        errors: the value of @@error_count.
+        found_rows_lost: whether FOUND_ROWS() was lost with the server that knew it.
     """
 
     found_rows: int | None = None
@@ -40,7 +40,7 @@ class StatementCounts:
 
 
 class FoundRowsLost(ProxyError):
-    """Only its server knew how many rows a query had found."""
+    """FOUND_ROWS() is unknown, because the server that ran the query was lost."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -51,25 +51,25 @@ class FoundRowsLost(ProxyError):
 
 
 def mentions_counts(sql: bytes) -> bool:
-    """Whether a text may ask for one of the numbers."""
+    """Return whether the SQL may read FOUND_ROWS(), ROW_COUNT(), @@warning_count or @@error_count."""
     return _MENTION.search(sql) is not None
 
 
 def leaves_found_rows(sql: bytes, mode: LexerMode) -> bool:
-    """Whether FOUND_ROWS() is the same after a text as before it."""
+    """Return whether the SQL leaves FOUND_ROWS() unchanged."""
     return all(map(keeps_found_rows, split_statements(tokenize(sql.decode("latin-1"), mode).tokens)))
 
 
 def leaves_warnings(sql: bytes, mode: LexerMode) -> bool:
-    """Whether earlier warnings stand after a text that causes none."""
+    """Return whether the SQL leaves earlier warnings in place if it causes none."""
     return all(map(keeps_warnings, split_statements(tokenize(sql.decode("latin-1"), mode).tokens)))
 
 
 def with_counts(sql: bytes, mode: LexerMode, counts: StatementCounts) -> bytes:
-    """A text with the numbers in the place of the calls that ask for them.
+    """Return the SQL with the saved counts in place of the functions and variables that read them.
 
-    Of several statements each asks about the one before it, so only the first can mean these numbers, and
-    for FOUND_ROWS() those that follow until one sets it.
+    In a multi-statement query each statement refers to the one before it, so only the first gets the saved
+    counts. FOUND_ROWS() is also replaced in later statements, until one of them sets it.
     """
     if not mentions_counts(sql):
         return sql
@@ -96,13 +96,13 @@ def with_counts(sql: bytes, mode: LexerMode, counts: StatementCounts) -> bytes:
 def _put_in(sql: bytes, mode: LexerMode, name: str, value: int | None) -> bytes:
     if value is None:
         return sql
-    # As many digits as make it a BIGINT, which all of them are.
+    # The leading zeros make the value a BIGINT, which is the type of all these counts.
     number = b"CAST(%021d AS %b)" % (value, b"UNSIGNED" if name.startswith("@@") else b"SIGNED")
     return number.join(text_around_calls(sql, mode, name))
 
 
 def _diagnostics(sql: bytes, mode: LexerMode, counts: StatementCounts) -> bytes | None:
-    """GET [CURRENT] DIAGNOSTICS @a = ROW_COUNT, @b = NUMBER as a SET."""
+    """Rewrite GET [CURRENT] DIAGNOSTICS @a = ROW_COUNT, @b = NUMBER as a SET; return None for other SQL."""
     tokens = [token for token in tokenize(sql.decode("latin-1"), mode).tokens if token.word != ";"]
     words = [token.word for token in tokens[:3]]
     if words[:2] == ["GET", "CURRENT"]:

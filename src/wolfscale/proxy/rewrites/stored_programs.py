@@ -1,14 +1,13 @@
-"""CREATE TRIGGER and the like as MariaDB must get them so that it logs a text that can be read (pure).
+"""The proxy rewrites stored programs, GRANT and REVOKE so that MariaDB logs them correctly (pure).
 
-MariaDB takes the marks of executable comments out of a stored program without putting a space in their place
-(tried with 10.11): `INSERT/*!INTO*/t` is kept and logged as `INSERTINTOt`. And of a procedure that ends, in
-sql_mode ORACLE, with `END d.p` it keeps and logs all but the last name: `END d.`. No server can read either,
-and the one that was sent it says OK all the same.
+MariaDB removes the delimiters of executable comments from a stored program without leaving a space:
+`INSERT/*!INTO*/t` is stored and logged as `INSERTINTOt`. If a procedure ends with `END d.p` in sql_mode
+ORACLE, MariaDB stores and logs `END d.`. No server can parse either, yet the client gets an OK.
 
-GRANT and REVOKE for several accounts as MariaDB must get them so that it logs what it has changed (pure).
+A GRANT or REVOKE that fails for one of several accounts has still changed the others, and is not logged.
+Those accounts would have different privileges on each server, so each account gets a statement of its own.
 
-One that fails for one of its accounts has changed others all the same, and is not logged (tried with 10.11):
-these would have other rights on each server. So each account gets a statement of its own.
+Both were observed on MariaDB 10.11.
 """
 
 import itertools
@@ -32,21 +31,22 @@ _BEFORE_OPTION = frozenset({"WITH", ",", "."})
 
 
 Edit = tuple[int, int, str]
-"""Where a part of a text begins and ends, and what stands there instead."""
+"""An edit holds a start offset, an end offset and the SQL that replaces that range."""
 
 
 def may_be_unloggable(sql: bytes) -> bool:
-    """Whether a text may have executable comments, or makes a procedure, or changes rights."""
+    """Return whether the SQL may contain an executable comment, a procedure definition, GRANT or REVOKE."""
     return (
         b"/*!" in sql or b"/*M!" in sql or bool(_PROCEDURE.search(sql, 0, _HEAD_BYTES) or _RIGHTS.search(sql))
     )
 
 
 def loggable(sql: bytes, mode: LexerMode) -> bytes:
-    """The text as MariaDB can log it.
+    """Rewrite the SQL so that MariaDB logs it correctly.
 
-    That is, with spaces between words of a program that only marks keep apart, and a short END; and with one
-    statement for each account of a GRANT or REVOKE. Likewise in literals that it prepares or runs.
+    A stored program gets spaces between words that only comment delimiters separate, and loses the schema
+    after its final END. A GRANT or REVOKE becomes one statement for each account. The literals of PREPARE and
+    EXECUTE IMMEDIATE are rewritten in the same way.
     """
     text = sql.decode("latin-1")
     lexed = tokenize(text, mode)
@@ -67,7 +67,7 @@ def loggable(sql: bytes, mode: LexerMode) -> bytes:
 
 
 def _in_literals(tokens: Sequence[Token], mode: LexerMode) -> Iterator[Edit]:
-    """Of PREPARE and EXECUTE IMMEDIATE, where one literal is the whole statement."""
+    """Yield the edits for each PREPARE or EXECUTE IMMEDIATE whose statement is a single literal."""
     for number, token in enumerate(tokens):
         if token.kind is not TokenKind.STRING:
             continue
@@ -90,7 +90,7 @@ def _edited(text: str, edits: Sequence[Edit]) -> bytes:
 
 
 def _schema_after_end(tokens: tuple[Token, ...]) -> tuple[int, int] | None:
-    """Where `d.` of a procedure's last `END d.p` begins and ends; None where the server would not take it."""
+    """Return the offsets of `d.` in a procedure's final `END d.p`, or None if it is absent or invalid."""
     last = tokens[:-1] if tokens[-1].word == ";" else tokens
     match last[-4:]:
         case [Token(word="END"), schema, Token(word="."), name] if _makes_procedure_in(tokens, schema.value):
@@ -120,9 +120,10 @@ def _defines_program(tokens: tuple[Token, ...]) -> bool:
 
 
 def one_by_one(text: str, tokens: Sequence[Token]) -> Iterator[Edit]:
-    """Each GRANT or REVOKE in a text as a compound statement, which ends at its first error.
+    """Yield edits that turn each GRANT or REVOKE into a block with one statement for each account.
 
-    What names one account, or takes all rights from each, is left: that is logged in any case.
+    The block stops at its first error. A statement that names one account, or revokes all privileges, is left
+    unchanged, since MariaDB logs it in any case.
     """
     for part in split_statements(tokens):
         if is_compound(part):
@@ -134,7 +135,7 @@ def one_by_one(text: str, tokens: Sequence[Token]) -> Iterator[Edit]:
 
 
 def _in_program(text: str, tokens: Sequence[Token]) -> Iterator[Edit]:
-    """The same for those inside a stored program or another compound statement."""
+    """Yield edits that split each GRANT or REVOKE inside a stored program or compound statement."""
     for number, token in enumerate(tokens):
         before = tokens[number - 1].word if number else ""
         after = tokens[number + 1].word if number + 1 < len(tokens) else ""
@@ -148,7 +149,7 @@ def _in_program(text: str, tokens: Sequence[Token]) -> Iterator[Edit]:
 
 
 def _each(text: str, tokens: Sequence[Token]) -> str:
-    """One statement for each account of a GRANT or REVOKE; "" for anything that may stay as it is."""
+    """Return one statement for each account of a GRANT or REVOKE, or "" if it needs no rewrite."""
     words = words_of(tokens)
     before = _BEFORE_ACCOUNTS.get(tokens[0].word)
     if before not in words or ("ALL" in words and "ON" not in words):

@@ -1,8 +1,8 @@
-"""SET @@name = value, in the words in which MariaDB tells the proxy of it (pure).
+"""The proxy rewrites SET @@name to SET @@SESSION.name, so that session tracking reports it (pure).
 
-MariaDB's session tracking tells SET name and SET @@SESSION.name, and is silent about SET @@name (tried with
-10.11), which sets the same. So the word is put in where the proxy has to know the value: it reads the next
-text by the session's sql_mode and character set.
+MariaDB reports SET name and SET @@SESSION.name, but not the equivalent SET @@name (observed on 10.11). So the
+scope is added for the variables whose values the proxy needs: for example, it parses the next statement by
+the session's sql_mode and character set.
 """
 
 import re
@@ -16,9 +16,9 @@ NEEDED = frozenset(
         *(name.upper() for name in TIMEOUT_VARIABLES),
     }
 )
-"""The variables that the proxy has the server tell; those that nobody may set are refused in any words."""
+"""The proxy needs session tracking to report these variables; forbidden ones are refused in any form."""
 NAMES = NEEDED | {"STORAGE_ENGINE"}
-"""Those and other names of theirs."""
+"""The scope is added for the needed variables and for their aliases."""
 
 _MENTION = re.compile(rb"@@`?(?:" + "|".join(sorted(NAMES)).encode() + rb")\b", re.IGNORECASE)
 _STORED = frozenset({"CREATE", "ALTER"})
@@ -26,23 +26,23 @@ _END_OF_LIST = frozenset({";", "FOR", "SELECT"})
 
 
 def may_lack_scope(sql: bytes) -> bool:
-    """Whether a text names one of the variables in this way at all."""
+    """Return whether the SQL mentions one of `NAMES` as `@@name`, without a scope."""
     return _MENTION.search(sql) is not None
 
 
 def with_scopes(sql: bytes, mode: LexerMode, character_set: str) -> bytes:
-    """The text with SESSION where a SET leaves the scope of one of `NAMES` out.
+    """Return the SQL with SESSION added wherever a SET omits the scope of one of `NAMES`.
 
-    Stored programs stay as they are: they are kept, and shown, in the words of who wrote them.
+    Stored programs are left unchanged, because MariaDB stores and shows them as their author wrote them.
 
     Args:
-        sql: a text for which `may_lack_scope` is true.
-        mode: how the server reads it.
-        character_set: character_set_client, if its bytes need care, else "".
+        sql: SQL for which `may_lack_scope` is true.
+        mode: the session's lexer mode.
+        character_set: the session's character_set_client, or "" if the lexer can read it byte by byte.
     """
     text = decode_sql(sql, character_set)
     if encode_sql(text, character_set) != sql:
-        return sql  # bytes that are no text of this character set: none is to be changed
+        return sql  # the bytes are invalid in this character set, and re-encoding would change them
     tokens = tokenize(text, mode).tokens
     if not tokens or tokens[0].word in _STORED:
         return sql
@@ -54,7 +54,7 @@ def with_scopes(sql: bytes, mode: LexerMode, character_set: str) -> bytes:
 
 
 def _places(tokens: tuple[Token, ...]) -> list[int]:
-    """Where a scope is missing: before the names."""
+    """Return the offsets of the variable names that lack a scope."""
     places: list[int] = []
     in_list, depth = False, 0
     for number, token in enumerate(tokens):
