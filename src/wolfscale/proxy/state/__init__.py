@@ -1,1 +1,1 @@
-"""The settings of a session: what a new connection must be told, and what routing goes by."""
+"""This package tracks a session's state, to replay it on new connections and to route statements."""

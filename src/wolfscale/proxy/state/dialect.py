@@ -1,4 +1,4 @@
-"""What a session's variables mean for how its text is read (pure)."""
+"""A session's variables determine the dialect in which the proxy parses its SQL (pure)."""
 
 import functools
 from typing import NamedTuple
@@ -8,7 +8,7 @@ from wolfscale.proxy.sql.lexer import LexerMode, is_multibyte_unsafe
 
 
 class Dialect(NamedTuple):
-    """The attributes are those of `SettingsTracker` and of `RoutingFacts`."""
+    """A dialect says how to parse a session's SQL; `SettingsTracker` and `RoutingFacts` use its fields."""
 
     mode: LexerMode
     character_set: str
@@ -16,19 +16,19 @@ class Dialect(NamedTuple):
     foreign_syntax: str
 
 
-# Most sessions have one of a few.
+# Most sessions use one of a few dialects.
 @functools.lru_cache(maxsize=64)
 def dialect(
     sql_mode: bytes, character_set_client: bytes, *, auto_is_null: bool, escapes: bool, server_version: int
 ) -> Dialect:
-    """Work it out.
+    """Derive the dialect from a session's variables.
 
     Args:
-        sql_mode: as its server has told it.
-        character_set_client: likewise.
-        auto_is_null: sql_auto_is_null is on.
-        escapes: the server's status does not say NO_BACKSLASH_ESCAPES.
-        server_version: as executable comments write it.
+        sql_mode: the value that the server has reported.
+        character_set_client: the value that the server has reported.
+        auto_is_null: whether sql_auto_is_null is on.
+        escapes: whether the server's status flags lack NO_BACKSLASH_ESCAPES.
+        server_version: the version number in the format of executable comments.
     """
     modes = sql_mode.decode("latin-1").upper().split(",")
     name = character_set_client.decode("latin-1")

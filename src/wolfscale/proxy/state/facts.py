@@ -1,4 +1,4 @@
-"""`RoutingFacts` holds what a session has open, as far as it decides where statements run."""
+"""`RoutingFacts` holds the session state that decides where statements run."""
 
 from dataclasses import dataclass
 from enum import Enum, auto
@@ -9,38 +9,39 @@ REPEATABLE_READ, SERIALIZABLE = b"REPEATABLE-READ", b"SERIALIZABLE"
 
 
 class Snapshot(Enum):
-    """When a transaction that only reads decides which commits its reads see."""
+    """These states say when a read-only transaction takes its snapshot."""
 
     EACH_READ = auto()
-    """Each read sees what is committed then (READ COMMITTED)."""
+    """Each read sees what is committed when it starts (READ COMMITTED)."""
     NEXT_READ = auto()
-    """The first read decides for all, and has not come yet."""
+    """The transaction has not read yet, and its first read takes the snapshot for all later reads."""
     TAKEN = auto()
 
 
 @dataclass(slots=True, kw_only=True)
 class RoutingFacts:
-    """The facts about a session that may keep its reads on the leader.
+    """These facts about a session may keep its reads on the leader.
 
     Attributes:
         autocommit: whether each statement is its own transaction.
-        in_transaction: whether one is open.
-        unused_begin: the commands that have begun the open transaction while nothing else has run in it, so
-            that it can be begun again elsewhere; empty: nothing or more has run in it.
-        prepared: whether that one is an XA transaction that is prepared: it outlives the leader's connection,
-            and any other can end it.
-        local_transaction: whether one that only reads is open on the local connection. One that is open on
-            the leader's then belongs to it.
-        snapshot: that transaction's.
-        next_transaction: the commands by which the session has said what the next transaction shall be like,
-            on the leader.
-        effects: what earlier statements left on the leader.
-        isolation: the level that its transactions have, as MariaDB spells it.
-        system_schema: whether the default schema is a system schema, whose tables need no qualifying then.
-        profiles: whether the session has its statements profiled, by the server that runs them.
-        log_in: why the login holds on the leader only, or "".
-        foreign_syntax: why the session's text is not read as usual (Oracle mode, a character set,
-            sql_auto_is_null), or "".
+        in_transaction: whether a transaction is open on the leader.
+        unused_begin: the commands that began the open transaction, as long as nothing else has run in it, so
+            that it can be restarted on another leader; otherwise empty.
+        prepared: whether the open transaction is a prepared XA transaction, which outlives the leader
+            connection and can be ended from any other connection.
+        local_transaction: whether a read-only transaction is open on the local connection. A transaction that
+            is open on the leader at the same time is part of it.
+        snapshot: the snapshot state of the local transaction.
+        next_transaction: the SET TRANSACTION commands that are pending on the leader.
+        effects: the state that earlier statements have left on the leader.
+        isolation: the session's isolation level, as MariaDB spells it.
+        system_schema: whether the default schema is a system schema, so that unqualified names may refer to
+            system tables.
+        profiles: whether the session has turned on profiling, which is done by the server that runs the
+            statements.
+        log_in: the reason why the login is valid only on the leader, or "".
+        foreign_syntax: the reason why the session's SQL cannot be classified as usual (Oracle mode, a
+            character set, sql_auto_is_null), or "".
     """
 
     autocommit: bool = True
@@ -58,11 +59,11 @@ class RoutingFacts:
     foreign_syntax: str = ""
 
     def note_transaction(self, is_open: bool, begins: bytes | None) -> None:
-        """The leader has answered a statement.
+        """Record the transaction state after the leader has responded to a statement.
 
         Args:
-            is_open: a transaction is open now.
-            begins: the statement's command if it may begin one.
+            is_open: whether a transaction is open now.
+            begins: the statement's command, if it may begin a transaction.
         """
         if begins is None or not is_open or self.in_transaction:
             self.unused_begin = ()
@@ -72,13 +73,13 @@ class RoutingFacts:
         self.in_transaction = is_open
 
     def lose_transaction(self) -> bool:
-        """The leader's connection is lost; whether an open transaction is rolled back with it."""
+        """Record the loss of the leader connection, and return whether it rolled back a transaction."""
         rolled_back = self.in_transaction and not self.prepared
         self.in_transaction = False
         return rolled_back
 
     def begin_anew(self) -> None:
-        """The session has lost all that it had, but for its login."""
+        """Reset the facts after the session has lost all state except its login."""
         self.effects = Effect.NONE
         self.note_transaction(False, None)
         self.local_transaction = False
@@ -87,24 +88,24 @@ class RoutingFacts:
 
     @property
     def is_pinned_by_transaction(self) -> bool:
-        """Whether a transaction is open that only the connection can end on which it has run."""
+        """Return whether an open transaction has run statements, and so cannot move to another connection."""
         return self.in_transaction and not self.unused_begin
 
     @property
     def dies_with_connection(self) -> bool:
-        """Whether a transaction is open that is rolled back with the connection on which it has run."""
+        """Return whether a transaction is open whose work is rolled back if its connection is lost."""
         return self.is_pinned_by_transaction and not self.prepared
 
     @property
     def begin_to_repeat(self) -> tuple[bytes, ...]:
-        """The commands that begin the open transaction again; empty where there is none, or too late."""
+        """Return the commands that restart the open transaction; empty if there is none or it has run SQL."""
         return self.unused_begin if self.in_transaction else ()
 
 
 def beginning(statement: Statement, payload: bytes) -> bytes | None:
-    """The command, if it may begin a transaction that can as well begin later.
+    """Return the command if it may begin a transaction that could equally begin later, otherwise None.
 
-    A consistent snapshot is one of its moment.
+    WITH CONSISTENT SNAPSHOT does not qualify, since the snapshot depends on when it is taken.
     """
     if statement.kind is not Kind.TRANSACTION or not statement.one_result or b"SNAPSHOT" in payload.upper():
         return None

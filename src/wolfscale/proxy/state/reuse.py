@@ -1,7 +1,7 @@
-"""The commands and statements whose effects on a connection are known to end with its session (pure).
+"""A connection may be pooled only after commands and statements whose effects a reset undoes (pure).
 
-After any other the session's connections are closed, not pooled. What stored functions and triggers do is not
-seen here; `wolfscale.mysql.session_reset` asks the server about that.
+After anything else the session's connections are closed. These rules do not see what stored functions and
+triggers do; `wolfscale.mysql.session_reset` asks the server about that.
 """
 
 from wolfscale.mysql.constants import Command
@@ -15,7 +15,10 @@ REUSABLE_AFTER = frozenset(
         *(Command.STMT_SEND_LONG_DATA, Command.STMT_RESET, Command.STMT_CLOSE),
     }
 )
-"""COM_RESET_CONNECTION is not among these: it resets `net_write_timeout`, and not the socket's copy of it."""
+"""A connection may be pooled after these commands.
+
+COM_RESET_CONNECTION is not among them, because it resets `net_write_timeout` but not the socket's copy of it.
+"""
 
 _VARIABLES = frozenset(
     {
@@ -31,7 +34,7 @@ _VARIABLES = frozenset(
 
 
 def is_reusable_after(statement: Statement) -> bool:
-    """Tell whether it is a query, a change of rows, transaction control, USE or an ordinary SET."""
+    """Return whether a statement is a query, DML, transaction control, USE or an ordinary SET."""
     return not statement.intent and all(
         item.scope is not Scope.SESSION or item.name in _VARIABLES for item in statement.assignments
     )

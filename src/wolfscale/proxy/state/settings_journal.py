@@ -1,9 +1,9 @@
-"""The journal of a session's settings, which is repeated on a new back-end connection.
+"""The settings journal records a session's settings, and replays them on a new backend connection.
 
-Entries are commands (COM_INIT_DB, or COM_QUERY with a SET) in the order in which they were given. Each
-connection remembers the number of the last entry that it knows. Temporary tables and locks are no entries:
-they live on the leader's connection only, and die with it. User variables live there too, and a new leader's
-connection is told the values that are known.
+Its entries are commands (COM_INIT_DB, or COM_QUERY with a SET) in their original order. Each connection
+remembers the number of the last entry that it has applied. Temporary tables and locks have no entries: they
+exist only on the leader connection and are lost with it, so this module only tracks whether there are any.
+User variables also live there, and their known values are replayed on a new leader connection.
 """
 
 import functools
@@ -28,9 +28,9 @@ _SCHEMA = "SCHEMA"
 _ROLE = "ROLE"
 
 LEADER_ONLY_VARIABLES = frozenset({"TX_READ_ONLY", "TRANSACTION_READ_ONLY", "COMPLETION_TYPE"})
-"""The local connection is read-only, always; a session that says otherwise means the leader's."""
+"""These variables are set only on the leader connection, because the local connection is always read-only."""
 ONE_SHOT_VARIABLES = frozenset({"INSERT_ID", "LAST_INSERT_ID", "IDENTITY"})
-"""They are about the session's next or last insert, so only the leader's connection of now has them."""
+"""These variables refer to the next or last insert, so only the current leader connection has them."""
 
 _ON_LEADER_NAMES = (
     (Effect.TEMPORARY_TABLES, "temporary tables"),
@@ -41,15 +41,15 @@ _ON_LEADER_NAMES = (
 )
 _ON_LEADER = int(functools.reduce(operator.or_, (effect for effect, _ in _ON_LEADER_NAMES)))
 _UNKNOWN = ""
-"""Stands for what a text names that is not read in full: nothing gives it back."""
+"""This name stands for objects from SQL that the proxy could not fully parse; nothing ever removes it."""
 _Name = tuple[str, str]
 _CREATIONS = (("CREATE", "TEMPORARY", "TABLE"), ("CREATE", "OR", "REPLACE", "TEMPORARY", "TABLE"))
 
 
 class TemporaryTables:
-    """The names of one session's temporary tables.
+    """The proxy tracks the names of a session's temporary tables, to know when none is left.
 
-    What is not plain counts as one more table, which nothing drops.
+    A statement that cannot be parsed with certainty counts as one more table, which is never dropped.
     """
 
     def __init__(self) -> None:
@@ -58,18 +58,18 @@ class TemporaryTables:
 
     @property
     def may_exist(self) -> bool:
-        """Whether there may be any."""
+        """Return whether the session may have temporary tables."""
         return self._has_others or bool(self._names)
 
     def note(self, text: Tokens, schema: str, *, creates: bool, done: bool, warned: bool) -> None:
-        """The server has answered a text.
+        """Update the set of temporary tables after the server has responded to a statement.
 
         Args:
-            text: it.
-            schema: the session's default one.
-            creates: it makes a temporary table.
-            done: there was no error.
-            warned: there were warnings, as where there was nothing to drop.
+            text: the tokenized statement.
+            schema: the session's default schema.
+            creates: whether the statement creates a temporary table.
+            done: whether the statement succeeded.
+            warned: whether it caused warnings, for example because there was nothing to drop.
         """
         tokens = text.tokens
         plain = text.complete and not text.executable_comment
@@ -88,7 +88,7 @@ class TemporaryTables:
 
 
 def _names(tokens: Sequence[Token], place: int, schema: str) -> Iterator[_Name]:
-    """The tables in a list that begins at a place, as far as it is one."""
+    """Yield the schema and name of each table in the comma-separated list that starts at `place`."""
     for condition in (("IF", "NOT", "EXISTS"), ("IF", "EXISTS")):
         if starts_with(tokens[place:], condition):
             place += len(condition)
@@ -112,7 +112,7 @@ def _is_name(token: Token) -> bool:
 
 
 class NamedObjects:
-    """The names of one session's."""
+    """The proxy tracks the names of a session's open HANDLERs and of its statements prepared in SQL."""
 
     def __init__(self) -> None:
         self._statements: set[str] = set()
@@ -120,16 +120,16 @@ class NamedObjects:
 
     @property
     def effects(self) -> Effect:
-        """What there may be."""
+        """Return flags that say whether the session may have named statements or open handlers."""
         statements = Effect.NAMED_STATEMENTS if self._statements else Effect.NONE
         return statements | (Effect.HANDLERS if self._handlers else Effect.NONE)
 
     def note(self, text: Tokens, *, done: bool) -> None:
-        """The server has answered a text that has to do with them.
+        """Update the names after the server has responded to a PREPARE, DEALLOCATE or HANDLER statement.
 
         Args:
-            text: it.
-            done: there was no error.
+            text: the tokenized SQL.
+            done: whether the SQL succeeded.
         """
         if not text.tokens or not text.complete or text.executable_comment:
             self._note_unknown()
@@ -166,10 +166,10 @@ def _name(token: Token) -> str:
 
 
 class Entry(msgspec.Struct, frozen=True):
-    """One command to repeat on a new connection.
+    """A journal entry is one command to replay on a new connection.
 
     Attributes:
-        in_utf8: it must be sent in UTF-8, whatever the session's character set is.
+        in_utf8: whether the command must be sent in UTF-8, whatever the session's character set is.
     """
 
     number: int
@@ -181,14 +181,14 @@ class Entry(msgspec.Struct, frozen=True):
 
 @dataclass(slots=True)
 class SettingsJournal:
-    """The settings of a session as commands, in the order in which they were given.
+    """The journal holds a session's settings as commands, in their original order.
 
     Attributes:
-        effects: what lives on the leader's connection only.
-        last_number: the newest entry's number.
-        user_variables: what is known of them.
-        temporary_tables: likewise.
-        named_objects: its handlers, and the statements that it has prepared in SQL.
+        effects: the state that exists only on the leader connection.
+        last_number: the number of the newest entry.
+        user_variables: the known values of the session's user variables.
+        temporary_tables: the session's temporary tables.
+        named_objects: the session's handlers, and the statements that it has prepared in SQL.
     """
 
     effects: Effect = Effect.NONE
@@ -200,14 +200,14 @@ class SettingsJournal:
     _has_variables_from: int = 0
 
     def add_schema(self, schema: bytes) -> None:
-        """The default schema is this now, in UTF-8; b"": there is none."""
+        """Record the session's default schema, in UTF-8; b"" means that there is none."""
         if not schema:
             self._entries.pop(frozenset({_SCHEMA}), None)
             return
         self._add(frozenset({_SCHEMA}), bytes((Command.INIT_DB,)) + schema, in_utf8=not schema.isascii())
 
     def add_role(self, role: bytes | None) -> None:
-        """The session's role is this now, in UTF-8; None: it has none."""
+        """Record the session's role, in UTF-8; None means that there is none."""
         payload, known = role_command(role), self._entries.get(frozenset({_ROLE}))
         if role is None if known is None else payload == known.payload:
             return
@@ -215,12 +215,12 @@ class SettingsJournal:
 
     @property
     def schema(self) -> bytes:
-        """The default schema in UTF-8, if there is one."""
+        """Return the default schema in UTF-8, or b"" if there is none."""
         entry = self._entries.get(frozenset({_SCHEMA}))
         return entry.payload[1:] if entry is not None else b""
 
     def add_settings(self, assignments: tuple[Assignment, ...], sql: bytes) -> None:
-        """A SET of session variables to constants was executed."""
+        """Record an executed SET that assigns constants to session variables."""
         names = names_of(assignments)
         if names & NAMES_VARIABLES:
             self.user_variables.on_character_set()
@@ -228,31 +228,31 @@ class SettingsJournal:
             self._add(names, bytes((Command.QUERY,)) + sql, leader_only=is_leader_only(assignments))
 
     def note_user_variables(self, connection_knows: int) -> int:
-        """The leader's connection has user variables, perhaps the session's first.
+        """Record that the leader connection has user variables, which may be the session's first.
 
         Args:
-            connection_knows: the number of the last entry that it knows.
+            connection_knows: the number of the last entry that the connection has applied.
 
         Returns:
-            That number from now on.
+            The entry number that the connection has applied from now on.
         """
         if self._has_variables_from or not len(self.user_variables):
             return connection_knows
-        # Whoever knows less is a new connection, which has to be told them.
+        # A connection with a lower number is a new one, on which the variables must be replayed.
         is_current = connection_knows == self.last_number
         self.last_number += 1
         self._has_variables_from = self.last_number
         return self.last_number if is_current else connection_knows
 
     def add_command(self, name: str, payload: bytes) -> None:
-        """A command that is to be repeated, by a name under which a later one replaces it."""
+        """Record a command to replay; a later command with the same name replaces it."""
         self._add(frozenset({name}), payload)
 
     def _add(
         self, names: frozenset[str], payload: bytes, *, leader_only: bool = False, in_utf8: bool = False
     ) -> None:
         for older in [key for key, entry in self._entries.items() if key <= names]:
-            # What only the leader got does not replace what both know.
+            # A leader-only entry does not replace an entry that both connections need.
             if self._entries[older].leader_only or not leader_only:
                 del self._entries[older]
         if len(self._entries) >= MAX_ENTRIES:
@@ -266,24 +266,24 @@ class SettingsJournal:
         self._entries[key] = Entry(self.last_number, names, payload, leader_only, in_utf8)
 
     def sets(self, name: str) -> bool:
-        """Whether a variable has been set, by its name in upper case."""
+        """Return whether the session has set the variable with this upper-case name."""
         return bool(self._entries) and any(name in entry.names for entry in self._entries.values())
 
     def pending(self, known: int, *, leader: bool) -> list[bytes]:
-        """The commands that a connection which knows the entries up to `known` lacks, in order."""
+        """Return, in order, the commands to replay on a connection that has applied entries up to `known`."""
         commands = [
             entry.payload
             for entry in self._entries.values()
             if entry.number > known and (leader or not entry.leader_only) and not entry.in_utf8
         ]
         if leader and known < self._has_variables_from:
-            # After the settings, which hold for them.
+            # User variables come last, because the settings affect how they are assigned.
             query = bytes((Command.QUERY,))
             commands += [query + assignment for assignment in self.user_variables.assignments()]
         return commands
 
     def pending_in_utf8(self, known: int, *, leader: bool) -> list[bytes]:
-        """Those that have to be sent in UTF-8, after the others."""
+        """Return the commands that must be replayed in UTF-8, after those of `pending`."""
         commands = [
             entry.payload for entry in self._entries.values() if entry.in_utf8 and entry.number > known
         ]
@@ -293,7 +293,7 @@ class SettingsJournal:
         return commands
 
     def clear(self, *, was_reset: bool) -> None:
-        """Nothing is set any more, but for the default schema and the role after COM_RESET_CONNECTION."""
+        """Forget all settings; after COM_RESET_CONNECTION the default schema and the role remain."""
         kept = (frozenset({_SCHEMA}), frozenset({_ROLE})) if was_reset else ()
         self._entries = {names: entry for names, entry in self._entries.items() if names in kept}
         self.user_variables = UserVariables()
@@ -304,20 +304,20 @@ class SettingsJournal:
 
     @property
     def lives_on_leader(self) -> bool:
-        """Whether anything would be lost with the leader's connection."""
+        """Return whether any session state would be lost with the leader connection."""
         return bool(int(self.effects) & _ON_LEADER) or not self.user_variables.is_complete
 
     def lost_with_leader(self) -> str:
-        """What would be lost with the leader's connection, for people; "" when nothing would."""
+        """Describe the state that would be lost with the leader connection, or return "" if there is none."""
         lost = [text for effect, text in _ON_LEADER_NAMES if self.effects & effect]
         if not self.user_variables.is_complete:
-            bound = f" of more than {KEPT_BYTES >> 10} KiB" if self.user_variables.is_too_large else ""
-            lost.append(f"user variables{bound}")
+            limit = f" of more than {KEPT_BYTES >> 10} KiB" if self.user_variables.is_too_large else ""
+            lost.append(f"user variables{limit}")
         return ", ".join(lost)
 
 
 def names_of(assignments: tuple[Assignment, ...]) -> frozenset[str]:
-    """The session variables that a SET touches and that outlast it."""
+    """Return the session variables that a SET changes for the rest of the session."""
     names: set[str] = set()
     for assignment in assignments:
         if assignment.scope is Scope.CHARACTER_SET:
@@ -332,13 +332,13 @@ def names_of(assignments: tuple[Assignment, ...]) -> frozenset[str]:
 
 
 def belongs_to_leader(assignments: tuple[Assignment, ...]) -> bool:
-    """Whether a SET is for the leader's connection, which may have to be opened for it."""
+    """Return whether a SET must run on the leader connection, which may have to be opened for it."""
     about_inserts = any(assignment.name in ONE_SHOT_VARIABLES for assignment in assignments)
     return about_inserts or is_leader_only(assignments)
 
 
 def is_leader_only(assignments: tuple[Assignment, ...]) -> bool:
-    """Whether the local connection must not be told."""
+    """Return whether a SET must not be replayed on the local connection."""
     return any(
         (assignment.scope is Scope.SESSION and assignment.name in LEADER_ONLY_VARIABLES)
         or (assignment.scope is Scope.TRANSACTION and "READ" in assignment.name.split()[1:2])

@@ -1,4 +1,11 @@
-"""Keeps what a session has set up to date after each statement: for routing, and for other connections."""
+"""The proxy updates a session's settings after each statement, for routing and for replay elsewhere.
+
+The proxy cannot see the SQL that a stored program builds, so it relies on session tracking. MariaDB reports
+each SET of a tracked variable in the next OK packet that carries tracking data, even if the value was
+restored or set by SET STATEMENT. An error packet reports nothing. MariaDB 11.8 reports only one of several
+variables that share their storage, so after a change of `autocommit` the proxy queries `sql_auto_is_null` and
+`skip_replication`, unless the statement shows what was set.
+"""
 
 import contextlib
 import re
@@ -23,7 +30,8 @@ from wolfscale.proxy.state.settings_journal import ONE_SHOT_VARIABLES, SettingsJ
 from wolfscale.proxy.state.user_variable_values import KEPT_BYTES
 
 MAX_LITERALS_BYTES = 2 * KEPT_BYTES
-"""A longer SET gives variables more than is kept of them, which their server tells without the values."""
+"""A longer SET is not parsed, since its values exceed what the proxy keeps; the server reports their sizes.
+"""
 _AUTOCOMMIT = int(Status.AUTOCOMMIT)
 _IN_TRANS = int(Status.IN_TRANS)
 _ANSI_QUOTES = int(Status.ANSI_QUOTES)
@@ -60,16 +68,16 @@ _NO_STATE = (
 
 
 class SettingsTracker:
-    """Keeps a session's journal of settings and its routing facts true.
+    """The tracker keeps a session's settings journal and routing facts up to date.
 
     Attributes:
-        journal: what it has set.
-        facts: what routing asks.
-        mode: how its server reads its text.
-        character_set: its character_set_client, if that needs care, else "".
-        loses_table_options: its sql_mode has SHOW CREATE TABLE leave something out.
-        engine: its default_storage_engine, if replicas may have another one, else "".
-        on_counts: gets FOUND_ROWS() and ROW_COUNT() where a question of the proxy's own has changed them.
+        journal: the settings that the session has made.
+        facts: the session state that routing depends on.
+        mode: the lexer mode for the session's SQL.
+        character_set: the session's character_set_client, or "" if the lexer can read it byte by byte.
+        loses_table_options: whether the session's sql_mode makes SHOW CREATE TABLE omit options.
+        engine: the session's default_storage_engine if replicas may have another default, otherwise "".
+        on_counts: called with FOUND_ROWS() and ROW_COUNT() when one of the proxy's queries overwrites them.
     """
 
     def __init__(self, journal: SettingsJournal, facts: RoutingFacts, first: BackendConnection) -> None:
@@ -85,7 +93,7 @@ class SettingsTracker:
 
     @property
     def status(self) -> int:
-        """The server status flags that answers of the proxy's own carry."""
+        """Return the server status flags for responses that the proxy generates itself."""
         status = _AUTOCOMMIT if self.facts.autocommit else 0
         if self.facts.in_transaction or self.facts.local_transaction:
             status |= _IN_TRANS
@@ -96,8 +104,8 @@ class SettingsTracker:
         return status
 
     async def on_statement(self, connection: BackendConnection, statement: Statement, sql: bytes) -> None:
-        """Remember what a statement has set, or several before one of them failed."""
-        mode = self.mode  # as the statement was read
+        """Record what a statement has set, or what a multi-statement query set before it failed."""
+        mode = self.mode  # the mode in which the statement was parsed
         changes, done = connection.tracker.changes, connection.tracker.error is None
         if changes is not None:
             if changes.schema is not None:
@@ -122,7 +130,7 @@ class SettingsTracker:
             if done and statement.effects & Effect.UNLOCKS_TABLES:
                 self.journal.effects &= ~Effect.TABLE_LOCKS
             may_release = self.journal.effects & Effect.USER_LOCKS and (
-                statement.effects & Effect.PERHAPS_TEMPORARY_TABLES  # a procedure, say
+                statement.effects & Effect.PERHAPS_TEMPORARY_TABLES  # for example a CALL
             )
             if (done and statement.effects & Effect.USER_LOCKS) or may_release:
                 await self._note_user_locks(connection)
@@ -148,19 +156,22 @@ class SettingsTracker:
             self.facts.next_transaction = (*kept, *properties)
 
     def on_failed(self, connection: BackendConnection, statement: Statement) -> None:
-        """Remember what a statement may have done before its error."""
+        """Record the user variables that a failed statement may have assigned before its error.
+
+        For example, `SELECT ... INTO @a` fails if it finds two rows, but has assigned the first.
+        """
         if statement.effects & Effect.USER_VARIABLES:
             self._note_user_variables(connection, statement, b"", self.mode)
 
     def on_hidden_changes(self, connection: BackendConnection, variables: dict[bytes, bytes]) -> None:
-        """Take over variables that a procedure or the like was found to have set."""
+        """Record the session variables that a stored program was found to have set."""
         self.on_variables(connection)
         self._note_hidden_changes(connection, variables)
 
     def _note_user_variables(
         self, connection: BackendConnection, statement: Statement, sql: bytes, mode: LexerMode
     ) -> None:
-        """Keep what they are set to, or that it has to be read."""
+        """Record the literals that a statement assigns to user variables, or mark the variables as unread."""
         variables, tracker = self.journal.user_variables, connection.tracker
         warned = bool(tracker.warnings or tracker.error)
         variables.warned = warned or (variables.warned and statement.keeps_warnings)
@@ -172,14 +183,14 @@ class SettingsTracker:
             if short and statement.assignments and not self.character_set and tracker.error is None:
                 literals = literal_variables(sql, mode)
             if literals is None:
-                # Of a statement that failed, a part may have been done.
+                # A statement that failed may have done some of its assignments.
                 variables.assign(statement.user_variables)
             else:
                 variables.keep(literals)
                 connection.applied_settings = self.journal.note_user_variables(connection.applied_settings)
 
     def _note_temporary_tables(self, connection: BackendConnection, statement: Statement, sql: bytes) -> None:
-        """Keep which there are; a session that has dropped its own outlives the leader."""
+        """Update the list of temporary tables; a session that has dropped all of them survives a failover."""
         creates = bool(statement.effects & Effect.TEMPORARY_TABLES)
         if not (creates or statement.intent or statement.effects & Effect.DROPS_TEMPORARY_TABLES):
             return
@@ -196,15 +207,15 @@ class SettingsTracker:
             self.facts.effects = self.journal.effects
 
     async def _note_user_locks(self, connection: BackendConnection) -> None:
-        """Learn whether the session holds any: who has released its own outlives the leader."""
-        # The plugin that lists them may be missing.
+        """Query whether the session holds named locks; a session that holds none survives a failover."""
+        # The plugin that lists the locks may not be installed.
         with contextlib.suppress(ServerError):
             found_rows, row_count, holds = await connection.ask(ASK_USER_LOCKS)
             self.on_counts(found_rows, row_count)
             self.on_user_locks(holds != b"0")
 
     def on_user_locks(self, holds: bool) -> None:
-        """The leader's connection holds named locks, or none."""
+        """Record whether the leader connection holds named locks."""
         if holds:
             self.journal.effects |= Effect.USER_LOCKS
         else:
@@ -231,14 +242,14 @@ class SettingsTracker:
             await self._note_values(connection, statement.assignments)
         connection.applied_settings = self.journal.last_number
         if statement.effects & Effect.TRACKING:
-            # Our own entries follow the client's, so that this connection needs telling too.
+            # The proxy's entry follows the client's SET, so it must run on this connection too.
             keep = bytes((Command.QUERY,)) + KEEP_TRACKING
             self.journal.add_command("TRACKING", keep)
             await connection.run((keep,))
             connection.applied_settings = self.journal.last_number
 
     async def _note_values(self, connection: BackendConnection, assignments: tuple[Assignment, ...]) -> None:
-        """A SET whose values only the leader knows: ask for them, so that others can be told."""
+        """Query the values of a SET that only the leader could evaluate, so that they can be replayed."""
         names = sorted(
             _variable_name(name, connection.version) for name in names_of(assignments) if name != "ROLE"
         )
@@ -247,12 +258,12 @@ class SettingsTracker:
             self.on_counts(found_rows, row_count)
             self.on_role(connection, role)
         if names and not await self._ask_values(connection, names):
-            # Where a text was given up in the middle, one of them may be no variable at all.
+            # If a multi-statement query failed midway, one of the names may not be a variable at all.
             for name in names:
                 await self._ask_values(connection, [name])
 
     async def _ask_values(self, connection: BackendConnection, names: list[str]) -> bool:
-        """Learn the values of session variables; false where one has none."""
+        """Query and record the values of session variables; return False if the server rejects the query."""
         query = select("FOUND_ROWS()", "ROW_COUNT()", *(f"@@SESSION.{name}" for name in names))
         try:
             found_rows, row_count, *values = await connection.ask(query)
@@ -264,7 +275,7 @@ class SettingsTracker:
         return True
 
     def _note_hidden_changes(self, connection: BackendConnection, variables: dict[bytes, bytes]) -> None:
-        """Variables that a procedure or the like has set, as session tracking tells."""
+        """Add to the journal the variables that session tracking reports a stored program to have set."""
         for name, value in variables.items():
             if name != b"session_track_system_variables" and name not in WATCHED_VARIABLES:
                 self._add_value(name.decode("ascii", "replace").upper(), value)
@@ -275,23 +286,23 @@ class SettingsTracker:
         self.journal.add_settings((assignment,), f"SET {name}=".encode() + _value_literal(value))
 
     def on_schema(self, connection: BackendConnection, schema: bytes) -> None:
-        """The connection has this default schema now, in UTF-8; b"": none."""
+        """Record a connection's new default schema, in UTF-8; b"" means that there is none."""
         self.journal.add_schema(schema)
         connection.applied_settings = self.journal.last_number
         self.facts.system_schema = schema.decode("latin-1").upper() in SYSTEM_SCHEMAS
 
     def on_role(self, connection: BackendConnection, role: bytes | None) -> None:
-        """The connection has this role now, in UTF-8; None: none."""
+        """Record a connection's new role, in UTF-8; None means that there is none."""
         self.journal.add_role(role)
         connection.applied_settings = self.journal.last_number
 
     def on_new_session(self, connection: BackendConnection) -> None:
-        """Take over what holds on a connection whose session has just begun, or begun anew."""
+        """Adopt the settings of a connection whose session has just started or been reset."""
         self.facts.autocommit = bool(connection.tracker.status & _AUTOCOMMIT)
         self.on_variables(connection)
 
     def on_variables(self, connection: BackendConnection) -> None:
-        """Take over what decides how the session's text is read."""
+        """Update the dialect, isolation level and default engine from a connection's tracked variables."""
         variables, facts = connection.variables, self.facts
         self.mode, self.character_set, self.loses_table_options, facts.foreign_syntax = dialect(
             variables.get(b"sql_mode", b""),
@@ -306,9 +317,9 @@ class SettingsTracker:
 
 
 def _may_set_misreported(connection: BackendConnection, statement: Statement) -> bool:
-    """Whether a change that the server has told as one of autocommit may be one of another variable.
+    """Return whether a reported change of autocommit may really be a change of another variable.
 
-    What a SET names is known; a procedure or the like may have set any.
+    The variables that a SET names are known, but a stored program may have set any variable.
     """
     if connection.reports_each_option:
         return False
@@ -318,7 +329,7 @@ def _may_set_misreported(connection: BackendConnection, statement: Statement) ->
 
 
 def _passing(statement: Statement) -> frozenset[bytes]:
-    """The variables whose values held for a statement only."""
+    """Return the variables that were changed only for the duration of a statement."""
     tables = statement.tables
     if tables is not None and tables.from_query and tables.alone:
         return statement.passing | {b"sql_mode"}  # see `table_definitions.LOSSLESS`
@@ -330,7 +341,7 @@ def _engine_of(connection: BackendConnection) -> str:
 
 
 def version_number(server_version: str) -> int:
-    """A server's version as executable comments write it, e.g. 101119 for "5.5.5-10.11.19-MariaDB-log"."""
+    """Convert a version like "5.5.5-10.11.19-MariaDB-log" to the number of executable comments (101119)."""
     version = parse_version(server_version)
     if version is None:
         return 101100
@@ -339,14 +350,14 @@ def version_number(server_version: str) -> int:
 
 
 def _variable_name(name: str, version: Version) -> str:
-    """The variable that a name of `names_of` stands for, by the name that causes no warning."""
+    """Return the variable for a name from `names_of`, spelled so that this server gives no warning."""
     prefix = "TRANSACTION" if TRANSACTION_VARIABLES.is_in(version) else "TX"
     suffix = {"ISOLATION": "ISOLATION", "READ": "READ_ONLY"}.get(name.removeprefix("TRANSACTION "))
     return f"{prefix}_{suffix}" if name.startswith("TRANSACTION ") else name
 
 
 def _command_of(properties: Assignment) -> bytes:
-    """The SET TRANSACTION by itself, which may have come in one text with changes of rows."""
+    """Build a standalone SET TRANSACTION command, since the original may have come together with DML."""
     text = " ".join(("SET TRANSACTION", *(token.word for token in properties.tokens)))
     return bytes((Command.QUERY,)) + text.encode()
 
@@ -356,6 +367,5 @@ def _value_literal(value: bytes | None) -> bytes:
         return b"NULL"
     if re.fullmatch(rb"-?\d+(\.\d+)?", value):
         return value
-    # No backslash, no quote in any variable's value that is worth keeping; doubling the quote is right in
-    # every sql_mode.
+    # No value worth keeping contains a backslash or a quote; doubling the quote is correct in every sql_mode.
     return b"'" + value.replace(b"'", b"''") + b"'"

@@ -1,9 +1,15 @@
-"""The values of user variables: the query that reads them, and what it answered as literals (pure).
+"""These queries read user variables, and their results are converted to SQL literals (pure).
 
-A query without a table leaves warnings, LAST_INSERT_ID(), transactions and their snapshots alone (MariaDB
-sql/sql_parse.cc, mysql_execute_command: only a statement with tables clears the warnings). It changes
-ROW_COUNT() and FOUND_ROWS(), so it asks for those as well. A list of all variables needs a table,
-information_schema.USER_VARIABLES, which tells neither collations nor values over 2048 bytes.
+The client must not notice the read. A query without a table leaves warnings, LAST_INSERT_ID(), transactions
+and snapshots unchanged (MariaDB sql/sql_parse.cc, mysql_execute_command: only a statement with tables clears
+the warnings). It does change ROW_COUNT() and FOUND_ROWS(), so it selects those as well.
+
+Listing all variables needs the table information_schema.USER_VARIABLES, which is good only for names: it has
+no collations and truncates values at 2048 bytes. performance_schema.user_variables_by_thread could be read
+from another connection, but performance_schema is off by default and has a cost.
+
+Each literal recreates the variable with its exact type, for example `CAST(5 AS UNSIGNED)`, `7.`, `0.1e0`,
+`_latin1 X'e9' COLLATE latin1_bin` or `CAST(NULL AS DOUBLE)`.
 """
 
 from collections.abc import Sequence
@@ -15,15 +21,15 @@ from wolfscale.mysql.results import Column
 from wolfscale.proxy.sql.variable_names import UserVariable, quoted
 
 KEPT_BYTES = 1 << 20
-"""Of one session: names and values, and `BYTES_A_VARIABLE` for each."""
+"""The proxy keeps this many bytes of user variables per session, counting `BYTES_A_VARIABLE` for each."""
 BYTES_A_VARIABLE = 512
-"""What one costs beside its name and value."""
+"""Each user variable counts this many bytes in addition to its name and value."""
 MAX_VARIABLES = KEPT_BYTES // BYTES_A_VARIABLE
-"""More names are not read; then no variable is there again."""
+"""If a session has more user variables than this, none is read or restored after a failover."""
 SHORT_BYTES = 4096
-"""Longer values are read each by itself."""
+"""A longer value is read by a query of its own."""
 VARIABLES_A_QUERY = 256
-"""A row of theirs has little more than 1 MiB."""
+"""One query reads this many variables, so that its row is at most slightly over 1 MiB."""
 
 _COUNTS = "CAST(FOUND_ROWS() AS BINARY),CAST(ROW_COUNT() AS BINARY)"
 _COUNTED_COLUMNS = 2
@@ -32,32 +38,33 @@ _UNSIGNED = 32
 
 
 def values_query(names: Sequence[str], max_bytes: int = SHORT_BYTES) -> bytes:
-    """Ask for FOUND_ROWS(), ROW_COUNT() and, for each variable, its type, value and collation.
+    """Build the query for FOUND_ROWS(), ROW_COUNT() and each user variable's type, value and collation.
 
     Args:
-        names: theirs. With one that is not ASCII the query is in UTF-8.
-        max_bytes: of longer values one byte more comes.
+        names: the variable names. If one is not ASCII, the query must be sent as UTF-8.
+        max_bytes: the length limit; a longer value is truncated to one byte more.
     """
     columns = [_COUNTS]
     for name in names:
         variable = quoted(name)
-        # The first column is NULL: its definition tells the type. A cast to BINARY gives numbers in ASCII and
-        # a string's own bytes, whatever the session's character sets; a double's text is exact.
+        # The first column is NULL, and its column definition gives the variable's type. A cast to BINARY
+        # returns numbers in ASCII and a string's own bytes, whatever the session's character sets. A double
+        # is printed with enough digits to be exact.
         columns.append(f"NULLIF({variable},{variable})")
         columns.append(f"LEFT(CAST({variable} AS BINARY),{max_bytes + 1})")
         columns.append(f"CAST(COLLATION({variable}) AS BINARY)")
-    # A LIMIT of its own, since sql_select_limit may be 0.
+    # The explicit LIMIT overrides sql_select_limit, which may be 0.
     return f"SET STATEMENT max_statement_time=0 FOR SELECT {','.join(columns)} LIMIT 1".encode()
 
 
 def length_query(name: str) -> bytes:
-    """Ask for the number of bytes of a string."""
+    """Build the query for the length in bytes of a user variable's value."""
     return select(f"LENGTH(CAST({quoted(name)} AS BINARY))")
 
 
 def list_query() -> bytes:
-    """Ask for the role and the same two numbers, in a first row, and for the names of all variables."""
-    # The session's own bounds are for its own statements.
+    """Build the query that lists all user variables after a row with the role, FOUND_ROWS and ROW_COUNT."""
+    # The session's limits must not apply to the proxy's query.
     return (
         "SET STATEMENT sql_big_selects=1,max_statement_time=0 FOR "
         f"SELECT CAST(CURRENT_ROLE() AS BINARY),{_COUNTS} UNION ALL "
@@ -72,16 +79,16 @@ def read_values(
     row: Sequence[bytes | None],
     max_bytes: int = SHORT_BYTES,
 ) -> list[UserVariable | None]:
-    """The variables that a row of `values_query` tells, in the names' order; None where one is too long.
+    """Convert a row of `values_query` to variables in the order of `names`, with None for overlong values.
 
     Args:
-        names: as given to it.
-        columns: the row's definitions.
-        row: its values.
-        max_bytes: as given to it.
+        names: the names that were passed to `values_query`.
+        columns: the column definitions of the result.
+        row: the values of the result's row.
+        max_bytes: the limit that was passed to `values_query`.
 
     Raises:
-        RemoteProtocolError: the row is of another query.
+        RemoteProtocolError: the row does not have the columns of that query.
     """
     if len(columns) != len(row) or len(row) != _COUNTED_COLUMNS + _COLUMNS_A_VARIABLE * len(names):
         raise RemoteProtocolError("the answer to a query of user variables has other columns")
@@ -111,7 +118,7 @@ def _variable(name: str, column: Column, value: bytes | None, collation: str) ->
 
 
 def _number(column: Column, value: bytes | None) -> str | None:
-    """A number as SQL; None for what is a string."""
+    """Return a numeric value as a SQL literal of the same type, or None if the column is a string."""
     match column.type:
         case ColumnType.LONGLONG:
             text = "NULL" if value is None else value.decode("ascii")

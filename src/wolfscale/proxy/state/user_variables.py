@@ -1,4 +1,4 @@
-"""A session's user variables as the proxy knows them, to be told to another leader (pure)."""
+"""The proxy caches a session's user variables, so that it can restore them on a new leader (pure)."""
 
 from collections.abc import Iterable, Sequence, Set
 
@@ -7,12 +7,12 @@ from wolfscale.proxy.state.user_variable_values import BYTES_A_VARIABLE, KEPT_BY
 
 
 class UserVariables:
-    """The user variables of a session: their values, and which have still to be read.
+    """This cache holds the values of a session's user variables, and tracks which still have to be read.
 
     Attributes:
-        unread: variables that may have got a value that nobody has read.
-        all_unread: so may any variable have, by a routine or a text that the proxy has not seen.
-        warned: the newest statement has left warnings, or is an error.
+        unread: the variables that may have a new value which the proxy has not read.
+        all_unread: whether a routine, or SQL that the proxy has not seen, may have assigned any variable.
+        warned: whether the latest statement has left warnings or failed.
     """
 
     __slots__ = ("_bytes", "_known", "_too_large", "_too_many", "all_unread", "unread", "warned")
@@ -27,32 +27,32 @@ class UserVariables:
         self.warned = False
 
     def __len__(self) -> int:
-        """How many variables are known, or have a value that is to be read."""
+        """Return the number of user variables that are cached or still have to be read."""
         return len(self._known.keys() | self.unread)
 
     @property
     def is_unread(self) -> bool:
-        """Whether any has to be read."""
+        """Return whether any user variable still has to be read from the server."""
         return self.all_unread or bool(self.unread)
 
     @property
     def is_complete(self) -> bool:
-        """Whether another leader can be told all."""
+        """Return whether all user variables can be restored on a new leader."""
         return not (self.all_unread or self.unread or self.is_too_large)
 
     @property
     def is_too_large(self) -> bool:
-        """Whether there are more than are kept."""
+        """Return whether the session's user variables exceed the limits of the cache."""
         return bool(self._too_large) or self._too_many
 
     def has_room(self, name: str, value_bytes: int) -> bool:
-        """Whether a variable with a value of so many bytes is kept."""
+        """Return whether the cache has space for a variable whose value has this many bytes."""
         known = self._known.get(name)
         rest = self._bytes - (_size(known) if known is not None else 0)
         return rest + BYTES_A_VARIABLE + len(name) + value_bytes <= KEPT_BYTES
 
     def keep(self, variables: Iterable[UserVariable]) -> None:
-        """These have these values now."""
+        """Store the current values of these user variables."""
         if self._too_many:
             return
         for variable in variables:
@@ -67,7 +67,7 @@ class UserVariables:
         self._check_number()
 
     def assign(self, names: Set[str] | None) -> None:
-        """These may have got other values; None: any may."""
+        """Mark these user variables as unread; None marks all of them."""
         if names is None:
             self.all_unread = True
         elif not self._too_many:
@@ -75,11 +75,11 @@ class UserVariables:
             self._check_number()
 
     def on_character_set(self) -> None:
-        """What was set to text has a character set that is no longer the connection's."""
+        """Mark string literals as unread after a change of character set, since a replay would alter them."""
         self.unread |= {name for name, variable in self._known.items() if variable.is_text}
 
     def on_read(self, names: Sequence[str], variables: Sequence[UserVariable | None]) -> None:
-        """These were read; None in a variable's place: its value is too long."""
+        """Store the values that were read for these names; None marks a value that is too long."""
         self.unread.difference_update(names)
         self.keep(variable for variable in variables if variable is not None)
         for name, variable in zip(names, variables, strict=True):
@@ -88,7 +88,7 @@ class UserVariables:
                 self._too_large.add(name)
 
     def on_listed(self, names: Sequence[str]) -> None:
-        """The session has these variables and no others."""
+        """Record the server's complete list of user variables, and mark each as unread."""
         self.all_unread = False
         self._too_many = len(names) > MAX_VARIABLES
         self.unread = set() if self._too_many else set(names)
@@ -98,7 +98,7 @@ class UserVariables:
             self._clear()
 
     def on_unlisted(self) -> None:
-        """The server cannot list them: what the proxy has not seen is lost with it, if there are any."""
+        """Record that the server cannot list user variables; if the session has any, they count as lost."""
         self.all_unread = False
         self._too_many = self._too_many or len(self) > 0
 
@@ -122,11 +122,11 @@ class UserVariables:
         self.unread.clear()
 
     def assignments(self) -> list[bytes]:
-        """The statements that give a session those with ASCII names, one each."""
+        """Return one SET statement for each cached variable with an ASCII name."""
         return [variable.assignment for variable in self._known.values() if variable.name.isascii()]
 
     def assignments_in_utf8(self) -> list[bytes]:
-        """The statements that give a session the others."""
+        """Return one SET statement, in UTF-8, for each cached variable with a non-ASCII name."""
         return [variable.assignment for variable in self._known.values() if not variable.name.isascii()]
 
 
