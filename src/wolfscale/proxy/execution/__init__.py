@@ -1,1 +1,1 @@
-"""One statement: where it runs, and what its answer means for the session."""
+"""This package chooses a server for each statement, runs it, and applies the response to the session."""

@@ -1,4 +1,4 @@
-"""A session's two connections: the local one for reads, and the leader's, opened when it is first needed."""
+"""A session has two backend connections: a local one for reads, and one to the leader, opened on demand."""
 
 import contextlib
 from collections.abc import Callable, Iterator
@@ -44,7 +44,7 @@ LOGIN_REFUSED = frozenset(
         Errno.ACCOUNT_HAS_BEEN_LOCKED,
     }
 )
-"""What a server says to credentials that have been good before; further attempts would be refused as well."""
+"""These errors reject credentials that were valid before, so retrying the login would fail as well."""
 
 
 class Phase(Enum):
@@ -54,24 +54,24 @@ class Phase(Enum):
     DRAINING = auto()
     """The proxy is stopping: the session may finish its transaction, and begins nothing else."""
     RELEASED = auto()
-    """Its last statement has ended the session, as COMMIT RELEASE does."""
+    """The session's last statement has ended it, as COMMIT RELEASE does."""
     KILLED = auto()
-    """Another session has killed it: what it runs must not be begun again elsewhere."""
+    """Another session has killed this session, so its statement must not be retried elsewhere."""
 
 
 class Connections:
-    """Opens, keeps and gives up a session's connections.
+    """This class opens, keeps and closes the backend connections of one session.
 
     Attributes:
-        reader: to the local MariaDB, read-only; None while there is none.
-        writer: to the leader's of one term; None while there is none.
-        phase: whether the session is open, or why it ends.
-        reusable: the session has done only what a reset is known to undo, so its connections may be pooled.
-        passing_on: a command is on its way to the leader, or runs there, that cannot be sent again.
-        waits: what the session waits for.
-        backends: where the servers are.
-        on_moved: called when reads go to another server from now on.
-        failed_replicas: how many servers for reads were lost with what they ran.
+        reader: the read-only connection to the local MariaDB, or None.
+        writer: the connection to the leader's MariaDB, valid for one term, or None.
+        phase: whether the session is open, or why it is ending.
+        reusable: whether a reset undoes all that the session did, so that its connections may be pooled.
+        passing_on: whether a command that cannot be resent is being streamed to the leader or runs there.
+        waits: the session's current wait, which a KILL can interrupt.
+        backends: the session's access to the servers and the node.
+        on_moved: called when the session's reads move to another server.
+        failed_replicas: the number of times that a replica was lost during one of the session's reads.
     """
 
     def __init__(
@@ -105,26 +105,26 @@ class Connections:
 
     @property
     def any(self) -> BackendConnection | None:
-        """The leader's connection if it is open and of this term, else the local one."""
+        """Return the leader connection if it is open and of the current term, otherwise the local one."""
         writer = self.writer
         if writer is not None and not writer.closed and writer.term == self.backends.views.current.term:
             return writer
         return self.reader
 
     def check_alive(self) -> None:
-        """Raise if the session is being ended.
+        """Raise an error if the session has been killed.
 
         Raises:
-            ConnectionKilled: it is.
+            ConnectionKilled: another session has killed this one.
         """
         if self.phase is Phase.KILLED:
             raise ConnectionKilled
 
     async def reselect_reader(self) -> bool:
-        """Have another server chosen for reads if the present one does not serve them or is crowded.
+        """Select another server for reads if the current one does not serve them or is overloaded.
 
         Returns:
-            Whether it is another one.
+            Whether the server has changed.
         """
         serves = self.backends.views.current.database_ready
         if self._facts.local_transaction or (serves and not self.credentials.reopens):
@@ -137,14 +137,14 @@ class Connections:
         return True
 
     def reject_reader(self) -> bool:
-        """Have another server chosen for reads since the present one has failed; false: there is none."""
+        """Select another server for reads after the current one failed; return False if there is none."""
         if not self.backends.reject_reader():
             return False
         self.on_moved()
         return True
 
     async def local(self) -> BackendConnection | None:
-        """The connection for a local read; None if there is none, or if this node leads."""
+        """Return the connection for a local read, or None if none is available or this node is the leader."""
         self.check_alive()
         await self.reselect_reader()
         view = self.backends.views.current
@@ -160,7 +160,7 @@ class Connections:
 
     @property
     def may_read(self) -> bool:
-        """Whether the local connection can be used, or opened if its server lets it."""
+        """Return whether the local connection is usable, or may be opened."""
         if self.credentials.leader_only:
             return False
         reader = self.reader
@@ -169,7 +169,7 @@ class Connections:
         return self.credentials.reopens and not self._refused_locally
 
     async def _open_local(self) -> BackendConnection | None:
-        """Open the local connection, where there are several servers to choose from at one that answers."""
+        """Open the local connection; if there are several servers, try them until one accepts the login."""
         backends = self.backends
         until = trio.current_time() + self._limits.open_seconds
         while (view := backends.views.current).database_ready:
@@ -189,21 +189,21 @@ class Connections:
     async def leader(
         self, *, rollback: bool = False, read: LeaderWait | None = None, pipelined: bool = False
     ) -> BackendConnection:
-        """The leader's connection, up to date with the session's state.
+        """Return the session's connection to the leader, opening one if necessary.
 
         Args:
-            rollback: the statement is a ROLLBACK, which is what the loss of a transaction comes to.
-            read: how to wait for a leader with a read that another server may answer.
+            rollback: whether the statement is a ROLLBACK, for which a lost transaction is not an error.
+            read: the way to wait for a leader if the statement is a read that a replica may also run.
             pipelined: see `LeaderOpening.open_in`.
 
         Raises:
-            ReplicaAvailable: one can now.
-            NoLeader: none became writable within the bound, or none has been in reach for so long.
-            LeaderFull: its MariaDB had no room for another connection all the time.
-            TransactionLost: the leader changed under an open transaction.
-            SessionLost: it took with it what cannot be restored.
-            LoginNotRepeatable: only the client could open another connection.
-            ServerError: the new leader refuses the session's user or settings.
+            ReplicaAvailable: a replica can run the read now.
+            NoLeader: no leader became writable within the timeout, or none has been reachable for that long.
+            LeaderFull: the leader's MariaDB was at its connection limit until the timeout.
+            TransactionLost: the leader changed while a transaction was open.
+            SessionLost: state that cannot be restored was lost with the old connection.
+            LoginNotRepeatable: the proxy cannot repeat the login, so only the client could reconnect.
+            ServerError: the new leader rejects the session's user or settings.
         """
         self.check_alive()
         view = self.backends.views.current
@@ -215,7 +215,7 @@ class Connections:
             else:
                 await self._give_up_writer(rollback=rollback)
         elif lost := self._journal.lost_with_leader():
-            # It broke under a statement, whose client was told of that only.
+            # The connection broke during a statement, and the client only got the error for that statement.
             raise SessionLost(lost)
         if not self.credentials.reopens:
             raise LoginNotRepeatable
@@ -225,14 +225,14 @@ class Connections:
         except ServerError as error:
             if error.errno not in LOGIN_REFUSED:
                 raise
-            # The password was changed, perhaps by this very session, or the account: as good as gone.
+            # The password or the account was changed, perhaps by this session, so the session cannot go on.
             message = f"{error.message}: the account has changed since this session logged in; connect again"
             raise ProxyError(error.errno, error.sqlstate, message, fatal=True) from error
 
     async def wait_for_successor(self) -> None:
-        """Wait until the present leader, which is about to hand over, takes no more statements."""
-        views, patience = self.backends.views, self._limits.leader_seconds
-        with self.waits.interruptible("Waiting for a leader"), trio.move_on_after(patience):
+        """Wait until the current leader has finished or abandoned its leadership transfer."""
+        views, timeout = self.backends.views, self._limits.leader_seconds
+        with self.waits.interruptible("Waiting for a leader"), trio.move_on_after(timeout):
             await views.changes.wait_until(lambda: not views.current.ending)
 
     async def _open_leader(
@@ -254,7 +254,7 @@ class Connections:
                     break
                 if self.writer is not None and self.writer.term == view.term and self.writer.is_alive():
                     return self.writer
-                # While this waited, the leader changed or the connection broke: what lived on it is gone.
+                # During the wait the leader changed or the connection broke, so its state is lost.
                 if self.writer is not None:
                     await self._give_up_writer(rollback=rollback)
                 try:
@@ -269,7 +269,7 @@ class Connections:
                     full = error.errno == Errno.CON_COUNT_ERROR
                     if not full:
                         raise
-                # The node may be gone before the view says so: try again soon, or when it does.
+                # The node may be down before the view shows it, so retry shortly or when the term changes.
                 with trio.move_on_after(0.2):
                     await views.changes.wait_until(
                         lambda views=views, term=view.term: views.current.term != term  # type: ignore[misc]
@@ -279,15 +279,15 @@ class Connections:
         raise NoLeader(self._limits.leader_seconds, failure, leads=self.backends.views.current.writable)
 
     async def bring_up_to_date(self, connection: BackendConnection) -> None:
-        """Tell a connection what the session has set since it was last used, as `replay_settings` does."""
+        """Replay on a connection the settings that the session has made since it last used the connection."""
         await replay_settings(connection, self._journal, self._facts)
 
     async def _give_up_writer(self, *, rollback: bool) -> None:
-        """The leader's connection is of an old term or broken: say what went with it."""
+        """Close a broken or outdated leader connection, and raise an error if session state was lost."""
         await self.drop_writer()
         lost = self._journal.lost_with_leader()
         if not lost and self._facts.begin_to_repeat:
-            return  # nothing has run in it: it begins on the next connection instead
+            return  # nothing has run in the transaction, so it restarts on the next connection
         rolled_back = self._facts.lose_transaction()
         if lost:
             raise SessionLost(lost)
@@ -297,14 +297,14 @@ class Connections:
 
     @contextmanager
     def receiving(self) -> Iterator[None]:
-        """What is done inside passes a command on to the leader as it comes from the client.
+        """Enclose the streaming of a command from the client to the leader, so that a KILL can abort it.
 
-        A KILL gives it up, and with it the leader's connection, which has got a part. Where that would take
-        more of the session than the command, it is received whole, and interrupted when the leader runs it.
+        Aborting also closes the leader connection, which has received part of the command. If that would lose
+        other session state, the command is received in full and interrupted once the leader runs it.
 
         Raises:
-            QueryInterrupted: it was given up.
-            ConnectionKilled: likewise.
+            QueryInterrupted: KILL QUERY aborted the command.
+            ConnectionKilled: KILL CONNECTION aborted the command.
         """
         keeps = (
             self._facts.is_pinned_by_transaction
@@ -315,10 +315,10 @@ class Connections:
             yield
 
     async def check_whole(self) -> None:
-        """Ask the leader's server for what lives on it of the session, if anything does.
+        """Ping the leader's MariaDB if it holds session state, to check that the state still exists.
 
         Raises:
-            SessionLost: it is gone.
+            SessionLost: the state was lost with the connection.
         """
         lost = self._journal.lost_with_leader() or (
             "open transaction" if self._facts.dies_with_connection else ""
@@ -333,7 +333,7 @@ class Connections:
         raise SessionLost(lost)
 
     async def roll_back(self) -> None:
-        """End a transaction that has run something on the leader, if one is open."""
+        """Roll back the open transaction if it has run statements on the leader."""
         if not self._facts.dies_with_connection:
             return
         self._facts.lose_transaction()
@@ -342,24 +342,24 @@ class Connections:
             with contextlib.suppress(ConnectionLost, ServerError):
                 await writer.run((ROLLBACK,))
                 return
-        await self.drop_writer()  # an XA transaction takes no ROLLBACK
+        await self.drop_writer()  # an XA transaction rejects ROLLBACK
 
     async def drop_writer(self) -> None:
-        """Close the leader's connection."""
+        """Close the leader connection."""
         writer, self.writer = self.writer, None
         if writer is not None:
             self._opening.remember_insert_ids(writer)
             await writer.abort()
 
     def forget_insert_id(self) -> None:
-        """The session begins anew: LAST_INSERT_ID() is 0."""
+        """Reset LAST_INSERT_ID() and INSERT_ID to 0 when the session is reset."""
         self._opening.last_insert_id = self._opening.given_insert_id = 0
         if self.writer is not None:
             self.writer.last_insert_id = 0
             self.writer.given_insert_id = 0, ""
 
     def mark_broken(self) -> None:
-        """The leader's connection broke; its next use says what went with it."""
+        """Mark the leader connection as broken; its next use reports what was lost with it."""
         if self.writer is not None:
             self.writer.closed = True
 
@@ -369,7 +369,7 @@ class Connections:
             await reader.abort()
 
     async def drop(self, connection: BackendConnection) -> None:
-        """Close one of the two."""
+        """Close the given connection, whether it is the local or the leader connection."""
         if connection is self.writer:
             await self.drop_writer()
         elif connection is self.reader:
@@ -378,7 +378,7 @@ class Connections:
             await connection.abort()
 
     async def keep_only(self, connection: BackendConnection, credentials: Credentials) -> None:
-        """The session goes on as another user, on this connection; the other is closed."""
+        """Continue the session as another user on this connection, and close the other connection."""
         if connection is not self.reader:
             await self._drop_reader()
         if connection is not self.writer:
@@ -387,16 +387,17 @@ class Connections:
         self._refused_locally = False
 
     async def take_option(self, payload: bytes, done: BackendConnection) -> None:
-        """Have all connections, also those to come, take what COM_SET_OPTION says.
+        """Apply a COM_SET_OPTION to all of the session's connections, including future ones.
 
-        It is no entry of the journal, since a server keeps it over COM_RESET_CONNECTION and COM_CHANGE_USER.
+        The option is not in the settings journal, since a server keeps it across COM_RESET_CONNECTION and
+        COM_CHANGE_USER.
 
         Args:
-            payload: the command.
-            done: the connection that has taken it.
+            payload: the COM_SET_OPTION command.
+            done: the connection that has already executed the command.
         """
         response, several = self.credentials.response, Capability.MULTI_STATEMENTS
-        # 0 switches them on, 1 off, and MariaDB takes nothing for 0.
+        # 0 turns multi-statements on and 1 turns them off; MariaDB treats a missing value as 0.
         capabilities = response.capabilities & ~several | (0 if payload[1:2] == b"\1" else several)
         self.credentials = replace(self.credentials, response=replace(response, capabilities=capabilities))
         for connection in (self.reader, self.writer):
@@ -405,30 +406,30 @@ class Connections:
                     await connection.run((payload,))
 
     def give_up_opening(self) -> None:
-        """The leader has changed: the old one, if it is being waited for, may never answer."""
+        """Cancel a connection attempt after a leader change, since the old leader may never respond."""
         self._opening.give_up()
 
     async def fence(self, term: int) -> None:
-        """Cut a leader's connection of a term before this one, so that nobody waits for its answer."""
+        """Abort a leader connection from an earlier term, so that nothing waits for its response."""
         if self.writer is not None and self.writer.term < term:
             await self.writer.abort()
 
     def end_silent(self) -> None:
-        """End those to a machine that has fallen silent."""
+        """End the session's connections to machines that have stopped responding."""
         for connection in (self.writer, self.reader):
             if connection is not None and isinstance(connection.packets.stream, NonblockingStream):
                 end_if_silent(connection.packets.stream)
 
     async def cut_local(self) -> None:
-        """Cut the local connection, and with it the transaction that is open on it."""
+        """Abort the local connection, which rolls back the transaction that is open on it."""
         if self.reader is not None:
             await self.reader.abort()
 
     async def release(self, last_insert_id: int) -> None:
-        """Close both until they are needed again, since nothing lives on them.
+        """Close both connections of an idle session until it needs them again; they must hold no state.
 
         Args:
-            last_insert_id: what LAST_INSERT_ID() is on the leader's; 0: nothing worth telling.
+            last_insert_id: LAST_INSERT_ID() on the leader connection, or 0 if there is nothing to restore.
         """
         self._opening.last_insert_id = last_insert_id or self._opening.last_insert_id
         held = (self.writer is not None) + (self.reader is not None)
@@ -437,10 +438,10 @@ class Connections:
         self._statistics.released_connections += held
 
     async def aclose(self, *, spare: bool = False) -> None:
-        """Close both, politely if they live.
+        """Close both connections, with COM_QUIT if they are alive.
 
         Args:
-            spare: other sessions may have them, if nothing lives on them.
+            spare: whether to pool the connections for other sessions if they hold no state.
         """
         spare = spare and self.reusable
         for connection in (self.writer, self.reader):

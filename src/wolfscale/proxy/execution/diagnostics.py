@@ -1,8 +1,11 @@
-"""What a session's next statement may ask about the ones before it: which connection knows it.
+"""The proxy tracks which connection holds FOUND_ROWS(), ROW_COUNT() and the warnings of a session.
 
-FOUND_ROWS(), ROW_COUNT() and the warnings may be those of three statements, which have run on two servers. A
-question goes to the one that knows; what another knows is asked for first and put into the text
-(`row_counts`), as is what a query of the proxy's own has changed, or what was lost with its server.
+ROW_COUNT() refers to the last statement, FOUND_ROWS() lasts until a statement sets it, and warnings last
+until a statement uses a table or causes new ones. So after a local read and a COMMIT on the leader, the three
+may be spread over two servers. A statement that reads them runs on the connection that has them. If it also
+needs a value from the other connection, the proxy first queries that value and substitutes it into the SQL
+(`rewrites.row_counts`). The same goes for values that the proxy's own queries have overwritten or that were
+lost with their server.
 """
 
 import contextlib
@@ -18,19 +21,19 @@ from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.state.facts import RoutingFacts
 
 _NOT_BEGUN = "42"
-"""How the states begin of errors that a statement gets before it is executed: FOUND_ROWS() stands."""
+"""Errors of this SQLSTATE class occur before a statement is executed, so FOUND_ROWS() is unchanged."""
 _ASK = select("FOUND_ROWS()", "ROW_COUNT()", "@@warning_count", "@@error_count")
 
 
 class Diagnostics:
-    """Those of one session.
+    """This class records which of a session's connections holds each diagnostic value.
 
     Attributes:
-        found_rows: the connection that knows FOUND_ROWS().
-        row_count: the one that knows ROW_COUNT().
-        warnings: the one that has the warnings.
-        only: the one that knows all three; None: they are not the same.
-        counts: numbers that no server tells the next statement; None: there are none.
+        found_rows: the connection that has FOUND_ROWS().
+        row_count: the connection that has ROW_COUNT().
+        warnings: the connection that has the warnings.
+        only: the connection that has all three, or None if they are on different connections.
+        counts: the values that the proxy must substitute into the next statement, or None.
     """
 
     __slots__ = ("_connections", "_facts", "counts", "found_rows", "only", "row_count", "warnings")
@@ -43,15 +46,15 @@ class Diagnostics:
         self._facts = facts
 
     def note(self, connection: BackendConnection, statement: Statement, *, prepares: bool = False) -> None:
-        """A connection has answered a statement; needless where it is `only`.
+        """Record that a connection has responded to a statement; this can be skipped for `only`.
 
         Args:
-            connection: its tracker has seen the answer.
-            statement: what was answered.
-            prepares: it was not executed.
+            connection: the connection, whose tracker has seen the response.
+            statement: the statement's classification.
+            prepares: whether the statement was only prepared, not executed.
         """
         if statement.keeps_found_rows and connection is self.row_count is self.warnings:
-            return  # one write after another
+            return  # the common case of consecutive writes
         tracker = connection.tracker
         if tracker.error is not None:
             self.row_count = self.warnings = connection
@@ -67,7 +70,7 @@ class Diagnostics:
         self._note_only(connection)
 
     def note_unseen(self, connection: BackendConnection) -> None:
-        """A connection will have run a statement that leaves nothing but a ROW_COUNT() before it is asked."""
+        """Record a deferred statement that will change only ROW_COUNT() on this connection."""
         self.row_count = connection
         self._note_only(connection)
 
@@ -75,16 +78,19 @@ class Diagnostics:
         self.only = connection if self.found_rows is self.row_count is self.warnings is connection else None
 
     def who_knows(self, asked: Asked) -> BackendConnection:
-        """The connection that a question is for. Warnings cannot be put into a text, so they come first."""
+        """Return the connection that should run a statement which reads these diagnostics.
+
+        Warnings take priority, because they cannot be substituted into SQL.
+        """
         if asked & Asked.WARNINGS:
             return self.warnings
         if self._facts.in_transaction and self._connections.writer is not None:
-            # Drivers skip the COMMIT if an answer does not tell of the transaction.
+            # Drivers skip the COMMIT if a response's status flags do not show the open transaction.
             return self._connections.writer
         return self.row_count if asked & Asked.ROW_COUNT else self.found_rows
 
     async def gather(self, statement: Statement) -> None:
-        """Learn what a statement asks about earlier ones, and the connection that will run it cannot tell."""
+        """Fetch the diagnostics that a statement reads and that the connection which will run it lacks."""
         asked = statement.asks
         if not asked:
             return
@@ -103,12 +109,12 @@ class Diagnostics:
             await self._learn(self.warnings)
 
     async def keep_numbers(self) -> None:
-        """Learn what the connections know, before they are closed."""
+        """Save FOUND_ROWS() and ROW_COUNT() from the connections before they are closed."""
         for connection in {self.found_rows, self.row_count}:
             await self._learn(connection)
 
     async def _learn(self, connection: BackendConnection) -> None:
-        """Ask a connection for all that it knows, which the question changes."""
+        """Fetch all diagnostic counts from a connection at once, since the query overwrites them."""
         found_rows: int | None = None
         warnings: int | None = None
         errors: int | None = None
@@ -136,9 +142,9 @@ class Diagnostics:
         return connection.term != connections.backends.views.current.term or not connection.is_alive()
 
     def note_counts(self, found_rows: bytes | None, row_count: bytes | None) -> None:
-        """Keep what a query of the proxy's own, after the client's last command, has changed.
+        """Save FOUND_ROWS() and ROW_COUNT() as they were before one of the proxy's queries overwrote them.
 
-        Only the first after a command sees what the client shall.
+        Only the proxy's first query after a client's command sees the values that the client expects.
         """
         if found_rows is None or row_count is None:
             raise RemoteProtocolError("FOUND_ROWS() or ROW_COUNT() is NULL")

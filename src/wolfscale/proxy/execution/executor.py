@@ -1,9 +1,8 @@
-"""Where a session's statements run: on the local MariaDB, on the leader's, or where the last one ran.
+"""The executor runs each statement on the local MariaDB, on the leader, or where the previous one ran.
 
-A read that waits for a leader, and goes back to a replica as soon as one can answer it.
-
-It waits since none could when it began: the server was down or behind, or was lost with the read. That may
-be over before the cluster has a leader, which without a majority never comes.
+A read goes to the leader if no replica can run it: the server is down, lags, or was lost during the read.
+While such a read waits for a leader, it returns to a replica as soon as one can run it. That may happen
+before a leader is elected, and without a majority no leader ever is.
 """
 
 from collections.abc import Callable
@@ -25,22 +24,22 @@ from wolfscale.proxy.sql.set_statement import Scope
 from wolfscale.proxy.state.settings_journal import belongs_to_leader
 
 POLL_SECONDS = 0.2
-"""How often the servers are chosen among while they tell nothing: one that has failed may be chosen again."""
+"""A waiting read reselects its replica this often without a new view, so a failed one may be retried."""
 RETRY_SECONDS = 1.0
-"""A server that seemed to be able to answer, and was not, is tried again after this time."""
+"""A replica that seemed able to run a read, but did not, is retried after this delay."""
 MAX_SERVERS = 3
-"""A read that has lost so many is the leader's: perhaps it is what ends them."""
+"""After losing this many replicas a read runs only on the leader, since the read may be crashing them."""
 
 
 class ReplicaAvailable(Exception):
-    """A replica can answer the read now; nothing of it was sent to a leader."""
+    """A replica can now run the waiting read, and nothing has been sent to a leader."""
 
 
 class ReadAwaitingLeader:
-    """A read that no replica has answered, and that waits for a leader.
+    """A read that no replica could run waits for a leader, or for a replica to become available.
 
     Attributes:
-        until: how long it waits in all, by trio's clock.
+        until: the deadline of the whole wait, on trio's clock.
     """
 
     def __init__(
@@ -51,14 +50,14 @@ class ReadAwaitingLeader:
         timeout: float,
         failed_before: int,
     ) -> None:
-        """Begin to wait.
+        """Start the wait.
 
         Args:
-            connections: the session's.
-            consistency: what its reads must have seen.
-            route: decides where the read would run now.
-            timeout: how many seconds it waits in all.
-            failed_before: `connections.failed_replicas` when the read began.
+            connections: the session's connections.
+            consistency: the writes that the session's reads must see.
+            route: a function that decides where the read would run now.
+            timeout: the total time to wait, in seconds.
+            failed_before: the value of `connections.failed_replicas` when the read began.
         """
         self.until = trio.current_time() + timeout
         self._connections = connections
@@ -67,10 +66,10 @@ class ReadAwaitingLeader:
         self._failed_before = failed_before
 
     async def until_writable(self) -> None:
-        """Wait until the cluster has a leader that takes statements; a checkpoint.
+        """Wait until the cluster has a writable leader; this is a trio checkpoint.
 
         Raises:
-            ReplicaAvailable: the read need not wait.
+            ReplicaAvailable: a replica can run the read now.
         """
         await trio.lowlevel.checkpoint()
         connections = self._connections
@@ -98,7 +97,7 @@ class ReadAwaitingLeader:
 
 
 class Executor:
-    """Takes a session's statements to the server that runs them."""
+    """The executor dispatches each statement of a session to the server that should run it."""
 
     def __init__(self, runner: Runner) -> None:
         self._runner = runner
@@ -108,18 +107,18 @@ class Executor:
         self._local_transactions = LocalTransactions(runner)
 
     async def execute(self, statement: Statement, request: Request, sql: bytes = b"") -> None:
-        """Run a statement and answer the client.
+        """Run a statement and respond to the client.
 
         Args:
-            statement: what it is.
-            request: the command.
-            sql: its text, to be repeated on other connections if it sets something.
+            statement: the statement's classification.
+            request: the command to send.
+            sql: the statement's SQL, which is replayed on other connections if it changes settings.
 
         Raises:
-            ProxyError: what the client is to be told instead; nothing was sent to it.
-            ServerError: likewise, from a server.
-            ClientGone: the client is gone.
-            PartlySent: the session cannot go on.
+            ProxyError: the client should get this error instead; nothing has been sent to it.
+            ServerError: the client should get this error from a server; nothing has been sent to it.
+            ClientGone: the client has disconnected.
+            PartlySent: the client has received part of a response, so the session cannot continue.
         """
         if (
             self._facts.local_transaction
@@ -139,7 +138,7 @@ class Executor:
                 return
         elif target is Target.EITHER and not belongs_to_leader(statement.assignments):
             connection = self._connections.any or self._connections.writer
-            # In a transaction of the leader's, only that says whether it is open still.
+            # During a transaction on the leader, only the leader's response shows that it is still open.
             elsewhere = connection is None or not connection.leader
             if (
                 elsewhere
@@ -150,7 +149,7 @@ class Executor:
         await self._runner.run_on_leader(statement, request, sql)
 
     async def _read(self, statement: Statement, request: Request, sql: bytes) -> None:
-        """Run a read, or what begins a transaction of reads, here or, if need be, on the leader."""
+        """Run a read or START TRANSACTION READ ONLY locally, falling back to the leader if necessary."""
         run_here = self._local_transactions.begin if statement.read_only_start else self._runner.run_locally
         failed_before, waiting = self._connections.failed_replicas, None
         while not await run_here(statement, request, sql):
@@ -173,7 +172,7 @@ class Executor:
             return
 
     async def _ask_local(self, statement: Statement, request: Request, sql: bytes) -> bool:
-        """Ask the local connection about an earlier statement; false if that was the leader's."""
+        """Run a diagnostics statement locally; return False if the local connection lacks the values."""
         knows = self._runner.earlier.who_knows(statement.asks)
         if knows.leader or knows is not self._connections.reader or knows.closed:
             return False
@@ -187,7 +186,7 @@ class Executor:
         return True
 
     async def _run_setting(self, statement: Statement, request: Request, sql: bytes) -> bool:
-        """SET and USE while only the local connection is open; the leader's learns of it when it opens."""
+        """Run a SET or USE on the local connection; it is replayed on the leader connection later."""
         connection = await self._connections.local()
         if connection is None:
             return False
@@ -202,4 +201,4 @@ class Executor:
             await self._connections.drop(connection)
             return False
         except ServerError:
-            return False  # it refuses an earlier setting: the leader's word counts
+            return False  # the replica rejects an earlier setting, so the leader decides

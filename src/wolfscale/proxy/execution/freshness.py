@@ -1,4 +1,4 @@
-"""Freshness of local reads: how the session learns what they must see, and waits until its server has it."""
+"""A local read first learns which commits it must see, and waits until its server has applied them."""
 
 import contextlib
 
@@ -17,7 +17,7 @@ CONFIRMATION = "Waiting for a majority to confirm what is committed"
 
 
 class Freshness:
-    """Holds one session's reads back until the server for them is as far as they need it."""
+    """This class delays a session's local reads until the replica has applied the commits they must see."""
 
     def __init__(
         self,
@@ -32,10 +32,10 @@ class Freshness:
         self._limits = limits
 
     async def confirm(self) -> None:
-        """Have a majority confirm what is committed now; the read must have seen all of it.
+        """Have a majority confirm the current commit position, which the next read must then see.
 
         Raises:
-            ProxyError: nobody confirms it.
+            ProxyError: no majority confirms the position.
         """
         try:
             with self._connections.waits.interruptible(CONFIRMATION):
@@ -49,10 +49,10 @@ class Freshness:
             ) from error
 
     async def wait(self, wait: Wait) -> bool:
-        """Carry out the wait of a local read, within a timeout; return whether the local MariaDB may be read.
+        """Wait, with a timeout, for the local MariaDB to catch up, and return whether it may be read.
 
-        Not again, by any session, while it has not even applied what somebody has waited for in vain: it is
-        minutes behind then, in the middle of a long ALTER TABLE.
+        After one wait has timed out, no session waits again until the server has applied that position, since
+        the server is then probably minutes behind in a long ALTER TABLE.
         """
         consistency = self._consistency
         views = self._backends.views
@@ -61,10 +61,10 @@ class Freshness:
         if wait is Wait.POSITION:
             consistency.on_position(await self._leader_position())
 
-        bound = consistency.bound
+        required = consistency.bound
 
         def has_applied() -> bool:
-            return views.progress.applied_sequence >= bound
+            return views.progress.applied_sequence >= required
 
         if not has_applied() and views.progress.applied_sequence >= views.missed_sequence:
             waiting = self._connections.waits.interruptible("Waiting for the local server to catch up")
@@ -72,17 +72,18 @@ class Freshness:
                 await views.wait_applied(lambda: has_applied() or not views.current.database_ready)
             if not has_applied():
                 committed = views.progress.committed_sequence
-                # The leader answers for a log that is late. Only a standalone proxy outlives its cluster.
+                # If the log is merely late, the leader runs the read. Only a standalone proxy outlives its
+                # cluster.
                 if views.current.elsewhere or not views.current.writable:
                     consistency.on_never_applied(committed)
-                views.missed_sequence = min(bound, committed)
+                views.missed_sequence = min(required, committed)
         return has_applied()
 
     async def _leader_position(self) -> int:
-        """How far the leader is, which is at least what its answers to this session showed."""
+        """Return the leader's GTID sequence, which covers everything that the leader showed this session."""
         writer = self._connections.writer
         if writer is not None and not writer.closed and writer.term == self._backends.views.current.term:
-            # A leader that hangs is not waited for: its connection is given up with the question.
+            # If the leader hangs, the timeout abandons the query and the connection with it.
             with (
                 trio.move_on_after(self._limits.replica_seconds),
                 contextlib.suppress(ConnectionLost, ServerError),
@@ -90,7 +91,7 @@ class Freshness:
                 position = await writer.value("@@GLOBAL.gtid_binlog_pos") or b""
                 return max(sequence_of(item) for item in position.decode().split(","))
         if self._backends.views.current.elsewhere:
-            # What the server showed that was read from before, only a majority knows for sure.
+            # Only a majority can confirm a position that covers what the previous server showed.
             waiting = self._connections.waits.interruptible(CONFIRMATION)
             with waiting, trio.move_on_after(self._limits.replica_seconds), contextlib.suppress(ControlLost):
                 return await self._backends.node.read_position()

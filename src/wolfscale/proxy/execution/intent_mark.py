@@ -1,4 +1,4 @@
-"""The leader's intent mark around a statement that is no plain change of rows: there before it is sent."""
+"""The leader's node writes an intent mark (DDL-in-progress marker) before it runs DDL or unknown SQL."""
 
 import contextlib
 from collections.abc import AsyncIterator
@@ -18,15 +18,16 @@ from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 
 GONE_SECONDS = 5.0
-"""For the news that a leader which did not write the mark is gone; if it is not, its disk may be full."""
+"""After a failed write of the mark, wait this long for the leader to go; if it stays, its disk may be full.
+"""
 
 
 class LeaderReplaced(WolfScaleError):
-    """The mark was not written, nothing was sent, and this leader will not run the statement any more."""
+    """The leader changed before the intent mark was written, and the statement was not sent."""
 
 
 class IntentMark:
-    """Has the node keep a mark while one of the session's statements is under way on the leader."""
+    """This class has the leader's node keep an intent mark while a session's statement runs there."""
 
     def __init__(
         self,
@@ -44,25 +45,25 @@ class IntentMark:
 
     @asynccontextmanager
     async def around(self, writer: BackendConnection, request: Request) -> AsyncIterator[None]:
-        """What is done inside sends the request on this connection and sees its end.
+        """Hold the intent mark while the enclosed block sends the request and receives its whole response.
 
         Raises:
-            LeaderReplaced: nothing was sent; the next leader may run it, unless a transaction is lost.
-            ProxyError: the mark is not known to be there; nothing was sent.
+            LeaderReplaced: nothing was sent; the next leader may run it, unless a transaction was lost.
+            ProxyError: the mark could not be confirmed, and nothing was sent.
         """
         number, waits = writer.connection_id, self._connections.waits
         waits.check()
         await self._begin(number, writer.term)
         finished = True
         try:
-            # Killed meanwhile: it is not sent, and takes the mark back.
+            # If the session was killed meanwhile, the statement is not sent and the mark is removed.
             await trio.lowlevel.checkpoint_if_cancelled()
             waits.check()
             finished = False
             yield
             finished = True
         finally:
-            # A node that is gone needs no telling: its workers' marks stay.
+            # A node that is down need not be notified: its workers' marks stay.
             with (
                 trio.CancelScope(shield=True),
                 trio.move_on_after(self._limits.open_seconds),
@@ -73,17 +74,17 @@ class IntentMark:
 
     async def _begin(self, number: int, term: int) -> None:
         try:
-            # A KILL has to wait: half written, the mark could not be taken back.
+            # A KILL has to wait, because a half-written mark could not be removed.
             with self._connections.waits.named("Writing the intent mark"), trio.CancelScope(shield=True):
                 await self._backends.node.intent_begin(number, term=term)
         except ControlLost as error:
             pinned = self._facts.is_pinned_by_transaction
             if not (pinned or self._journal.lost_with_leader()):
-                # If it is there after all, it goes with the connection that it is about.
+                # If the mark was written after all, closing its connection removes it.
                 await self._connections.drop_writer()
             if await self._is_gone(term):
                 if pinned:
-                    # The transaction has had its time to end: the connection's next use says that it is lost.
+                    # The transaction has had time to finish; the connection's next use reports it as lost.
                     self._connections.mark_broken()
                 raise LeaderReplaced(str(error)) from error
             raise ProxyError(
@@ -93,7 +94,7 @@ class IntentMark:
             ) from error
 
     async def _is_gone(self, term: int) -> bool:
-        """Whether the leader of a term takes no writes any more; that may be known a moment later."""
+        """Wait briefly, and return whether the leader of this term has stopped accepting writes."""
         views = self._backends.views
 
         def is_gone() -> bool:

@@ -1,8 +1,11 @@
-"""Keeps a session's connections from timing out while its client uses another one, or the proxy alone.
+"""Keepalives stop a session's connections from timing out while the client does not use them.
 
-A server counts only what comes to itself, and ends a connection after its `wait_timeout`, with the locks,
-transactions and temporary tables on it. So each gets a command without an answer or an effect before, for as
-long as the session lives. The session's task says when it sends nothing to any of them (`while_away`).
+MariaDB closes a connection that is idle for `wait_timeout` (in a transaction, for `idle_transaction_timeout`
+and its variants), and drops its locks, transaction and temporary tables. A server sees no traffic while the
+client pings the proxy, reads from the other server or waits there for a long response. So as long as the
+session lives, each connection gets a command that has no response and no effect before its timeout.
+Keepalives are sent only while the session's task declares that it sends nothing itself (`while_away`), so
+they add no cost to a client's command.
 """
 
 from collections.abc import Awaitable, Iterator
@@ -14,26 +17,26 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.execution.connections import Connections
 
 KEPT_PART = 0.4
-"""Of the time after which a server would end a connection: when it is told of the session."""
+"""A keepalive is sent after this fraction of the time at which the server would close an idle connection."""
 MAX_SECONDS = 3600.0
 
 _Result = TypeVar("_Result")
 
 
 class Keepalive:
-    """Keeps the connections of one session."""
+    """This class sends keepalives on the backend connections of one session."""
 
     def __init__(self, connections: Connections) -> None:
         self._connections = connections
         self._away = False
         self._in_use: BackendConnection | None = None
         self._ended: trio.Event | None = None
-        """Set once what is being sent is sent."""
+        """This event is set when the keepalives in progress have been sent."""
 
     async def while_away(
         self, waiting: Awaitable[_Result], in_use: BackendConnection | None = None
     ) -> _Result:
-        """Wait for something that sends nothing to the servers, but perhaps on this connection."""
+        """Allow keepalives while awaiting an operation that sends on no connection other than `in_use`."""
         self._away, self._in_use = True, in_use
         try:
             return await waiting
@@ -43,7 +46,7 @@ class Keepalive:
                 await self._ended.wait()
 
     def due(self, now: float) -> float:
-        """When a server is to be told next, by the monotonic clock."""
+        """Return the time at which the next keepalive is due, on the monotonic clock."""
         times = [connection.used + _longest_silence(connection) for connection in self._kept()]
         return min(times, default=now + MAX_SECONDS)
 
@@ -52,18 +55,18 @@ class Keepalive:
             if connection is None or connection.closed:
                 continue
             least, most = connection.timeouts.limits(in_transaction=connection.in_transaction)
-            # Where only the server knows how long its transaction may be idle, it must count undisturbed.
+            # If only the server knows which idle transaction timeout applies, its timer must not be reset.
             if least == most:
                 yield connection
 
     async def tell(self, now: float) -> None:
-        """Tell the servers that are due, if the session's task sends them nothing now."""
+        """Send the keepalives that are due, unless the session's task may be sending something itself."""
         if not self._away or self._ended is not None:
             return
         due = [
             connection
             for connection in self._kept()
-            # What runs something is not idle; it may be waiting for a file as well.
+            # A connection that runs a statement is not idle, and may be waiting for a LOAD DATA file.
             if connection is not self._in_use
             and connection.tracker.done
             and now - connection.used >= _longest_silence(connection)

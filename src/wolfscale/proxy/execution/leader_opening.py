@@ -1,4 +1,4 @@
-"""Opening a session's connection to the leader's server."""
+"""This module opens a session's connection to the leader's MariaDB, and restores the session on it."""
 
 import contextlib
 import math
@@ -28,21 +28,21 @@ from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 
 LOGGING_IN = "Logging in to the leader"
-"""A command waits for this when it was sent behind its connection's login."""
+"""A session shows this wait state while its command is pipelined behind the login to the leader."""
 
 
 def may_follow_login(statement: Statement, request: Request) -> bool:
-    """Tell whether a command needs nothing of its connection before it is sent, and can be sent again."""
+    """Return whether a command can be pipelined behind a login: it needs no preparation and can be resent."""
     is_text = request.command in (Command.QUERY, Command.STMT_PREPARE)
     return is_text and not request.once and statement.relayable and statement.tables is None
 
 
 class LeaderOpening:
-    """Opens connections to leaders, one after the other, and tells each what the one before it had.
+    """This class opens a session's connections to successive leaders, and carries its state over to each.
 
     Attributes:
-        last_insert_id: what LAST_INSERT_ID() was on the leader's former connection; 0: nothing to be told.
-        given_insert_id: what was SET there for the next insert, which has not come; 0: nothing.
+        last_insert_id: LAST_INSERT_ID() on the previous leader connection, or 0 if there is none to restore.
+        given_insert_id: an INSERT_ID that was set on that connection and not used yet, or 0.
     """
 
     def __init__(
@@ -61,16 +61,16 @@ class LeaderOpening:
         self._limits = limits
         self._pool = pool
         self._scope: trio.CancelScope | None = None
-        """Of the attempt that is under way."""
+        """This scope cancels the connection attempt in progress."""
 
     def remember_insert_ids(self, connection: BackendConnection) -> None:
-        """The connection is given up: the next one is told its LAST_INSERT_ID() and INSERT_ID."""
+        """Save a closing connection's LAST_INSERT_ID() and INSERT_ID for the next leader connection."""
         self.last_insert_id = connection.last_insert_id or self.last_insert_id
         given, gtid = connection.given_insert_id
         self.given_insert_id = given if gtid == connection.last_gtid else 0
 
     async def leave(self, connection: BackendConnection, credentials: Credentials) -> bool:
-        """Pool a connection to the server beside the node if nothing lives on it; say whether."""
+        """Pool a connection to the local MariaDB if it holds no state, and return whether it was pooled."""
         return (
             (not connection.leader or self._backends.views.current.is_leader)
             and self._is_free(connection, credentials)
@@ -88,33 +88,34 @@ class LeaderOpening:
         )
 
     def give_up(self) -> None:
-        """End the attempt that is under way, if there is one."""
+        """Cancel the connection attempt in progress, if there is one."""
         if self._scope is not None:
             self._scope.cancel()
 
     async def open_in(
         self, view: View, credentials: Credentials, patience: trio.CancelScope | None, *, pipelined: bool
     ) -> BackendConnection:
-        """Open a connection to the leader of this view, and tell it what the former one had.
+        """Open a connection to the leader of this view, and restore the previous connection's state on it.
 
         Args:
-            view: names the leader.
-            credentials: the client's.
-            patience: bounds the wait for a leader, but not the wait for this session's turn while other
-                sessions reach it; None: what bounds the caller holds for that too.
-            pipelined: the caller has a statement for `finish_login`, so the connection may be a pending one.
+            view: the view that names the leader.
+            credentials: the client's credentials.
+            patience: the timeout for finding a leader, which is suspended while the session queues behind
+                others for a remote leader; None if the caller's timeout also covers that queueing.
+            pipelined: whether the caller has a statement for `finish_login`, so that the connection may be
+                returned with its login still pending.
 
         Raises:
-            ConnectionLost, OSError, RemoteProtocolError, trio.TooSlowError: it is gone or leads no more.
-            ServerError: it refuses the session's user or settings.
+            ConnectionLost, OSError, RemoteProtocolError, trio.TooSlowError: the leader is down or deposed.
+            ServerError: the leader rejects the session's user or settings.
         """
         with _suspended(None if view.is_leader else patience):
             return await self._open(view, credentials, self._settings(view) if pipelined else None)
 
     def _settings(self, view: View) -> list[bytes] | None:
-        """List the commands that restore the session; None if they cannot go with the login."""
+        """Return the commands that restore the session, or None if they cannot be sent with the login."""
         journal, facts = self._journal, self._facts
-        # A leader that hands over may refuse; for the rest the responses have to be seen.
+        # A leader that is transferring leadership may refuse; the other cases need to see the responses.
         if view.ending or self.last_insert_id or self.given_insert_id or facts.profiles:
             return None
         if journal.pending_in_utf8(0, leader=True):
@@ -152,14 +153,18 @@ class LeaderOpening:
         return writer
 
     async def _open_elsewhere(
-        self, view: View, credentials: Credentials, settings: list[bytes] | None, bound: trio.CancelScope
+        self,
+        view: View,
+        credentials: Credentials,
+        settings: list[bytes] | None,
+        timeout_scope: trio.CancelScope,
     ) -> BackendConnection:
-        # That has a bound of its own, from when it is this session's turn.
-        bound.deadline = math.inf
+        # The request has its own timeout, which starts when the session reaches the front of the queue.
+        timeout_scope.deadline = math.inf
         request = login_request(credentials, view.term, settings)
         requested = await self._backends.request_login(request, pipelined=settings is not None)
         stream = requested or await self._backends.open_leader(credentials.proxy_header)
-        bound.deadline = trio.current_time() + self._limits.open_seconds
+        timeout_scope.deadline = trio.current_time() + self._limits.open_seconds
         if requested is None:
             return await log_in(stream, credentials, leader=True, term=view.term)
         writer = pending_connection(stream, credentials, view.term)
@@ -173,7 +178,7 @@ class LeaderOpening:
 
 @contextlib.contextmanager
 def _suspended(scope: trio.CancelScope | None) -> Iterator[None]:
-    """Let a deadline not pass meanwhile; afterwards it holds again."""
+    """Suspend a cancel scope's deadline during the block, and restore it afterwards."""
     if scope is None:
         yield
         return

@@ -1,9 +1,16 @@
-"""Answers in place of a leader that was lost before it could give them.
+"""The proxy responds on behalf of a leader that was lost before it could respond to a commit.
 
-A commit whose client heard nothing has happened or not, and the log knows. Once the next leader has
-committed its first entry, nothing is added to the old term: what a connection has committed stands there,
-since MariaDB logs the connection's id from 11.5 on. What does not stand there never happened, and can run
-again.
+The log shows whether the commit happened. Once the next leader has committed its first entry, the old term
+gets no more groups. GTID events carry the connection id from MariaDB 11.5 on, and the Query event of table or
+index DDL carries it in every version. Only groups after `BackendConnection.committed_before` count.
+
+* If the connection has no group, DML outside a transaction runs again, and an open transaction is lost.
+* If it has one group, `rules.logged_responses` reconstructs the response from the row events.
+* The outcome is unknown if it has several groups, or if an earlier failed statement may have logged one.
+* Without a connection id (before 11.5, or if the login got no response), any group may be the connection's
+  own, so the outcome is known only if there is none.
+* If the term does not end, only this connection was lost, and its statement may still commit at any time.
+  That outcome is unknown too.
 """
 
 import trio
@@ -43,7 +50,7 @@ _QUERY = bytes((Command.QUERY,))
 
 
 class LostResponses:
-    """Finds out for one session what became of a statement, and answers its client."""
+    """This class looks up the outcome of a session's statement in the log, and responds to the client."""
 
     def __init__(
         self,
@@ -67,20 +74,20 @@ class LostResponses:
     async def answer(
         self, writer: BackendConnection, statement: Statement, sql: bytes, error: Exception
     ) -> bool:
-        """The leader's connection broke before it answered a statement: tell the client what became of it.
+        """Report a statement's outcome to the client after the leader connection broke without a response.
 
         Returns:
-            Whether the client has its answer; if not, nothing was executed, and it can run again.
+            Whether the client got a response. If not, nothing was executed and the statement can run again.
 
         Raises:
-            ProxyError: the client is to be told that a transaction is lost, or that nobody knows.
-            ClientGone: it is gone.
+            ProxyError: the transaction is lost or the outcome is unknown; the client gets this error.
+            ClientGone: the client has disconnected.
         """
         self._connections.check_alive()
         facts = self._settings.facts
         in_transaction = facts.in_transaction
         changes = (statement.kind is Kind.WRITE or statement.defines) and not statement.passing
-        # A definition commits what its transaction has done before; one that has only begun has done nothing.
+        # DDL implicitly commits the open transaction, which matters only if statements have run in it.
         alone = changes and not (facts.is_pinned_by_transaction if statement.defines else in_transaction)
         commits_rows = changes and statement.defines and facts.dies_with_connection
         if isinstance(error, CommandCutShort) or not (statement.commit or commits_rows or alone):
@@ -88,9 +95,9 @@ class LostResponses:
         try:
             group = await self._find(writer, definition=statement.defines)
             if group is None and commits_rows and await self._find(writer, definition=False) is not None:
-                # They are there without it.
+                # The transaction's rows were committed, but the DDL was not.
                 facts.in_transaction, alone = False, True
-        except _NotTold:
+        except _Undecidable:
             await self._outcomes.on_lost(statement, error)
         if group is None and alone:
             return False
@@ -102,7 +109,7 @@ class LostResponses:
         if group is not None:
             self._outcomes.note_found(writer, group.sequence)
             if changes:
-                ok = await self._answer_of(sql, group)
+                ok = await self._response_of(sql, group)
         if ok is None:
             raise ResponseLost from error
         ok = replace(ok, status=self._settings.status)
@@ -114,36 +121,36 @@ class LostResponses:
         return True
 
     async def _find(self, writer: BackendConnection, *, definition: bool) -> WrittenGroup | None:
-        """What the connection has committed since its last answer; None: nothing.
+        """Return the group that the connection has committed since its last response, or None.
 
         Raises:
-            _NotTold: nobody can tell.
+            _Undecidable: the log cannot show what the connection has committed.
         """
         if CHANGES_OF_COMMITS & writer.variables.keys() or not await self._is_over(writer.term):
-            raise _NotTold
+            raise _Undecidable
         after = max(writer.committed_before, sequence_of(writer.last_gtid))
         try:
             groups = await self._backends.node.groups_written(
                 term=writer.term, thread_id=writer.connection_id, after=after, definition=definition
             )
         except ControlLost as error:
-            raise _NotTold from error
+            raise _Undecidable from error
         if groups is None:
-            raise _NotTold
+            raise _Undecidable
         if not groups:
             return None
         if definition:
-            # From 11.5 on, also the rows that it has committed before.
+            # From 11.5 on, the groups also include the rows that the DDL committed implicitly.
             groups = [group for group in groups if not group.plain] or groups
-        # One of the other kind may be what an earlier statement left when it failed.
+        # A group of the other kind may have been logged by an earlier statement that failed.
         if len(groups) > 1 or groups[0].plain is definition or writer.may_have_logged:
-            raise _NotTold
+            raise _Undecidable
         return groups[0]
 
     async def _is_over(self, term: int) -> bool:
-        """Wait until the leader of a term is replaced; false if it is there still, again, or out of reach.
+        """Wait for a term to end; return False if its leader stays, returns or is unreachable.
 
-        Then perhaps only this connection was lost, and what ran on it may commit at any time.
+        In those cases perhaps only this connection was lost, and its statement may commit at any time.
         """
         views = self._backends.views
         with trio.move_on_after(self._limits.outcome_seconds), views.unless_cut_off():
@@ -154,13 +161,13 @@ class LostResponses:
             await views.changes.wait_until(lambda: views.current.term != term or views.current.writable)
         return views.current.term != term
 
-    async def _answer_of(self, sql: bytes, group: WrittenGroup) -> Ok | None:
-        """What the leader would have said to a change of rows or a definition; None: it is not certain."""
+    async def _response_of(self, sql: bytes, group: WrittenGroup) -> Ok | None:
+        """Reconstruct the leader's OK packet for logged DML or DDL, or return None if it is uncertain."""
         text = decode_sql(sql, self._settings.character_set)
         tokens = tokenize(text, self._settings.mode).tokens
         if not group.plain:
-            # A DROP of several tables is logged also where it failed for one. How many rows an ALTER TABLE
-            # had to copy is not logged, and of no use to anybody.
+            # A DROP of several tables is logged even if it failed for one. The number of rows that an ALTER
+            # TABLE copied is not logged, and clients do not need it.
             if not tokens or (tokens[0].word == "DROP" and any(token.word == "," for token in tokens)):
                 return None
             return Ok()
@@ -174,15 +181,15 @@ class LostResponses:
         definition = None
         if needs_definition(tokens, counts_matches=counts_matches):
             definition = await self._definition_of(changes[0])
-        answer = logged_response(tokens, changes, definition, counts_matches=counts_matches)
-        if answer is not None and answer.last_insert_id and definition is not None:
-            await self._keep_insert_id(answer.last_insert_id, tokens, definition)
-        return answer
+        response = logged_response(tokens, changes, definition, counts_matches=counts_matches)
+        if response is not None and response.last_insert_id and definition is not None:
+            await self._keep_insert_id(response.last_insert_id, tokens, definition)
+        return response
 
     async def _definition_of(self, change: ChangedRows) -> Definition | None:
-        """How a table is defined, by the next leader; None where it does not tell."""
+        """Query the new leader for the definition of the changed table, or return None if that fails."""
         if self._settings.journal.lives_on_leader:
-            return None  # the session ends with its next statement, which says why
+            return None  # the session's next statement ends it and reports why
         where = f"TABLE_SCHEMA={literal(change.table.schema)} AND TABLE_NAME={literal(change.table.name)}"
         columns = select(
             *("COLUMN_NAME", "COLUMN_TYPE", "EXTRA LIKE '%auto_increment%'"),
@@ -211,16 +218,16 @@ class LostResponses:
         )
 
     async def _keep_insert_id(self, id: int, tokens: tuple[Token, ...], definition: Definition) -> None:
-        """LAST_INSERT_ID() is about the numbers that rows were given."""
+        """Set LAST_INSERT_ID() on the new leader if the lost INSERT generated its ids."""
         if gives_number(tokens, definition):
             writer = await self._connections.leader()
             await writer.run((_QUERY + f"SET last_insert_id={id}".encode(),))
 
 
-class _NotTold(Exception):
-    """Nobody can tell whether the statement was executed."""
+class _Undecidable(Exception):
+    """The log cannot show whether the statement was executed."""
 
 
 def _name(value: bytes | None) -> str:
-    # As names in a text are read.
+    # Names are decoded in the same way as identifiers in SQL.
     return (value or b"").decode("latin-1").upper()

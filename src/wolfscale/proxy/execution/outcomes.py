@@ -1,7 +1,8 @@
-"""The consequences of the leader's answer to a statement, or of its silence, for the session.
+"""The leader's response to a statement, or the loss of that response, is applied to the session here.
 
-The transaction, the settings, what reads have to see from now on; and the second lock: the client hears OK
-when the log holds the statement's GTID.
+It affects the transaction state, the settings, and the position that later reads must see. This module also
+enforces the "second lock", a check in addition to semi-synchronous replication: the client gets its OK only
+after the Raft log has committed the statement's GTID.
 """
 
 from typing import NoReturn
@@ -44,7 +45,7 @@ _OTHER_ACCOUNT = "SET SESSION AUTHORIZATION holds for one connection"
 WAITS_FOR_MAJORITY = "Waiting for a majority to hold the commit"
 
 _UNDONE_BY_ERRORS = frozenset({Kind.READ, Kind.WRITE})
-"""Their errors leave no plain transaction in the log; a procedure may have committed one before it failed."""
+"""A failed statement of these kinds logs no transactional group; a procedure may commit before it fails."""
 _GONE_WITH_CONNECTION = (
     Effect.TEMPORARY_TABLES
     | Effect.DROPS_TEMPORARY_TABLES
@@ -62,7 +63,7 @@ _NAMES_NOTHING = frozenset({Scope.SESSION, Scope.CHARACTER_SET, Scope.TRANSACTIO
 
 
 def _shows_nothing(statement: Statement) -> bool:
-    """Whether its success tells nothing of the data: a SET of variables, or the end of a transaction."""
+    """Return whether a statement's success reveals nothing about the data: a SET or transaction control."""
     if statement.kind is Kind.TRANSACTION:
         return True
     sets = statement.kind is Kind.SETTINGS and bool(statement.assignments)
@@ -70,7 +71,7 @@ def _shows_nothing(statement: Statement) -> bool:
 
 
 class Outcomes:
-    """Applies to one session what its statements did on the leader."""
+    """This class applies the results of statements on the leader to the state of one session."""
 
     def __init__(
         self,
@@ -108,21 +109,21 @@ class Outcomes:
         *,
         sent: bool,
     ) -> None:
-        """Draw the consequences of the leader's response, before the client gets the end of it.
+        """Apply the leader's response to the session, before the client gets the end of the response.
 
         Args:
-            writer: its tracker has seen the whole response.
-            statement: the classification of what was sent.
+            writer: the leader connection, whose tracker has seen the whole response.
+            statement: the statement's classification.
             command: the command's first byte.
-            sql: the statement's text.
-            due: what `of_response` has decided.
-            sent: the client has got a part of the response.
+            sql: the statement's SQL.
+            due: the work that `of_response` has found necessary.
+            sent: whether the client has received part of the response.
 
         Raises:
-            ProxyError: the client gets this error instead.
-            PartlySent: likewise, but it is too late for that.
+            ProxyError: the client gets this error instead of the response.
+            PartlySent: the response must not be completed, but it is too late to send an error.
         """
-        # A query of the proxy's own makes the tracker forget the response.
+        # The proxy's own queries overwrite the response in the tracker.
         error, gtid = writer.tracker.error, writer.tracker.gtid
         self.note_status(writer, statement, command, sql)
         if due.changes_session:
@@ -140,7 +141,7 @@ class Outcomes:
         self.note_committed(writer, statement, gtid, error)
 
     def note_status(self, writer: BackendConnection, statement: Statement, command: int, sql: bytes) -> None:
-        """Note what the leader's response says of the session's transaction and its last insert id."""
+        """Record the transaction state and the last insert id from the leader's response."""
         tracker, facts = writer.tracker, self._facts
         writer.last_insert_id = tracker.last_insert_id or writer.last_insert_id
         facts.autocommit = bool(tracker.status & _AUTOCOMMIT)
@@ -154,7 +155,7 @@ class Outcomes:
             facts.prepared = statement.prepares
 
     async def _note_changes(self, writer: BackendConnection, statement: Statement, sql: bytes) -> None:
-        """Note what a statement has set in the session, or left on its connection."""
+        """Record the settings and other state that a statement has left in the session."""
         error = writer.tracker.error
         if error is None and statement.effects & Effect.NEW_ACCOUNT:
             await self._begin_anew(writer)
@@ -163,7 +164,8 @@ class Outcomes:
             await self._settings.on_statement(writer, statement, sql)
             reader = self._connections.reader
             if had_schema and not self._journal.schema and reader is not None:
-                # It was dropped. No command makes a connection forget its default schema and nothing else.
+                # The default schema was dropped, and no command unsets only the default schema of a
+                # connection.
                 await self._connections.drop(reader)
         else:
             self._settings.on_failed(writer, statement)
@@ -171,7 +173,7 @@ class Outcomes:
     def note_committed(
         self, writer: BackendConnection, statement: Statement, gtid: str | None, error: ServerError | None
     ) -> None:
-        """What the session's next reads have to see, once that is so."""
+        """Advance the position that the session's reads must see, after a statement's GTID has committed."""
         if gtid is not None and gtid != writer.last_gtid:
             writer.last_gtid = gtid
             writer.may_have_logged = False
@@ -185,18 +187,18 @@ class Outcomes:
         self._consistency.on_leader_read(self._backends.views.progress.committed_sequence)
 
     def note_found(self, writer: BackendConnection, sequence: int) -> None:
-        """The log has what a connection wrote that broke before it could say so."""
+        """Record that a broken connection's write was found in the log."""
         self._statistics.outcomes_found += 1
         self._consistency.on_written(sequence)
 
     def count_lost_transaction(self) -> None:
-        """The client is told that its transaction is rolled back."""
+        """Count a transaction that is reported to the client as rolled back."""
         self._statistics.transactions_lost += 1
 
     async def _begin_anew(self, writer: BackendConnection) -> None:
-        """The leader's connection is another account's, and has forgotten its settings, as the server has.
+        """Reset the session's state after SET SESSION AUTHORIZATION, as the server has done.
 
-        No other connection can be opened as that account, so the session runs there alone from now on.
+        The proxy cannot open another connection as the new account, so the session stays on this connection.
         """
         credentials = replace(self._connections.credentials, reopens=False, leader_only=_OTHER_ACCOUNT)
         await self._connections.keep_only(writer, credentials)
@@ -209,7 +211,7 @@ class Outcomes:
         self._settings.on_new_session(writer)
 
     async def end_diverging_session(self, writer: BackendConnection, *, sent: bool) -> None:
-        """A stored program has set what no session may: nothing more is to run under that."""
+        """End a session in which a stored program has set a forbidden variable, before anything else runs."""
         names = ", ".join(sorted(name.decode() for name in writer.forbidden_changes))
         self._statistics.programs_cut_loose += 1
         log.error(
@@ -224,7 +226,7 @@ class Outcomes:
         raise DivergingProgram(names)
 
     async def _spread_globals(self, writer: BackendConnection, statement: Statement, *, sent: bool) -> None:
-        """The leader's MariaDB has taken global variables: the other nodes get its values of them."""
+        """Send the global variables that a statement has set on the leader to the other nodes."""
         globals_set = [item for item in statement.assignments if item.scope is Scope.GLOBAL]
         names = [variable_name(item) for item in globals_set if not is_default(item)]
         try:
@@ -267,7 +269,7 @@ class Outcomes:
         )
 
     async def _is_kept(self, sequence: int, term: int) -> bool | None:
-        """Whether the next leaders have what this one wrote; None: nobody can tell."""
+        """Return whether a write of a past term survived the leader change, or None if that is unknown."""
         try:
             return await self._backends.node.is_written(term=term, sequence=sequence)
         except ControlLost:
@@ -276,15 +278,15 @@ class Outcomes:
     async def check_nothing_committed(
         self, writer: BackendConnection, statement: Statement, error: ServerError
     ) -> None:
-        """A leader that is about to stop being one ended a statement: see that nothing of it is done.
+        """Check that a statement committed nothing before a leader that is stepping down aborted it.
 
         Raises:
-            CutInTwo: a procedure, a text of several statements, or one on a table without transactions, had
-                committed something before.
-            ProxyError: nobody can tell.
+            CutInTwo: a procedure, a multi-statement query or a statement on a non-transactional table had
+                already committed something.
+            ProxyError: the outcome is unknown.
         """
         if not is_interruption(error) and statement.one_result and not statement.intent:
-            return  # refused at its beginning, or rolled back at its end
+            return  # the statement was refused at its start or rolled back at its end
         try:
             [gtid] = await writer.ask(select("@@last_gtid"))
         except (ConnectionLost, ServerError) as lost:
@@ -303,14 +305,14 @@ class Outcomes:
             return None
 
     async def _ask_transaction(self, writer: BackendConnection) -> None:
-        """An error may have ended the transaction, and carries no status to say so."""
+        """Query whether the transaction is still open, since an error packet carries no status flags."""
         try:
             self._facts.in_transaction = await self._ask(writer, "@@in_transaction") == b"1"
         except (ConnectionLost, ServerError):
             writer.closed = True
 
     async def _ask(self, writer: BackendConnection, variable: str) -> bytes:
-        """A variable's value after a client's statement, whose FOUND_ROWS() and ROW_COUNT() are kept."""
+        """Query a variable after a client's statement, preserving its FOUND_ROWS() and ROW_COUNT()."""
         query = select(variable, "FOUND_ROWS()", "ROW_COUNT()", "LAST_INSERT_ID()")
         value, found_rows, row_count, insert_id = await writer.ask(query)
         writer.last_insert_id = int(insert_id or 0)
@@ -318,18 +320,18 @@ class Outcomes:
         return value or b""
 
     def can_run_again(self, statement: Statement) -> bool:
-        """Whether a statement whose answer never came has certainly changed nothing that lasts."""
+        """Return whether a statement whose response was lost has certainly made no lasting change."""
         if self._facts.dies_with_connection:
             return statement.rollback
-        # A write that would have been the first of its transaction may have been into a table without any.
-        # What lives on the connection is gone with it, and the next leader is told what user variables were
-        # before it.
+        # A write that starts a transaction may have changed a non-transactional table. State on the
+        # connection is lost with it, and the next leader gets the user variables as they were before the
+        # statement.
         effects = statement.effects & ~_GONE_WITH_CONNECTION
         harmless = not (statement.may_write or statement.intent or effects or statement.kill)
         return harmless and statement.kind is not Kind.DIAGNOSTICS
 
     async def on_lost(self, statement: Statement, error: Exception) -> NoReturn:
-        """The leader's connection broke before it answered: say what that means for the client.
+        """Raise the error that the client gets when the leader connection broke before it responded.
 
         Raises:
             ProxyError: the transaction is rolled back, or the outcome is unknown.
@@ -341,7 +343,7 @@ class Outcomes:
             self._statistics.transactions_lost += in_transaction
             raise NotExecuted("The cluster's leader was lost", rolled_back=in_transaction) from error
         if in_transaction and not statement.may_commit:
-            # Rolled back with its connection. Only a COMMIT, or what commits by itself, may have been done.
+            # The transaction is rolled back with its connection, unless the statement could commit it.
             self._statistics.transactions_lost += 1
             raise ProxyError(
                 Errno.LOCK_DEADLOCK,

@@ -1,10 +1,10 @@
-"""The binary protocol: the statements that a client has prepared, and what it does with them.
+"""This module handles the commands of the binary protocol for a client's prepared statements.
 
-A statement is prepared where it would run, and again on the other connection when it is first needed there.
-Cursors and long data stay on the leader's connection.
+A statement is prepared on the server that would run it, and again on the other connection when it is first
+needed there. Cursors and long data stay on the leader connection.
 
-A statement that calls `wolfscale_id()`, or reads the list of all sessions, is prepared anew for each
-execution, with that execution's ids or rows in its text: so its parameters are the client's alone, whatever
+A statement that calls `wolfscale_id()` or reads the process list is prepared again for each execution, with
+that execution's ids or rows in its SQL. The proxy thus never has to add parameters to the client's, whatever
 their types.
 """
 
@@ -40,18 +40,19 @@ from wolfscale.proxy.rules.long_statements import shortened
 from wolfscale.proxy.rules.statement import Kind, Statement
 
 MAX_STATEMENTS = 16_382
-"""MariaDB's own max_prepared_stmt_count, here of one session."""
+"""A session may hold this many prepared statements, which is MariaDB's default max_prepared_stmt_count."""
 
 _PREPARED_ANYWHERE = frozenset({Kind.READ, Kind.SETTINGS, Kind.DIAGNOSTICS})
-"""What may be prepared on another server than the leader's."""
+"""Statements of these kinds may be prepared on a replica."""
 _FETCHING = Statement(kind=Kind.OTHER, reason="fetches from a cursor")
 
 
 class PreparedStatements:
-    """The prepared statements of a session.
+    """This class holds a session's prepared statements and executes the COM_STMT_* commands on them.
 
     Attributes:
-        passable: those whose executions need only be passed on, by the client's id as it stands in a command.
+        passable: the statements whose executions can be relayed directly, keyed by the client's statement id
+            as it appears in a command.
     """
 
     def __init__(self, executor: Executor, runner: Runner) -> None:
@@ -63,14 +64,14 @@ class PreparedStatements:
         self._last = 0
 
     def clear(self) -> None:
-        """Forget all, as the servers did after COM_RESET_CONNECTION or COM_CHANGE_USER."""
+        """Forget all prepared statements, as the servers do on COM_RESET_CONNECTION or COM_CHANGE_USER."""
         self._statements.clear()
         self.passable.clear()
         self._last = 0
 
     @property
     def holds_connection(self) -> bool:
-        """Whether a cursor is open, or a parameter has been sent in part."""
+        """Return whether an open cursor or pending long data ties the session to its connection."""
         return any(
             prepared.cursor is not None or prepared.long_data is not None or prepared.failure is not None
             for prepared in self._statements.values()
@@ -79,16 +80,16 @@ class PreparedStatements:
     async def prepare(
         self, statement: Statement, sql: bytes, renewal: Renewal | None = None, level: Level | None = None
     ) -> None:
-        """COM_STMT_PREPARE.
+        """Handle COM_STMT_PREPARE.
 
         Args:
-            statement: what it is.
-            sql: its text.
-            renewal: gives the text for one execution, if it is to be another than this.
-            level: how much it must have seen; None: as its session.
+            statement: the statement's classification.
+            sql: the statement's SQL.
+            renewal: a function that returns the SQL for one execution, if that differs each time.
+            level: the statement's consistency level, or None for the session's level.
 
         Raises:
-            ProxyError: refused, or too many.
+            ProxyError: the statement is refused, or the session has too many prepared statements.
         """
         request = self.begin(statement, sql, renewal, level)
         await self._executor.execute(preparing(statement), request)
@@ -97,7 +98,7 @@ class PreparedStatements:
     def begin(
         self, statement: Statement, sql: bytes, renewal: Renewal | None = None, level: Level | None = None
     ) -> PrepareRequest:
-        """What a server has to be sent; the arguments and errors are those of `prepare`."""
+        """Build the COM_STMT_PREPARE request; the arguments and errors are those of `prepare`."""
         self._last = 0
         if statement.refusal is not None:
             raise statement.refusal.error()
@@ -118,7 +119,7 @@ class PreparedStatements:
         )
 
     def finish(self, request: PrepareRequest, connection: BackendConnection) -> None:
-        """A connection has answered it."""
+        """Register a prepared statement if the server has accepted its COM_STMT_PREPARE."""
         if request.succeeded:
             prepared = request.prepared
             prepared.note_context(connection)
@@ -131,10 +132,10 @@ class PreparedStatements:
         return next(self._numbers) & 0x7FFFFFFF
 
     async def _renew(self, prepared: Prepared) -> None:
-        """Have the text for one execution; it is prepared again where it is executed.
+        """Regenerate a statement's SQL for one execution, so that it is prepared again where it runs.
 
         Raises:
-            ProxyError: there is none now.
+            ProxyError: the SQL cannot be generated now.
         """
         assert prepared.renewal is not None
         sql = await prepared.renewal()
@@ -143,7 +144,7 @@ class PreparedStatements:
         prepared.handle = self._next_handle()
 
     def text_of(self, payload: bytes) -> bytes:
-        """The text of the statement that a command names, b"" if there is none."""
+        """Return the SQL of the prepared statement that a command names, or b"" if there is none."""
         prepared = self._statements.get(statement_id(payload)) if len(payload) >= BULK_HEAD_BYTES else None
         return prepared.sql if prepared is not None else b""
 
@@ -161,11 +162,11 @@ class PreparedStatements:
         return prepared
 
     async def execute(self, payload: bytes, upload: Upload | None = None) -> None:
-        """COM_STMT_EXECUTE and COM_STMT_BULK_EXECUTE.
+        """Handle COM_STMT_EXECUTE or COM_STMT_BULK_EXECUTE.
 
         Args:
-            payload: the command.
-            upload: what follows that; None: nothing.
+            payload: the command, or its first part.
+            upload: the rest of a long command, or None.
         """
         prepared = self._find(payload, "mysqld_stmt_execute")
         bulk = payload[0] == Command.STMT_BULK_EXECUTE
@@ -173,8 +174,8 @@ class PreparedStatements:
             raise RemoteProtocolError("an execution that is cut short")
         direct = not bulk and statement_id(payload) == LAST_PREPARED_STATEMENT
         if direct and not brings_types(payload, prepared.parameters):
-            # Its client does not know yet how many parameters there are. The servers, which are sent the
-            # statement's own id, would not look, and take what is missing for NULL.
+            # The client does not know the number of parameters yet. The servers get the real statement id, so
+            # they would skip this check and treat missing parameters as NULL.
             raise ProxyError(Errno.MALFORMED_PACKET, "HY000", "Malformed communication packet")
         failure, prepared.failure = prepared.failure, None
         long_data, prepared.long_data = prepared.long_data, None
@@ -195,7 +196,7 @@ class PreparedStatements:
         if cursor or long_data is not None or bulk or upload is not None:
             kind = statement.kind if statement.kind is not Kind.READ else Kind.OTHER
             if upload is not None and kind is not Kind.WRITE:
-                kind = Kind.OTHER  # never tried on one server after another
+                kind = Kind.OTHER  # a streamed command cannot be retried on another server
             statement = replace(statement, kind=kind, one_result=statement.one_result and not bulk)
         consistency = self._runner.consistency
         consistency.hint = prepared.level
@@ -213,14 +214,14 @@ class PreparedStatements:
         upload: Upload | None,
         long_data: BackendConnection | None,
     ) -> None:
-        """Execute it, with FOUND_ROWS() and ROW_COUNT() in its text if the server has lost them."""
+        """Execute a prepared statement, substituting FOUND_ROWS() and ROW_COUNT() where necessary."""
         runner = self._runner
         sql, handle = prepared.sql, prepared.handle
         await runner.earlier.gather(statement)
         if runner.user_variable_reads.is_active:
             short = await shortened(sql, runner.settings.mode, runner.settings.character_set)
             counted = await runner.user_variable_reads.before(sql, short)
-            # Parts of parameters belong to the statement as it was prepared before.
+            # Long data belongs to the statement as it was prepared, so that must not be prepared again.
             prepared.sql = counted if long_data is None else sql
         if prepared.sql is sql:
             await self._executor.execute(statement, execution_of(prepared, payload, upload, long_data), sql)
@@ -234,7 +235,7 @@ class PreparedStatements:
             prepared.sql, prepared.handle = sql, handle
 
     async def fetch(self, payload: bytes) -> None:
-        """COM_STMT_FETCH."""
+        """Handle COM_STMT_FETCH."""
         prepared = self._find(payload, "mysqld_stmt_fetch")
         if prepared.cursor is None:
             raise ProxyError(
@@ -245,14 +246,14 @@ class PreparedStatements:
         await self._executor.execute(_FETCHING, ExecuteRequest(prepared, payload))
 
     async def send_long_data(self, payload: bytes, upload: Upload | None = None) -> None:
-        """COM_STMT_SEND_LONG_DATA, which has no answer.
+        """Handle COM_STMT_SEND_LONG_DATA, which has no response.
 
         Args:
-            payload: the command.
-            upload: what follows that, to be drained by the caller if nothing is sent; None: nothing.
+            payload: the command, or its first part.
+            upload: the rest of a long command, or None. The caller must drain it if nothing is sent.
 
         Raises:
-            EndlessCommand: it is longer than any server takes.
+            EndlessCommand: the command is longer than any server accepts.
         """
         prepared = self._statements.get(statement_id(payload))
         if prepared is None or prepared.failure is not None:
@@ -284,14 +285,14 @@ class PreparedStatements:
             prepared.failure = LongDataLost()
 
     async def close(self, payload: bytes) -> None:
-        """COM_STMT_CLOSE, which has no answer."""
+        """Handle COM_STMT_CLOSE, which has no response."""
         prepared = self._statements.pop(statement_id(payload), None)
         if prepared is not None:
             self.passable.pop(payload[1:5], None)
             await self._forget(prepared)
 
     def close_at_once(self, number: int) -> bool:
-        """The same for the client's number of a statement; false: a connection has to be waited for."""
+        """Close a statement by the client's id without blocking; return False if a send would block."""
         prepared = self._statements.get(number)
         if prepared is None:
             return True
@@ -321,10 +322,10 @@ class PreparedStatements:
                     await connection.packets.command(close)
 
     async def reset(self, payload: bytes) -> None:
-        """COM_STMT_RESET: the caller answers OK.
+        """Handle COM_STMT_RESET; the caller sends the OK.
 
         Raises:
-            ServerError: a server's error.
+            ServerError: a server has rejected the reset.
         """
         prepared = self._find(payload, "mysqld_stmt_reset")
         prepared.long_data = None
@@ -338,7 +339,7 @@ class PreparedStatements:
 
 
 def preparing(statement: Statement) -> Statement:
-    """What preparing a statement is, which answers nothing of what it asks."""
+    """Return the classification for preparing a statement, as opposed to executing it."""
     kind = statement.kind if statement.kind in _PREPARED_ANYWHERE else Kind.OTHER
     return _preparing(kind, statement.asks, statement.keeps_warnings)
 

@@ -1,7 +1,7 @@
-"""Prepared statements, and their commands as each connection has to get them.
+"""The proxy adapts the commands on a prepared statement to the connection that receives them.
 
-Every connection has its own id of a statement. Parameter types come with a client's first execution only, so
-they are kept for the connection that has not heard them.
+Each connection has its own id for a statement. A client sends parameter types only with its first execution,
+so the proxy keeps them for connections that have not received them.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
@@ -21,32 +21,33 @@ from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 
 EXECUTE_HEAD_BYTES = 10
-"""Command, statement id, flags, iteration count: what precedes the NULL bitmap."""
+"""In COM_STMT_EXECUTE, the command, statement id, flags and iteration count precede the NULL bitmap."""
 BULK_HEAD_BYTES = 7
 _CONTEXT = (b"sql_mode", b"character_set_client")
 
 Renewal = Callable[[], Awaitable[bytes]]
-"""Gives the text for one execution."""
+"""A renewal returns the SQL for one execution of a statement that is prepared again each time."""
 
 
 @dataclass(slots=True)
 class Prepared:
-    """A statement that the client has prepared.
+    """The proxy keeps this record for each statement that the client has prepared.
 
     Attributes:
-        sql: as it is prepared; with `renewal`, for the newest execution.
-        journal: what the session has set by now.
-        handle: the number by which connections know it: the client's, or with `renewal` the newest
-            execution's.
-        renewal: gives the text for one execution; None where it is always the same.
-        level: how much it must have seen; None: as its session.
-        parameters: how many it has.
-        types: two bytes each, as the client bound them last; b"" before its first execution.
-        long_data: the leader's connection that parts of parameters were sent to; None: none were.
-        failure: why that did not work; told at the execution, since sending has no answer.
-        cursor: the connection on which its cursor was opened.
-        schema: the default schema under which the client prepared it; b"": none.
-        variables: likewise, those that say how its text is read.
+        sql: the SQL that is prepared; with `renewal`, the SQL of the latest execution.
+        journal: the session's current settings.
+        handle: the key under which connections track the statement: the client's statement id, or with
+            `renewal` an id for the latest execution.
+        renewal: a function that returns the SQL for one execution; None if the SQL never changes.
+        level: the statement's consistency level, or None for the session's level.
+        parameters: the number of parameters.
+        types: the parameter types that the client bound last, two bytes each; b"" before the first execution.
+        long_data: the leader connection that has received long data for the next execution, or None.
+        failure: the error from sending long data. It is reported at the execution, since
+            COM_STMT_SEND_LONG_DATA has no response.
+        cursor: the connection on which the statement's cursor is open.
+        schema: the default schema when the client prepared the statement, or b"".
+        variables: the sql_mode and character_set_client when the client prepared the statement.
     """
 
     sql: bytes
@@ -64,13 +65,13 @@ class Prepared:
     variables: Mapping[bytes, bytes] = field(default_factory=dict)
 
     def note_context(self, connection: BackendConnection) -> None:
-        """The client has prepared it on this connection: MariaDB keeps what holds there now."""
+        """Record the schema and variables at prepare time, which MariaDB keeps for the statement."""
         self.schema = self.journal.schema
         self.variables = _context_of(connection)
 
 
 class LongDataLost(ProxyError):
-    """Parts of a parameter were sent to a leader's connection that is gone (1158, HY008)."""
+    """Long data for a parameter was sent on a leader connection that has been lost (1158, HY008)."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -82,7 +83,7 @@ class LongDataLost(ProxyError):
 
 
 class CursorLost(ProxyError):
-    """A cursor was open on a leader's connection that is gone (1213, 40001)."""
+    """A cursor was open on a leader connection that has been lost (1213, 40001)."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -94,7 +95,7 @@ class CursorLost(ProxyError):
 
 
 class PrepareRequest:
-    """COM_STMT_PREPARE of `prepared`; `succeeded` once a server has taken the statement."""
+    """This request sends COM_STMT_PREPARE, and sets `succeeded` once a server has accepted the statement."""
 
     whole = True
     once = False
@@ -106,28 +107,28 @@ class PrepareRequest:
         self.succeeded = False
 
     async def payload_for(self, connection: BackendConnection) -> bytes:
-        """The text, the same for every connection."""
+        """Return the COM_STMT_PREPARE payload, which is the same for every connection."""
         return bytes((self.command,)) + self.prepared.sql
 
     async def send(self, connection: BackendConnection, payload: bytes) -> bool:
-        """Send it."""
+        """Send the command on the connection."""
         await connection.packets.command(payload)
         return True
 
     def on_response(self, connection: BackendConnection, data: bytes | bytearray) -> bytes | bytearray:
-        """The answer with the client's id of the statement in place of the connection's."""
+        """Return the response with the client's statement id in place of the connection's id."""
         tracker = connection.tracker
         if tracker.error is not None:
             return data
         self.succeeded = True
         self.prepared.parameters = tracker.parameters
         connection.statement_ids[self.prepared.handle] = tracker.statement_id
-        # Packet header, status byte, then the id.
+        # The statement id follows the packet header and the status byte.
         return bytes(data[:5]) + self.prepared.handle.to_bytes(4, "little") + bytes(data[9:])
 
 
 class ExecuteRequest:
-    """COM_STMT_EXECUTE, COM_STMT_BULK_EXECUTE or COM_STMT_FETCH."""
+    """This request sends COM_STMT_EXECUTE, COM_STMT_BULK_EXECUTE or COM_STMT_FETCH."""
 
     whole = False
     once = False
@@ -143,12 +144,12 @@ class ExecuteRequest:
         self.command = payload[0]
 
     async def payload_for(self, connection: BackendConnection) -> bytes:
-        """The command with the connection's own id, and with the types if that has not heard them.
+        """Return the command with the connection's statement id, and with parameter types if it lacks them.
 
         Raises:
-            LongDataLost: parts of a parameter were sent to another connection.
+            LongDataLost: long data was sent on another connection.
             CursorLost: the cursor was open on another connection.
-            ServerError: the statement does not prepare there.
+            ServerError: the statement cannot be prepared on this connection.
         """
         if self._long_data is not None and self._long_data is not connection:
             raise LongDataLost
@@ -196,25 +197,25 @@ class ExecuteRequest:
         return payload
 
     async def send(self, connection: BackendConnection, payload: bytes) -> bool:
-        """Send it."""
+        """Send the command on the connection."""
         await connection.packets.command(payload)
         return True
 
     def on_response(self, connection: BackendConnection, data: bytes | bytearray) -> bytes | bytearray:
-        """The chunk as it is."""
+        """Return the chunk of the response unchanged."""
         return data
 
 
 def execution_of(
     prepared: Prepared, payload: bytes, upload: Upload | None, long_data: BackendConnection | None
 ) -> Request:
-    """An execution; with `upload`, the rest of it comes from there."""
+    """Build the request that executes a prepared statement; `upload` streams the rest of a long command."""
     request = ExecuteRequest(prepared, payload, long_data)
     return request if upload is None else LongRequest(request, upload)
 
 
 def brings_types(payload: bytes, parameters: int) -> bool:
-    """Whether a COM_STMT_EXECUTE binds types, or there are no parameters."""
+    """Return whether a COM_STMT_EXECUTE binds parameter types, or the statement has no parameters."""
     if not parameters:
         return True
     flag = EXECUTE_HEAD_BYTES + (parameters + 7) // 8
@@ -222,11 +223,11 @@ def brings_types(payload: bytes, parameters: int) -> bool:
 
 
 async def prepared_id(connection: BackendConnection, prepared: Prepared) -> int:
-    """This connection's id of a statement, which is prepared on it if need be.
+    """Return a connection's id for a prepared statement, preparing the statement there if necessary.
 
     Raises:
-        ServerError: it does not prepare there.
-        ConnectionLost: the connection is gone.
+        ServerError: the statement cannot be prepared on this connection.
+        ConnectionLost: the connection is lost.
     """
     number = prepared.handle
     own = connection.statement_ids.get(number)
@@ -245,7 +246,7 @@ def _context_of(connection: BackendConnection) -> dict[bytes, bytes]:
 
 @asynccontextmanager
 async def _prepared_context(connection: BackendConnection, prepared: Prepared) -> AsyncIterator[None]:
-    """Have a connection read a statement's text as when the client prepared it, whatever was set since."""
+    """Temporarily restore the schema and variables under which the client prepared a statement."""
     now, schema = _context_of(connection), prepared.journal.schema
     there, back = _settings(prepared.variables, now), _settings(now, prepared.variables)
     if prepared.schema and prepared.schema != schema:
@@ -262,20 +263,20 @@ async def _prepared_context(connection: BackendConnection, prepared: Prepared) -
             if not connection.closed:
                 await connection.run(back)
         except ServerError:
-            connection.closed = True  # as the session's schema was dropped: nothing is to run in the other
+            connection.closed = True  # the session's schema was dropped; nothing may run in the other one
 
 
 def _settings(wanted: Mapping[bytes, bytes], now: Mapping[bytes, bytes]) -> list[bytes]:
-    """Commands that set variables to what is wanted, where that is not so now."""
+    """Return the SET commands for the variables whose current values differ from the wanted ones."""
     changed = [name for name, value in wanted.items() if now.get(name) != value]
     return [bytes((Command.QUERY,)) + b"SET %b='%b'" % (name, wanted[name]) for name in changed]
 
 
 def executed_in_place(data: bytes, prepared: Prepared, connection: BackendConnection) -> bytes | None:
-    """A COM_STMT_EXECUTE packet with the connection's own id in it.
+    """Return a COM_STMT_EXECUTE packet with the connection's own statement id in it.
 
-    None when it takes more than that: it is not prepared there, types must be repeated, a cursor is asked
-    for, long data were sent. Nothing is changed then.
+    Return None and change nothing if more work is needed: the statement is not prepared on the connection,
+    its types must be resent, a cursor is requested, or long data was sent.
     """
     number = prepared.handle
     own = connection.statement_ids.get(number)

@@ -1,18 +1,17 @@
-"""START TRANSACTION READ ONLY on the MariaDB beside the node.
+"""START TRANSACTION READ ONLY runs on the local MariaDB where possible.
 
-It begins there when a read could run there, with or without autocommit: the session has nothing that only the
-leader has, and the server has applied what the session must see. From then on the reads of the transaction
-are that server's, of one snapshot. MariaDB takes that at the first read, not at the beginning, so that one
-waits as a read outside of a transaction does; in READ COMMITTED each read does.
+The transaction begins locally whenever a read could run there, with or without autocommit: the session has no
+state that only the leader has, and the server has applied what the session must see. The transaction's reads
+then use one snapshot of that server. MariaDB takes the snapshot at the first read, not at the start, so the
+first read waits for the replica like a read outside a transaction. In READ COMMITTED every read waits.
 
-A change of rows is refused as MariaDB refuses it (1792). What is no plain read (user variables, stored
-functions, SHOW PROCESSLIST) runs on the leader, in a transaction that is begun there when it is first needed
-and only reads as well, so that MariaDB refuses whatever such a statement does that the proxy does not see.
-What it reads is at least as new as what the local reads saw. What ends a transaction in MariaDB, as CREATE
-TABLE does, ends both.
+DML is refused with MariaDB's own error (1792). A statement that a replica cannot run (user variables, stored
+functions, SHOW PROCESSLIST) runs on the leader, in a second read-only transaction that begins on demand, so
+that MariaDB refuses any write that the proxy does not see. Such a statement reads data that is at least as
+new as the local snapshot. A statement that ends a transaction in MariaDB, such as CREATE TABLE, ends both.
 
-A transaction keeps the tables that it has read from being redefined, here by the log that is applied. So one
-that stands in the way of that is rolled back (`Listener`), and its client told to begin again.
+A transaction holds metadata locks on the tables that it has read, which block replicated DDL. So the reaper
+(`session.reaper`) rolls back a transaction that blocks the replica, and the client is asked to retry.
 """
 
 from wolfscale.mysql.constants import Command, Status
@@ -33,7 +32,7 @@ _COMMIT = bytes((Command.QUERY,)) + b"COMMIT"
 
 
 class LocalTransactionLost(ProxyError):
-    """The local MariaDB went away in the middle, or the transaction stood in its way: run it again."""
+    """A read-only transaction was rolled back, because the local MariaDB was lost or had to apply DDL."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -45,13 +44,13 @@ class LocalTransactionLost(ProxyError):
 
 
 class LocalTransactions:
-    """The read-only transactions of one session."""
+    """This class runs the read-only transactions of one session on the local MariaDB."""
 
     def __init__(self, runner: Runner) -> None:
         self._runner = runner
 
     async def begin(self, statement: Statement, request: Request, sql: bytes) -> bool:
-        """Begin one, answering the client; false when it has to be the leader's.
+        """Begin a local read-only transaction and respond; return False if it must run on the leader.
 
         Raises: see `Executor.execute`.
         """
@@ -67,7 +66,9 @@ class LocalTransactions:
         return True
 
     async def run(self, statement: Statement, request: Request, sql: bytes) -> bool:
-        """Run a statement inside the open one, answering the client; false when that is over before it.
+        """Run a statement in the open local transaction and respond to the client.
+
+        Return False if the local transaction ended before the statement, which the caller must then run.
 
         Raises: see `Executor.execute`.
         """
@@ -94,7 +95,7 @@ class LocalTransactions:
             await self._run_here(reader, statement, request, sql)
             return True
         if kind is Kind.READ and runner.route(statement).target is not Target.LEADER:
-            # SELECT 1 and the like see no table, and so take no snapshot.
+            # A query without a table, such as SELECT 1, takes no snapshot.
             sees = runner.facts.snapshot is not Snapshot.TAKEN and not leaves_next_transaction(statement, sql)
             if sees and not await self._may_see(statement):
                 if runner.facts.snapshot is Snapshot.NEXT_READ:
@@ -108,7 +109,7 @@ class LocalTransactions:
         return True
 
     async def _may_see(self, read: Statement) -> bool:
-        """Whether the local MariaDB has applied what a read that begins now must see."""
+        """Wait for the local MariaDB to apply what a new read must see, and return whether it has."""
         runner = self._runner
         if runner.route(read).confirms:
             await runner.freshness.confirm()
@@ -116,13 +117,13 @@ class LocalTransactions:
         return chosen.target is Target.LOCAL and await runner.freshness.wait(chosen.wait)
 
     async def _move_to_leader(self) -> None:
-        """Begin anew on the leader what has not read anything here."""
+        """Restart on the leader a transaction that has not read anything locally."""
         await self.end()
         await self._runner.ask_leader(_BEGIN)
         self._runner.facts.note_transaction(True, bytes((Command.QUERY,)) + _BEGIN)
 
     async def end(self) -> None:
-        """End it on both servers, as far as they are there; nothing was changed in it."""
+        """End the read-only transaction on both servers, as far as they are still connected."""
         runner, facts = self._runner, self._runner.facts
         connections = runner.connections
         open_on = [connections.reader] if facts.local_transaction else []
@@ -170,7 +171,7 @@ class LocalTransactions:
             raise LocalTransactionLost from error
         except ServerError:
             if may_decline:
-                return False  # it does not prepare here
+                return False  # the statement cannot be prepared on the replica
             raise
         if done and not reader.tracker.status & _IN_TRANS:
             runner.facts.local_transaction = False
@@ -178,7 +179,7 @@ class LocalTransactions:
         return done
 
     async def _run_beside(self, statement: Statement, request: Request, sql: bytes) -> None:
-        """Run it on the leader, in a transaction there that only reads as well."""
+        """Run a statement on the leader, in a second read-only transaction that accompanies the local one."""
         runner, facts = self._runner, self._runner.facts
         if not facts.in_transaction:
             await runner.ask_leader(_BEGIN)
@@ -186,6 +187,6 @@ class LocalTransactions:
         try:
             await runner.run_on_leader(statement, request, sql)
         finally:
-            # It has ended the transaction there (LOCK TABLES), or the leader was lost with it.
+            # The statement has ended the leader's transaction (LOCK TABLES), or the leader was lost.
             if not facts.in_transaction:
                 await self.end()

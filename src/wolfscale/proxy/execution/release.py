@@ -1,8 +1,16 @@
-"""Gives an idle session's connections to MariaDB back, if nothing lives on them.
+"""An idle session releases its MariaDB connections if they hold no state that would be lost.
 
-The next ones are told what the session has set, as after a change of leader. What no journal has is asked for
-before: FOUND_ROWS(), ROW_COUNT(), LAST_INSERT_ID(), and what stored functions and triggers have left. Where
-that cannot be restored, or the last statement has left warnings, the connections stay.
+This happens only while a worker holds more than its share of connections (`HeldConnections`), longest idle
+first. Below that limit sessions keep their connections: open sessions should survive a password change, and
+each statement after a pause would cost a login. The session's own task does the release, so that no command
+can intervene.
+
+The next connections get the session's settings replayed, as after a leader change. State that the journal
+lacks is queried first: FOUND_ROWS(), ROW_COUNT(), LAST_INSERT_ID(), and the user variables, role and named
+locks that stored functions and triggers may have left. The connections stay open if there are warnings or a
+pending INSERT_ID, or if a stored program may have left state that cannot be restored: the connection has
+created a temporary table, has a LASTVAL() (see `sequences`), or has a session variable that differs from the
+global value for no known reason.
 """
 
 import contextlib
@@ -31,18 +39,18 @@ _ASK_CHANGED_VARIABLES = _QUERY + select(
     reads_tables=True,
 )
 _CLEAR_WARNINGS = _QUERY + select("1", rest="FROM information_schema.ENGINES", limit=0, reads_tables=True)
-"""Only a statement with a table does that."""
+"""Only a statement that uses a table clears the warnings."""
 _SET_BY_LOGIN = frozenset(
     {
         *("CHARACTER_SET_DATABASE", "COLLATION_DATABASE", "MAX_STATEMENT_TIME", "MAX_USER_CONNECTIONS"),
         *("SESSION_TRACK_SYSTEM_VARIABLES", "TX_READ_ONLY", "TRANSACTION_READ_ONLY"),
     }
 )
-"""The default schema, the account and the proxy give these to the next connection as well."""
+"""The default schema, the account and the proxy set these variables on the next connection as well."""
 
 
 class ConnectionRelease:
-    """Gives one session's connections back; to be used by its task, while no command is under way."""
+    """This class releases one session's connections; only the session's task may use it, between commands."""
 
     def __init__(self, runner: Runner, prepared: PreparedStatements, sequences: Sequences) -> None:
         self._runner = runner
@@ -51,17 +59,17 @@ class ConnectionRelease:
         self._sequences = sequences
 
     async def release(self, idle_since: float) -> bool:
-        """Close both, unless something would be lost with them; false means that it is too early to know.
+        """Close both connections unless state would be lost; return False if it is too early to decide.
 
         Args:
-            idle_since: the end of the session's last command, by the monotonic clock.
+            idle_since: the end of the session's last command, on the monotonic clock.
         """
         connections, earlier = self._connections, self._runner.earlier
         if not self._is_possible():
             return True
         await earlier.keep_numbers()
         last_insert_id = 0
-        # After an error the connection's next use finds out what that means.
+        # After an error, the connection's next use deals with the consequences.
         with contextlib.suppress(ConnectionLost, RemoteProtocolError, ServerError):
             for connection in self._open_ones:
                 warnings, insert_id, next_insert_id = await connection.ask(_ASK)
@@ -78,10 +86,10 @@ class ConnectionRelease:
         return True
 
     async def _has_hidden_state(self, writer: BackendConnection, idle_since: float) -> bool | None:
-        """Learn what stored functions and triggers have left; tell whether any cannot be restored.
+        """Read the state that stored functions and triggers have left on the leader connection.
 
         Returns:
-            None where it cannot be known yet.
+            Whether any of that state cannot be restored, or None if that cannot be known yet.
         """
         journal, reads = self._runner.journal, self._runner.user_variable_reads
         if not await reads.read_all() or journal.lives_on_leader:
@@ -94,7 +102,7 @@ class ConnectionRelease:
         finally:
             if not writer.closed:
                 await writer.run((_CLEAR_WARNINGS,))
-            # The responses report the settings of these queries, and not that they have been taken back.
+            # The responses report the temporary settings of these queries, but not their restoration.
             writer.tracker.status, writer.variables = status, variables
         names = {(name or b"").decode() for (name,) in changed} - _SET_BY_LOGIN
         return created != b"0" or not all(is_tracked(name) or journal.sets(name) for name in names)

@@ -1,4 +1,4 @@
-"""What is done with a response once its server has sent all of it, before the client gets its end."""
+"""The proxy processes each complete response from a server before the client gets the end of it."""
 
 from dataclasses import replace
 
@@ -23,10 +23,10 @@ from wolfscale.proxy.statistics import Statistics
 
 
 class Responses:
-    """Those of one session.
+    """This class applies complete responses to one session, and sends their last packets to the client.
 
     Attributes:
-        misjudged: a query that a replica has refused, since it writes.
+        misjudged: a query that was classified as a read, but that a replica has refused because it writes.
     """
 
     def __init__(
@@ -69,27 +69,28 @@ class Responses:
         may_decline: bool = False,
         resumed: bool = False,
     ) -> bool:
-        """Do what a response asks for, and send its end.
+        """Apply a complete response to the session, and send the end of it to the client.
 
         Args:
-            connection: its tracker has seen the response.
-            statement: what was answered.
-            request: how it was sent.
-            sql: its text.
-            data: the response's end.
-            sent: whether the client has got what came before.
-            rewriter: has been fed the response; None: nothing needs taking out, or only from its end.
-            may_decline: another server may run what this one has refused.
-            resumed: the relay engine has sent the command, and cannot send it again.
+            connection: the connection, whose tracker has seen the response.
+            statement: the statement's classification.
+            request: the command that was sent.
+            sql: the statement's SQL.
+            data: the end of the response.
+            sent: whether the client has received an earlier part of the response.
+            rewriter: the rewriter that has been fed the response; None if tracking data needs to be removed
+                only from the end, or not at all.
+            may_decline: whether another server may run the statement if this one has refused it.
+            resumed: whether the relay has sent the command, so that it cannot be resent.
 
         Returns:
-            False when it was declined and another server must run it; never if it was resumed.
+            False if the server declined the statement and another must run it; never False if `resumed`.
 
         Raises: see `Executor.execute`.
         """
         error, once = connection.tracker.error, is_sent_once(request, connection)
         if error is not None and error.errno == Errno.NET_PACKET_TOO_LARGE:
-            # The server has not even read it.
+            # The server has not even read the statement.
             statement = replace(statement, effects=Effect.NONE)
         due = self._outcomes.of_response(connection, statement)
         if error is not None:
@@ -98,7 +99,8 @@ class Responses:
             if (sent or resumed) and due.decline is Decline.DEMOTED:
                 rest = without_error(data, error)
                 if rest is not None:
-                    # Behind the part that the client gets it is told what happened, and only it can go on.
+                    # The client gets the partial response followed by an error, and only the client can
+                    # retry.
                     data, self._client.next_sequence = rest
                     await self._send(data)
                     sent, once, may_decline = False, True, not self._facts.dies_with_connection
@@ -109,7 +111,7 @@ class Responses:
             if error.errno == Errno.NO_DB_ERROR and self._lacks_settings(connection):
                 raise PasswordExpired
         if self._rewrites and rewriter is None and request.command != Command.STMT_PREPARE:
-            # The proxy's own questions, which may follow, have the tracker forget this response.
+            # The proxy's own queries may follow, and would overwrite this response in the tracker.
             data = without_tracking(connection, data, self._client_capabilities)
         self._earlier.note(connection, statement, prepares=request.command == Command.STMT_PREPARE)
         await self._apply(connection, statement, request.command, sql, due, sent=sent)
@@ -128,18 +130,18 @@ class Responses:
         may_decline: bool,
         once: bool,
     ) -> bool:
-        """Whether another server is to run what ended with an error, of which the client knows nothing yet.
+        """Return whether another server should run a statement whose error the client has not seen yet.
 
         Raises:
-            NotExecuted: another could, but only the client can send the command again.
-            TransactionLost: it was part of a transaction that is lost.
+            NotExecuted: another server could run it, but only the client can resend the command.
+            TransactionLost: the statement was part of a transaction that is lost.
             ProxyError: see `Outcomes.check_nothing_committed`.
         """
         reason = decline if may_decline else None
         if reason is Decline.DEMOTED:
             await self._outcomes.check_nothing_committed(connection, statement, error)
             if not statement.one_result:
-                await self._connections.drop_writer()  # with a transaction that the text may have begun
+                await self._connections.drop_writer()  # this rolls back any transaction that the SQL began
         if reason is not None:
             connection.sandboxed |= reason is Decline.EXPIRED_PASSWORD
             if reason is Decline.MISJUDGED:
@@ -150,7 +152,7 @@ class Responses:
             return True
         if self._facts.in_transaction and decline is Decline.DEMOTED:
             await self._outcomes.check_nothing_committed(connection, statement, error)
-            # The old leader did not wait for its end. Only from its beginning can it run on another.
+            # The old leader stepped down before the transaction ended, so the client must restart it.
             self._facts.in_transaction = False
             await self._connections.drop_writer()
             self._statistics.transactions_lost += 1
@@ -160,7 +162,7 @@ class Responses:
     def _is_released(self, connection: BackendConnection, statement: Statement) -> bool:
         if statement.releases is not None:
             return statement.releases
-        # Only the leader's connection is told of it.
+        # Only the leader connection has the session's completion_type.
         settings = (self._connections.writer or connection).variables
         return settings.get(b"completion_type") == b"RELEASE"
 
@@ -174,7 +176,7 @@ class Responses:
         *,
         sent: bool,
     ) -> None:
-        """Draw the response's consequences for the session."""
+        """Count the statement, and apply its response to the session's state."""
         if connection.leader:
             self._statistics.leader_statements += 1
             if command != Command.STMT_PREPARE:
@@ -191,10 +193,10 @@ class Responses:
             raise ClientGone from lost
 
     def _lacks_settings(self, connection: BackendConnection) -> bool:
-        """Whether a server has taken no default schema, as before an expired password is changed."""
+        """Return whether a connection lacks the default schema, as it does while the password is expired."""
         return connection.applied_settings != self._journal.last_number and bool(self._journal.schema)
 
 
 def is_sent_once(request: Request, connection: BackendConnection) -> bool:
-    """Whether only the client can send a command again: nobody has kept it, or the file that it loads."""
+    """Return whether only the client can resend a command, because the command or its file was not kept."""
     return request.once or connection.tracker.asked_for_file

@@ -1,8 +1,9 @@
-"""Running one statement of a session on a server: the waits before and after, and its response.
+"""The runner sends one statement to a server, handles the waits before and after, and relays the response.
 
-Before a local read: the local MariaDB must have applied what the session must see. Before a statement that is
-no plain DML on the leader: the intent mark. After a statement that wrote: its GTID must be in the log before
-the client hears OK (the second lock; the first is semi-synchronous replication itself).
+Before a local read, the local MariaDB must have applied what the session must see. Before a statement other
+than ordinary DML runs on the leader, the intent mark must be on disk. After a write, its GTID must be
+committed in the Raft log before the client gets the OK (the "second lock"; the first is semi-synchronous
+replication).
 """
 
 from contextlib import nullcontext
@@ -53,24 +54,24 @@ log = logs.logger("wolfscale.proxy.execution")
 _RESULTS = frozenset(
     {Command.QUERY, Command.STMT_EXECUTE, Command.STMT_BULK_EXECUTE, Command.STMT_FETCH, Command.PROCESS_INFO}
 )
-"""Commands whose responses are made of results, in which OK packets may stand anywhere."""
+"""These commands return result sets, so OK packets may appear anywhere in their responses."""
 
 
 class Runner:
-    """Sends a session's statements to its connections, one at a time, and answers the client.
+    """A runner sends a session's statements to its connections one at a time, and responds to the client.
 
     Attributes:
-        connections: the session's two.
-        journal: what it has set.
-        facts: what routing asks.
-        settings: keeps both true, and knows how the session's text is read.
-        earlier: what the next statement may ask about the ones before it.
-        user_variable_reads: reads what the session's user variables were given.
-        outcomes: draws the consequences of what the leader did.
+        connections: the session's two backend connections.
+        journal: the settings that the session has made.
+        facts: the session state that routing depends on.
+        settings: the tracker that updates the journal and the facts, and knows the session's dialect.
+        earlier: the diagnostics of earlier statements, which the next statement may read.
+        user_variable_reads: the reader of the session's user variables.
+        outcomes: the object that applies the leader's responses to the session.
         last: the connection that ran the last statement.
-        runs_again: the next statement may have run already, on a leader that was lost.
-        consistency: what its reads must have seen.
-        limits: how long it waits, and how old what it reads may be.
+        runs_again: whether the next statement may already have run on a leader that was lost.
+        consistency: the writes that the session's reads must see.
+        limits: the session's timeouts, and the maximum staleness of its reads.
     """
 
     def __init__(
@@ -116,26 +117,26 @@ class Runner:
         )
         connections.on_moved = partial(_on_moved, self.consistency, backends)
 
-    # A short session needs few of the following.
+    # The following parts are created lazily, since a short session needs few of them.
 
     @cached_property
     def table_checks(self) -> TableChecks:
-        """Looks at tables that MariaDB would log in words of its own."""
+        """Return the checker for table DDL that replicas might execute differently."""
         return TableChecks(self.settings)
 
     @cached_property
     def freshness(self) -> Freshness:
-        """Holds local reads back until they see what they must."""
+        """Return the object that delays local reads until the replica has caught up."""
         return Freshness(self.connections, self._backends, self.consistency, self.limits)
 
     @cached_property
     def keepalive(self) -> Keepalive:
-        """Has the session's servers hear of it."""
+        """Return the sender of keepalives for the session's connections."""
         return Keepalive(self.connections)
 
     @cached_property
     def answers(self) -> Responses:
-        """Draws the consequences from whole responses, and sends the client their ends."""
+        """Return the handler that applies complete responses and sends their ends to the client."""
         return Responses(
             client=self._client,
             client_capabilities=self._client_capabilities,
@@ -151,7 +152,7 @@ class Runner:
 
     @cached_property
     def lost_responses(self) -> LostResponses:
-        """Answers where the leader no longer can."""
+        """Return the handler that responds to the client when the leader's response was lost."""
         return LostResponses(
             client=self._client,
             client_capabilities=self._client_capabilities,
@@ -167,7 +168,7 @@ class Runner:
         return IntentMark(self.connections, self._backends, self.journal, self.facts, self.limits)
 
     def begin_anew(self, *, was_reset: bool) -> None:
-        """The session has lost all that it had, but for its login and what a reset leaves."""
+        """Clear the session's state, except for its login and the settings that survive a reset."""
         self.user_variable_reads.clear()
         self.table_checks.clear()
         self.consistency.choose(None)
@@ -177,7 +178,7 @@ class Runner:
 
     @property
     def views(self) -> Views:
-        """What the cluster looks like, and the server for the session's reads."""
+        """Return the views of the cluster and of the server that runs the session's reads."""
         return self._backends.views
 
     def route(self, statement: Statement) -> Route:
@@ -185,7 +186,7 @@ class Runner:
         return route(statement, self.facts, self.consistency, self._backends.views, self.limits)
 
     async def run_locally(self, statement: Statement, request: Request, sql: bytes) -> bool:
-        """Run a read on the local MariaDB; false when the leader has to."""
+        """Run a read on the local MariaDB; return False if the leader has to run it."""
         while (connection := await self.connections.local()) is not None:
             chosen = self.route(statement)
             if chosen.target is not Target.LOCAL:
@@ -202,20 +203,20 @@ class Runner:
                 self.connections.failed_replicas += 1
                 await self.connections.drop(connection)
             except ServerError:
-                # It does not prepare here, or refuses a setting: the leader's word counts.
+                # The replica cannot prepare the statement or rejects a setting, so the leader decides.
                 self._statistics.local_failures += 1
                 return False
             self._statistics.local_failures += 1
-            # The leader runs it, if there is one; a statement that kills servers is not tried on all of them.
+            # A leader takes over if there is one, so that a query that crashes servers is not tried on all.
             if self.views.current.writable or not self.connections.reject_reader():
                 return False
         return False
 
     async def ask_leader(self, query: bytes) -> list[tuple[bytes | None, ...]]:
-        """Run a query of the proxy's own on the session's leader connection.
+        """Run one of the proxy's own queries on the session's leader connection.
 
         Raises:
-            ProxyError: as `Connections.leader`.
+            ProxyError: see `Connections.leader`.
             ServerError: the query fails.
         """
         while True:
@@ -229,20 +230,20 @@ class Runner:
     async def run_on_leader(
         self, statement: Statement, request: Request, sql: bytes, read: LeaderWait | None = None
     ) -> None:
-        """Run a statement on the leader's MariaDB, whoever leads.
+        """Run a statement on the current leader's MariaDB, retrying after a leader change where that is safe.
 
         Args:
-            statement: what it is.
-            request: the command.
-            sql: its text.
-            read: it is this one, which another server may answer.
+            statement: the statement's classification.
+            request: the command to send.
+            sql: the statement's SQL.
+            read: the way to wait for a leader if the statement is a read that a replica may also run.
 
         Raises:
-            ReplicaAvailable: one can now.
-            ProxyError: and so on, see `Executor.execute`.
+            ReplicaAvailable: a replica can run the read now.
+            ProxyError: see `Executor.execute`, which also lists the other errors.
         """
         if statement is self.answers.misjudged:
-            # It writes after all, as by a function in a view: it must not run twice.
+            # The query writes after all, for example through a function in a view, so it must not run twice.
             statement = replace(statement, may_write=True)
         retry_until = trio.current_time() + self.limits.leader_seconds
         runs_again, self.runs_again = self.runs_again, False
@@ -254,7 +255,7 @@ class Runner:
             writer = await self.connections.leader(
                 rollback=statement.rollback, read=read, pipelined=pipelined
             )
-            pipelined = False  # a second attempt goes step by step, and so learns what was refused
+            pipelined = False  # a retry goes step by step, which shows what was refused
             try:
                 if writer.applied_settings != self.journal.last_number:
                     await self.connections.bring_up_to_date(writer)
@@ -268,7 +269,7 @@ class Runner:
                 self._statistics.refused_statements += 1
                 raise
             except (ConnectionLost, RemoteProtocolError):
-                # Nothing was sent yet: once more, which finds the connection closed and says what was lost.
+                # Nothing was sent yet. The retry finds the connection closed and reports what was lost.
                 writer.closed = True
                 continue
             try:
@@ -297,7 +298,7 @@ class Runner:
                     continue
             if done:
                 return
-            # The leader is about to stop being one: nothing was executed, so the next one may.
+            # The leader is stepping down and executed nothing, so the next leader may run the statement.
             if self.facts.prepared:
                 self.facts.lose_transaction()
             waiting = self.connections.waits.interruptible("Waiting for a leader")
@@ -317,7 +318,7 @@ class Runner:
         *,
         may_decline: bool = False,
     ) -> bool:
-        """Run a statement on a connection as it is; false when it was declined and another must run it.
+        """Run a statement on the given connection; return False if it was declined and must run elsewhere.
 
         Raises: see `Executor.execute`; also `ConnectionLost`.
         """
@@ -341,7 +342,7 @@ class Runner:
         *,
         may_decline: bool,
     ) -> bool:
-        """Send a command and relay its response; false when it was declined and another must run it."""
+        """Send a command and relay its response; return False if it was declined and must run elsewhere."""
         tracker, command = connection.tracker, request.command
         connection.may_have_run_programs |= statement.kind in RUNS_PROGRAMS
         self.connections.reusable &= is_reusable_after(statement)
@@ -392,16 +393,16 @@ class Runner:
         sent: bool,
         rewriter: Rewriter | None,
     ) -> None:
-        """Take up a response that the relay engine has begun.
+        """Finish a response that the relay has started and passed to the session's task.
 
         Args:
-            connection: its tracker has been fed `data`.
-            statement: what was sent.
-            command: its first byte.
-            sql: its text.
-            data: to be sent to the client, nothing before it is missing.
-            sent: whether something came before it.
-            rewriter: has been fed `data` as well.
+            connection: the connection, whose tracker has been fed `data`.
+            statement: the statement's classification.
+            command: the command's first byte.
+            sql: the statement's SQL.
+            data: the next bytes to send to the client; all earlier bytes have been sent.
+            sent: whether the client has received part of the response.
+            rewriter: the response's rewriter, if any, which has also been fed `data`.
 
         Raises: see `Executor.execute`.
         """
@@ -421,6 +422,6 @@ class Runner:
 
 
 def _on_moved(consistency: SessionConsistency, backends: Backends) -> None:
-    """Another server is read from: it must have applied at least what the former one showed."""
-    # No method of the runner: its parts would refer to it, and only the garbage collector could free them.
+    """Handle a move of reads to another server, which must have applied all that the previous one showed."""
+    # As a method of the runner this would form a reference cycle, which only the garbage collector frees.
     consistency.on_leader_read(backends.views.progress.committed_sequence)

@@ -1,6 +1,7 @@
-"""A query whose answer was lost with its leader runs again on the next one, and must not write this time.
+"""A query whose response was lost with its leader is retried on the next leader, but must not write there.
 
-Nobody sees in its text that a view calls a function which writes, and the old leader may have committed that.
+The SQL does not show that a view calls a function which writes, and the old leader may have committed that
+write.
 """
 
 import contextlib
@@ -17,10 +18,10 @@ _QUERY = bytes((Command.QUERY,))
 
 
 def may_write_twice(statement: Statement, facts: RoutingFacts, sql: bytes) -> bool:
-    """Whether a statement that can run again is to do so under `reading_only`.
+    """Return whether a retried statement must run under `reading_only`.
 
-    Not in a transaction, which has died with the leader. Nor where the query locks rows, which a transaction
-    that only reads may not.
+    A statement in a transaction need not, since the transaction was rolled back with the leader. A query that
+    locks rows cannot, since a read-only transaction would refuse it.
     """
     return (
         statement.evaluates
@@ -33,7 +34,7 @@ def may_write_twice(statement: Statement, facts: RoutingFacts, sql: bytes) -> bo
 
 @asynccontextmanager
 async def reading_only(writer: BackendConnection) -> AsyncIterator[None]:
-    """What is done inside is one statement without a transaction, and fails with 1792 if it would write."""
+    """Run the enclosed autocommit statement read-only, so that it fails with error 1792 if it writes."""
     await writer.run((_QUERY + b"SET TRANSACTION READ ONLY",))
     writer.runs_again = True
     try:
@@ -41,6 +42,6 @@ async def reading_only(writer: BackendConnection) -> AsyncIterator[None]:
     finally:
         writer.runs_again = False
         if not writer.closed:
-            # The client has its answer by now; a connection that is lost is found out by its next use.
+            # The client already has its response; a lost connection is detected at its next use.
             with contextlib.suppress(ConnectionLost, ServerError):
                 await writer.run((_QUERY + b"COMMIT AND NO CHAIN NO RELEASE",))

@@ -1,7 +1,8 @@
-"""The sequences that an account can see, for the question whether a session has used one.
+"""The proxy lists the sequences that an account can see, to find out whether a session has used one.
 
-MariaDB does not list the sequences for which a session has a LASTVAL(), and no statement sets one. So each
-is asked for by name. Listing them reads the definition of every table, so a worker shares the list.
+MariaDB does not list the sequences for which a session has a LASTVAL(), and no statement can restore that
+value. So each sequence is queried by name. Listing the sequences reads the definition of every table, so the
+sessions of one account in a worker share any list that is newer than their last command.
 """
 
 import time
@@ -15,10 +16,10 @@ from wolfscale.proxy.backend.connection import ROLLBACK, BackendConnection
 from wolfscale.proxy.sql.variable_names import utf8_around
 
 MAX_SEQUENCES = 1000
-"""A session of an account that sees more is taken to have used one."""
+"""If an account sees more sequences than this, its sessions are assumed to have used one."""
 MAX_ACCOUNTS = 256
 PAUSE_FACTOR = 20
-"""After a listing the next one waits so many times as long as it took."""
+"""Listings start this many times their duration apart, so they take at most 5% of a worker's time."""
 
 _QUERY = bytes((Command.QUERY,))
 _ASK_ACCOUNT = select("CURRENT_USER()", "CURRENT_ROLE()")
@@ -37,20 +38,20 @@ class _Listing(NamedTuple):
 
 
 class Sequences:
-    """One worker's lists of sequences, by account and role."""
+    """Each worker caches the lists of sequences by account and role."""
 
     def __init__(self) -> None:
         self._listings: dict[tuple[bytes | None, ...], _Listing] = {}
         self._next_listing = 0.0
 
     async def were_used(self, writer: BackendConnection, idle_since: float) -> bool | None:
-        """Tell whether a connection has a LASTVAL(); None means that it cannot be asked yet.
+        """Return whether a connection has a LASTVAL() for any sequence, or None if listing is throttled.
 
         Args:
-            writer: has no transaction open.
-            idle_since: the end of its session's last command, by the monotonic clock.
+            writer: the leader connection, which must have no open transaction.
+            idle_since: the end of the session's last command, on the monotonic clock.
 
-        Raises: as `BackendConnection.run`.
+        Raises: see `BackendConnection.run`.
         """
         account = await writer.ask(_ASK_ACCOUNT)
         listing = self._listings.get(account)
@@ -66,7 +67,7 @@ class Sequences:
         try:
             return await _has_last_value(writer, listing.names)
         except ServerError:
-            self._listings.pop(account, None)  # one may have been dropped
+            self._listings.pop(account, None)  # a sequence may have been dropped
             raise
 
     async def _list(self, writer: BackendConnection) -> _Listing:
@@ -81,6 +82,6 @@ class Sequences:
 async def _has_last_value(writer: BackendConnection, names: list[str]) -> bool:
     query = select(f"COALESCE({','.join(f'LASTVAL({name})' for name in names)},NULL)")
     to_utf8, back = utf8_around(writer.variables.get(b"character_set_client", b""))
-    # Without autocommit the query would hold its metadata locks.
+    # Without autocommit, the query would keep its metadata locks unless it is rolled back.
     _, [[value]], _, _ = await writer.run_all((to_utf8, _QUERY + query, ROLLBACK, back))
     return value is not None

@@ -1,4 +1,4 @@
-"""Telling a connection what the session has set."""
+"""The proxy replays a session's settings on a connection that has missed some of them."""
 
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
@@ -12,18 +12,18 @@ from wolfscale.proxy.state.settings_journal import SettingsJournal
 async def replay_settings(
     connection: BackendConnection, journal: SettingsJournal, facts: RoutingFacts
 ) -> None:
-    """Tell a connection what the session has set since it was last used.
+    """Replay on a connection the settings that the session has made since it last used the connection.
 
     Raises:
-        ServerError: a server for reads refuses.
-        SettingsRefused: the leader's does.
-        ConnectionLost: it is gone.
+        ServerError: a replica rejects a setting.
+        SettingsRefused: the leader rejects a setting.
+        ConnectionLost: the connection is lost.
     """
     known = connection.applied_settings
     pending = journal.pending(known, leader=connection.leader)
     in_utf8 = journal.pending_in_utf8(known, leader=connection.leader)
     if pending or in_utf8:
-        connection.profiles = False  # the last of them says what holds
+        connection.profiles = False  # the replay may change profiling, so the flag is set afterwards
         try:
             if pending:
                 await connection.run(pending)
@@ -32,13 +32,14 @@ async def replay_settings(
                 await connection.run((before, *in_utf8, after))
         except ServerError as error:
             if error.errno == Errno.MUST_CHANGE_PASSWORD:
-                # Not even USE before the password is changed, which may come now: told again later.
+                # Even USE fails until the password is changed, which may happen next. The replay is retried
+                # later.
                 return
             if not connection.leader:
                 raise
-            # The default schema was dropped: MariaDB's sessions have none then either.
+            # If the default schema was dropped, the session continues without one, as in MariaDB.
             if error.errno != Errno.BAD_DB_ERROR:
-                # A role that was revoked meanwhile, say.
+                # For example, the session's role has been revoked.
                 raise SettingsRefused(error) from error
     connection.applied_settings = journal.last_number
     connection.profiles = facts.profiles

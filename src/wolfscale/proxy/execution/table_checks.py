@@ -1,7 +1,13 @@
-"""Checks before a CREATE, ALTER or RENAME TABLE that replicas will make the same of what MariaDB logs.
+"""Before CREATE, ALTER or RENAME TABLE, the proxy checks that replicas will build the same table.
 
-Asked of the leader on the session's own connection, where its temporary tables are. What would make another
-table elsewhere is refused, since nothing would report the difference afterwards.
+The checks query the leader on the session's own connection, which has its temporary tables. A statement that
+would give replicas a different table is refused, since nothing would report the difference afterwards.
+
+CREATE TABLE ... LIKE a temporary table can only be caught here. Its logged event lacks the character set, and
+CREATE TABLE ignores an event's `collation_database`. The node cannot detect the case either: the event looks
+like any CREATE TABLE without a character set, and the table cannot be inspected while the event awaits its
+acknowledgement. The proxy refuses the statement rather than rewriting it, because the case is rare and the
+client should decide on strictness and row formats.
 """
 
 import itertools
@@ -24,37 +30,37 @@ from wolfscale.proxy.state.tracking import SettingsTracker
 
 _QUERY = bytes((Command.QUERY,))
 _PLAIN_MODE = LexerMode()
-# The session's own settings would change what is shown. Not so character_set_results: MariaDB does not give
-# that its collation back afterwards, which clients see in each column's metadata.
+# The session's settings would change the results. character_set_results is left alone, because MariaDB does
+# not restore its collation afterwards, and clients see that collation in each column's metadata.
 _SETTINGS = "SET STATEMENT sql_mode='',max_statement_time=0,sql_big_selects=1 FOR "
 _TEMPORARY = re.compile(r"CREATE TEMPORARY (TABLE|SEQUENCE)\b")
 
 
 class TableChecks:
-    """The checks for one session's statements."""
+    """This class checks the table DDL of one session before it is sent to the leader."""
 
     def __init__(self, settings: SettingsTracker) -> None:
         self._settings = settings
         self._prepared: LoggedTables | None = None
 
     def clear(self) -> None:
-        """The session begins anew."""
+        """Forget the DDL that the session has prepared in SQL, when the session is reset."""
         self._prepared = None
 
     async def before(self, writer: BackendConnection, statement: Statement) -> None:
-        """Look at what a statement would make, or what one may that was prepared in SQL.
+        """Check a statement's table DDL, and any DDL prepared in SQL that the statement may execute.
 
         Args:
-            writer: the leader's connection, up to date with the session.
-            statement: about to be sent.
+            writer: the leader connection, with the session's settings applied.
+            statement: the statement that is about to be sent.
 
         Raises:
-            RefusedStatement: a replica would make another table.
-            ConnectionLost: the connection is gone.
+            RefusedStatement: a replica would build a different table.
+            ConnectionLost: the connection is lost.
         """
         tables = statement.tables
         if statement.effects & Effect.NAMED_STATEMENTS and tables is not None:
-            # Looked at now, since the text may execute it as well, and at each execution.
+            # Prepared DDL is checked now, since the same query may execute it, and again at each execution.
             self._prepared = tables if self._prepared is None else self._prepared | tables
         if statement.effects & Effect.PERHAPS_TEMPORARY_TABLES and self._prepared is not None:
             tables = self._prepared if tables is None else self._prepared | tables
@@ -119,11 +125,11 @@ class TableChecks:
             )
 
     async def _check_expressions(self, writer: BackendConnection, tables: LoggedTables) -> None:
-        # Without tracked settings that the server would tell with the next answer: this is often asked.
+        # This frequent check avoids SET STATEMENT, whose tracked variables the next response would report.
         settings = expression_settings(writer.version)
         differ = " OR ".join(f"@@{name}<>@@GLOBAL.{name}" for name in settings)
-        question = select("1", rest=f"FROM DUAL WHERE {differ}")
-        if tables.changes_expressions or await writer.run((_QUERY + question,)):
+        query = select("1", rest=f"FROM DUAL WHERE {differ}")
+        if tables.changes_expressions or await writer.run((_QUERY + query,)):
             names = ", ".join(name.lower() for name in settings)
             raise _refused(
                 f"ALTER TABLE under another {names} than the other servers have",
@@ -142,12 +148,12 @@ class TableChecks:
             if len(await self._ask(writer, f"SELECT 1 FROM {table} LIMIT 2")) < 2:
                 return
             if column is not None:
-                # What is less than 1, or no number at all, may be as good as none in the new type.
+                # A value below 1, or a non-numeric value, may count as missing in the new type.
                 unnumbered = f"({qualified(None, column)}>=1) IS NOT TRUE"
                 if not await self._ask(writer, f"SELECT 1 FROM {table} WHERE {unnumbered} LIMIT 1"):
                     return
         except ServerError:
-            pass  # it is not to be read: there may be rows
+            pass  # the table cannot be read, so it may have rows
         raise RefusedStatement(
             Errno.NOT_SUPPORTED_YET,
             "42000",
@@ -157,13 +163,13 @@ class TableChecks:
         )
 
     async def _check_history(
-        self, writer: BackendConnection, schema: str | None, name: str, question: Callable[[str, str], str]
+        self, writer: BackendConnection, schema: str | None, name: str, query: Callable[[str, str], str]
     ) -> None:
-        if await self._ask(writer, question(self._literal(schema), self._literal(name))):
+        if await self._ask(writer, query(self._literal(schema), self._literal(name))):
             raise CASCADES_IN_HISTORY.error()
 
     def _literal(self, name: str | None) -> str:
-        """A schema's or table's name as a literal; the default schema for None."""
+        """Return a schema or table name as a SQL literal, or DATABASE() for None."""
         if name is None:
             return "DATABASE()"
         text = name.replace("'", "''")
@@ -172,26 +178,26 @@ class TableChecks:
         return f"'{text}'"
 
     async def _temporary_definition(self, writer: BackendConnection, table: str) -> str | None:
-        """What SHOW CREATE TABLE shows of a table, if it is a temporary one."""
+        """Return the output of SHOW CREATE TABLE if the table is temporary, otherwise None."""
         try:
             rows = await self._ask(writer, f"SHOW CREATE TABLE {table}")
         except ServerError:
-            # There is none, or it is not to be seen: the statement gets its own error.
+            # The table is missing or not accessible, so the client's statement gets its own error.
             return None
         shown = rows[0][1] if rows and len(rows[0]) > 1 else None
-        # In the session's character_set_results: UTF-16 and the like have zeros beside what is ASCII.
+        # The result is in character_set_results, and UTF-16 and UTF-32 pad ASCII with zero bytes.
         definition = decode_sql((shown or b"").replace(b"\0", b""), self._settings.character_set)
         return definition if _TEMPORARY.match(definition) else None
 
     async def _temporary_collation(self, writer: BackendConnection, copy: TableCopy) -> str | None:
-        """The collation of the table that is copied, if it is a temporary one."""
+        """Return the collation of the source table of a CREATE TABLE ... LIKE if it is temporary, or None."""
         definition = await self._temporary_definition(writer, copy.source_sql)
         if definition is None:
             return None
         options = _options(definition)
         collation = options.get("COLLATE")
         if collation is None:
-            # MariaDB before 10.6.11 does not tell a character set's own.
+            # MariaDB before 10.6.11 omits the collation if it is the character set's default.
             rows = await self._ask(
                 writer,
                 "SELECT CAST(DEFAULT_COLLATE_NAME AS BINARY) FROM information_schema.CHARACTER_SETS "
@@ -201,7 +207,7 @@ class TableChecks:
         return collation
 
     async def _default_collation(self, writer: BackendConnection, copy: TableCopy) -> str | None:
-        """What the new table's database gives to tables; None if there is no such database."""
+        """Return the default collation of the new table's database, or None if that does not exist."""
         rows = await self._ask(
             writer,
             "SELECT CAST(DEFAULT_COLLATION_NAME AS BINARY) FROM information_schema.SCHEMATA "
@@ -215,7 +221,7 @@ class TableChecks:
         try:
             return await writer.run((_QUERY + text,))
         finally:
-            # The answer tells the settings of this question, and not that they have been taken back.
+            # The response reports the temporary settings of this query, but not their restoration.
             writer.variables = variables
 
 
@@ -240,7 +246,7 @@ def _shown(schema: str | None, name: str) -> str:
 
 
 def _options(definition: str) -> dict[str, str]:
-    """The words that a SHOW CREATE TABLE has after the columns, each with the word that follows it."""
+    """Map each word in the table options of SHOW CREATE TABLE to the word that follows it."""
     depth = 0
     words: list[str] = []
     for token in tokenize(definition, _PLAIN_MODE).tokens:

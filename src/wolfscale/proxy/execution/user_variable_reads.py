@@ -1,10 +1,20 @@
-"""Reads user variables after the statements that may have given them values, while their server lives.
+"""The proxy reads user variables after each statement that may assign them, before the leader can fail.
 
-A statement is answered first; then one query on the same connection reads the variables that its text names,
-before the session's next command. What it disturbs is FOUND_ROWS() and ROW_COUNT(), whose values go into the
-text that asks for them (`row_counts`). After a procedure or a text that was not seen all variables are
-listed first. A list clears the warnings of the statement; where there are any, it waits for a command that
-clears them itself, and a leader that is lost meanwhile takes the variables with it.
+The client gets its response first. Then, before the session's next command, one query on the same connection
+reads the variables that the statement names. That query overwrites FOUND_ROWS() and ROW_COUNT(), so their
+saved values are substituted into SQL that reads them (`rewrites.row_counts`). After a procedure or unseen
+SQL, all variables are listed first. Listing clears the warnings, so if there are any it is deferred until a
+command that clears them anyway; if the leader fails meanwhile, the variables are lost. Nothing is read for a
+session that would be lost with the leader anyway (temporary tables, locks, PREPARE).
+
+Assignments that only a trigger or stored function makes are not noticed. To know which DML may fire such a
+trigger, each node would have to reread all bodies after each DDL statement (information_schema.TRIGGERS opens
+every table), and a listing after each such DML statement would clear its warnings.
+
+A stored program may also change system variables unreported: an error packet carries no tracking data, and
+after `sql_log_bin = 0` no OK packet has a GTID to report. So the listing is followed by a SET of tracked
+variables to themselves, which forces a report. Without a listing the report comes later or never, and `SET
+@@sql_log_bin` in dynamic SQL inside a program is not noticed at all.
 """
 
 import contextlib
@@ -39,7 +49,7 @@ from wolfscale.proxy.state.user_variable_values import (
 )
 
 _QUERY = bytes((Command.QUERY,))
-_TOLD = tuple(name.lower() for name in sorted(NEEDED))
+_REPORTED = tuple(name.lower() for name in sorted(NEEDED))
 _LOST_ANYWAY = (
     Effect.TEMPORARY_TABLES
     | Effect.TABLE_LOCKS
@@ -50,7 +60,7 @@ _LOST_ANYWAY = (
 
 
 class UserVariableReads:
-    """The reads of one session's user variables."""
+    """This class reads one session's user variables from the leader into the proxy's cache."""
 
     def __init__(
         self,
@@ -65,16 +75,16 @@ class UserVariableReads:
         self._earlier = earlier
         self._waits = False
         self._sees_locks = True
-        """Whether the server has the plugin that lists named locks, as far as is known."""
+        """This flag is cleared once the server turns out to lack the plugin that lists named locks."""
 
     @property
     def is_active(self) -> bool:
-        """Whether the next command needs a look: `before` is to be called with its text."""
+        """Return whether the SQL of the next command must be passed through `before`."""
         return self._earlier.counts is not None or self._waits
 
     @property
     def keeps_only_found_rows(self) -> bool:
-        """Whether it is active for FOUND_ROWS() alone: what neither asks for it nor sets it needs no look."""
+        """Return whether only FOUND_ROWS() is saved, so SQL that neither reads nor sets it skips `before`."""
         counts = self._earlier.counts
         if counts is None or counts.found_rows is None or self._waits:
             return False
@@ -82,35 +92,35 @@ class UserVariableReads:
 
     @property
     def waits(self) -> bool:
-        """Whether user variables are still to be read from the leader's connection."""
+        """Return whether a deferred read of user variables from the leader connection is pending."""
         return self._waits
 
     def clear(self) -> None:
-        """The session begins anew."""
+        """Drop the saved counts and any deferred read when the session is reset."""
         self._earlier.counts = None
         self._waits = False
 
     async def after_command(self) -> None:
-        """Read what the command that was answered may have assigned."""
+        """Read the user variables that the command just completed may have assigned."""
         if self._journal.user_variables.is_unread:
             await self._read(may_clear_warnings=False)
 
     async def read_all(self) -> bool:
-        """Read all variables, the role and the named locks, which clears the warnings.
+        """Read all user variables, the role and the named locks, which clears the warnings.
 
         Returns:
-            Whether the server lists them all.
+            Whether the server can list all of these, including the named locks.
         """
         self._journal.user_variables.assign(None)
         await self._read(may_clear_warnings=True)
         return self._sees_locks
 
     async def before(self, sql: bytes, short: bytes) -> bytes:
-        """The text to run in a statement's place; read before it what has waited for it.
+        """Run a deferred read if the statement allows it, and return the SQL with saved counts substituted.
 
         Args:
-            sql: the statement's text.
-            short: what `long_text.condensed` makes of it.
+            sql: the statement's SQL.
+            short: the result of `long_statements.shortened` for that SQL.
         """
         if self._waits and not leaves_warnings(short, self._settings.mode):
             await self._read(may_clear_warnings=True)
@@ -122,7 +132,7 @@ class UserVariableReads:
         return with_counts(sql, self._settings.mode, counts) if mentions_counts(short) else sql
 
     async def take_over(self, reader: BackendConnection, statement: Statement) -> None:
-        """Give the leader's connection what GET DIAGNOSTICS has assigned on the one for reads."""
+        """Copy the user variables that GET DIAGNOSTICS assigned on the local connection to the leader."""
         names, columns = sorted(statement.user_variables or ()), list[Column]()
         variables, writer = self._journal.user_variables, self._connections.writer
         with contextlib.suppress(ConnectionLost, RemoteProtocolError, ServerError):
@@ -137,7 +147,7 @@ class UserVariableReads:
             writer.applied_settings = self._journal.note_user_variables(writer.applied_settings)
 
     async def _read(self, *, may_clear_warnings: bool) -> None:
-        """Read what is unread; what cannot be read stays so, and is lost with its leader."""
+        """Read the unread user variables; those that cannot be read stay unread and are lost on failover."""
         writer, variables = self._connections.writer, self._journal.user_variables
         self._waits = False
         if (
@@ -181,7 +191,7 @@ class UserVariableReads:
                 await self._read_long(writer, name)
 
     async def _read_long(self, writer: BackendConnection, name: str) -> None:
-        """Read a long value if there is room for it."""
+        """Read the long value of one user variable if the cache has space for it."""
         variables = self._journal.user_variables
         [[length]] = await self._ask(writer, [name], length_query(name))
         if length is None or not variables.has_room(name, int(length)):
@@ -194,10 +204,10 @@ class UserVariableReads:
     async def _ask(
         self, writer: BackendConnection, names: list[str], query: bytes, columns: list[Column] | None = None
     ) -> list[tuple[bytes | None, ...]]:
-        """Run a query that names these variables."""
+        """Run a query that names these user variables, in UTF-8 if a name is not ASCII."""
         if all(name.isascii() for name in names):
             return await writer.run((_QUERY + query,), columns)
-        # The counts are known by now, which SET changes: only a list tells such names.
+        # SET changes the counts, but they are already saved, since only a listing yields non-ASCII names.
         to_utf8, back = utf8_around(writer.variables.get(b"character_set_client", b""))
         try:
             return await writer.run((to_utf8, _QUERY + query), columns)
@@ -206,22 +216,22 @@ class UserVariableReads:
                 await writer.run((back,))
 
     async def _list(self, writer: BackendConnection) -> bool:
-        """List all variables; whether that told the counts as well.
+        """List all user variables, and return whether FOUND_ROWS() and ROW_COUNT() were saved as well.
 
-        What else a program may have left is asked for with the same journey.
+        The same round trip fetches the other state that a stored program may have left.
         """
         variables, before = self._journal.user_variables, dict(writer.variables)
-        # SET @@name, or anything before an error, no answer has told. Nor that what a program has set for one
-        # statement of its own (SET STATEMENT) is over.
-        names = _TOLD + tuple(name for name in LEFT_BY_PROGRAMS if name.encode() in before)
-        have_told = b"SET " + ", ".join(f"{name}=@@{name}" for name in names).encode()
-        queries = [list_query(), have_told]
+        # No response has reported a SET @@name, a SET before an error, or the end of a SET STATEMENT inside a
+        # program.
+        names = _REPORTED + tuple(name for name in LEFT_BY_PROGRAMS if name.encode() in before)
+        force_report = b"SET " + ", ".join(f"{name}=@@{name}" for name in names).encode()
+        queries = [list_query(), force_report]
         if misreports := not writer.reports_each_option:
             queries.append(ASK_MISREPORTED)
         if self._sees_locks:
             queries.append(ASK_USER_LOCKS)
         try:
-            answers = await writer.run_all(_QUERY + query for query in queries)
+            results = await writer.run_all(_QUERY + query for query in queries)
         except ServerError as error:
             if error.errno != Errno.UNKNOWN_TABLE:
                 raise
@@ -230,7 +240,7 @@ class UserVariableReads:
                 return await self._list(writer)
             variables.on_unlisted()
             return False
-        [(role, *counts), *rows], _, *others = answers
+        [(role, *counts), *rows], _, *others = results
         self._earlier.note_counts(*counts)
         self._settings.on_role(writer, role)
         if misreports:

@@ -1,4 +1,4 @@
-"""Waits of a session's statement in the proxy, and how a KILL ends them."""
+"""A statement may wait in the proxy, and a KILL can interrupt such a wait."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -9,27 +9,27 @@ import trio
 from wolfscale.proxy.errors import ConnectionKilled, ProxyError, QueryInterrupted
 
 RECEIVING = "Receiving the command"
-"""What a command waits for that is passed on as its client sends it."""
+"""A session shows this wait state while its command is streamed from the client to the leader."""
 
 
 class LeaderWait(Protocol):
-    """Waiting for a leader with a statement that may be answered without one."""
+    """A statement that could also run without a leader waits for one through this interface."""
 
     @property
     def until(self) -> float:
-        """How long it waits in all, by trio's clock."""
+        """Return the deadline of the whole wait, on trio's clock."""
         ...
 
     async def until_writable(self) -> None:
-        """Wait until the cluster has a leader that takes statements; may raise what ends the wait."""
+        """Wait until the cluster has a writable leader, or raise an exception that ends the wait early."""
         ...
 
 
 class Waits:
-    """The waits of one session.
+    """This class tracks what one session is waiting for, and lets a KILL interrupt the wait.
 
     Attributes:
-        state: what is waited for now, as SHOW WOLFSCALE SESSIONS tells it; "" for nothing.
+        state: the current wait as SHOW WOLFSCALE SESSIONS shows it, or "" if the session is not waiting.
     """
 
     def __init__(self) -> None:
@@ -38,15 +38,15 @@ class Waits:
         self._interrupted: type[ProxyError] | None = None
 
     def begin_command(self) -> None:
-        """What was interrupted is over."""
+        """Clear the previous command's interruption at the start of a new command."""
         self._interrupted = None
 
     def interrupt(self) -> bool:
-        """KILL QUERY: end what waits, now or later in this command; whether anything waits now."""
+        """Interrupt this command's current or next wait for KILL QUERY; return whether it is waiting now."""
         return self._end(QueryInterrupted)
 
     def end(self) -> bool:
-        """KILL: end what waits, and with it the session; whether anything waits now."""
+        """Interrupt the current wait and end the session for KILL; return whether it is waiting now."""
         return self._scope is not None and self._end(ConnectionKilled)
 
     def _end(self, error: type[ProxyError]) -> bool:
@@ -57,25 +57,25 @@ class Waits:
         return True
 
     def check(self) -> None:
-        """Raise if this command is to end.
+        """Raise an error if a KILL has interrupted the current command.
 
         Raises:
-            QueryInterrupted: it was interrupted.
-            ConnectionKilled: so was its session.
+            QueryInterrupted: the command was killed.
+            ConnectionKilled: the whole session was killed.
         """
         if self._interrupted is not None:
             raise self._interrupted
 
     @contextmanager
     def interruptible(self, state: str) -> Iterator[None]:
-        """What is done inside may be given up at any moment: nothing is on its way to a server yet.
+        """Enclose a wait that a KILL may cancel at any moment, because no server is running the command yet.
 
         Args:
-            state: what it waits for.
+            state: the wait state to show.
 
         Raises:
-            QueryInterrupted: it was given up.
-            ConnectionKilled: likewise.
+            QueryInterrupted: KILL QUERY cancelled the wait.
+            ConnectionKilled: KILL CONNECTION cancelled the wait.
         """
         self.check()
         outer = self._scope
@@ -90,7 +90,7 @@ class Waits:
 
     @contextmanager
     def named(self, state: str) -> Iterator[None]:
-        """What is done inside has a name, and takes its time whoever kills it."""
+        """Show a wait state during the enclosed block, without letting a KILL cancel the block."""
         outer, self.state = self.state, state
         try:
             yield
