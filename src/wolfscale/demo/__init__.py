@@ -1,8 +1,7 @@
-"""A cluster on one machine: its plan, its processes, its scripted tour.
+"""The demo runs a cluster on one machine, and plays a scripted tour against it.
 
-The package knows how to start nodes as child processes, hurt them and compare them. It knows nothing of
-what happens inside a node: it sees configuration files, HTTP, MySQL clients and process ids. It prints
-nothing.
+This package starts nodes as child processes, injects failures and compares the servers. It treats a node as a
+black box, and sees only configuration files, HTTP, MySQL connections and process ids. It prints nothing.
 """
 
 from wolfscale.demo.cluster import DemoCluster, Part, running_cluster

@@ -1,19 +1,19 @@
-"""The demo's account, which may do everything outside the system schemas, its database, and its table."""
+"""The demo creates a database, a table, and an account with all privileges outside the system schemas."""
 
 ACCOUNT = "app"
 PASSWORD = "secret"
 DATABASE = "demo"
 
-# A grant on one schema beats a grant on a pattern, whatever it allows (MariaDB's acl_get takes the most
-# specific row of mysql.db alone). So these rows take the pattern's rights away where they apply.
+# A grant on one schema overrides a grant on a pattern, whatever it allows (MariaDB's acl_get uses only the
+# most specific row of mysql.db). So grants on these schemas remove the pattern's privileges there.
 _SHIELDED = ("mysql", "wolfscale", "sys")
 
 
 def account_statements(user: str = ACCOUNT, password: str = PASSWORD) -> tuple[str, ...]:
-    """The statements that create the account; running them again changes nothing.
+    """Return the idempotent statements that create the demo's account.
 
-    The account may hand its rights on, so that CREATE USER and GRANT can be tried. (It could therefore
-    give a second account the pattern without the shields: fit for a demo, not for production.)
+    The account has GRANT OPTION, so that users can try CREATE USER and GRANT. It could therefore grant the
+    pattern to a second account without the restrictions on system schemas, which is fine only for a demo.
     """
     account = f"'{user}'@'%'"
     return (
@@ -28,14 +28,14 @@ def account_statements(user: str = ACCOUNT, password: str = PASSWORD) -> tuple[s
 
 
 def database_statement(database: str = DATABASE) -> str:
-    """The statement that creates the database."""
+    """Return the statement that creates the demo's database."""
     return f"CREATE DATABASE IF NOT EXISTS `{database}`"
 
 
 def users_statement(database: str = DATABASE) -> str:
-    """The statement that creates the table of the README's HTTP requests.
+    """Return the statement that creates the table for the example HTTP requests.
 
-    Its key has no AUTO_INCREMENT: an HTTP insert without one gets a snowflake id.
+    Its key has no AUTO_INCREMENT, so an HTTP insert without an id gets a snowflake id.
     """
     return (
         f"CREATE TABLE IF NOT EXISTS `{database}`.users (id BIGINT NOT NULL PRIMARY KEY, "

@@ -1,4 +1,4 @@
-"""A whole cluster on one machine as an object: start it, hurt it, wait for it, ask it. Prints nothing."""
+"""`DemoCluster` starts, kills, pauses and queries the nodes of a cluster on one machine, printing nothing."""
 
 import shutil
 import signal
@@ -31,10 +31,10 @@ from wolfscale.demo.processes import (
 from wolfscale.demo.servers import DatabaseAccess, Row, query_server
 
 DEFAULT_WAIT_SECONDS = 180.0
-# Three servers are initialised on a machine that may have one slow disk.
+# Three servers may have to be initialized on one slow disk.
 START_WAIT_SECONDS = 180.0
 STOP_WAIT_SECONDS = 60.0
-# Each answer costs a node milliseconds that what is waited for needs.
+# Each status request takes milliseconds from the work that is being waited for.
 _POLL_SECONDS = 0.2
 _STATUS_TIMEOUT_SECONDS = 2.0
 _LOG_TAIL_LINES = 15
@@ -43,27 +43,27 @@ Reporter = Callable[[str], None]
 
 
 class Part(Enum):
-    """Which of a node's processes are meant."""
+    """A part selects which of a node's processes an operation affects."""
 
     NODE = "node"
-    """The `wolfscale` process and its workers."""
+    """This part is the `wolfscale` process and its workers."""
     MARIADB = "mariadb"
     BOTH = "both"
 
 
 class DemoCluster:
-    """Controls the nodes of a plan as child processes.
+    """A demo cluster controls the nodes of a plan as child processes.
 
-    Node numbers count from 1. Methods that signal return at once; those that wait are bounded and raise
-    `WaitedInVainError` with what was found instead. Not for use by several tasks at once, but for `statuses`,
-    `wait_for` and `query`.
+    Nodes are numbered from 1. Methods that send signals return at once. Methods that wait have a timeout, and
+    raise `WaitedInVainError` with the state that they found. Only `statuses`, `wait_for` and `query` may be
+    called from several tasks at once.
 
     Args:
-        plan: the nodes; more can be added later.
-        access: how to reach a node's own MariaDB.
+        plan: the initial nodes; more can be added later.
+        access: a function that returns the socket and credentials of a node's MariaDB.
 
     Attributes:
-        access: the same.
+        access: the function that returns the socket and credentials of a node's MariaDB.
     """
 
     def __init__(self, plan: ClusterPlan, *, access: DatabaseAccess = admin_connection_info) -> None:
@@ -74,22 +74,22 @@ class DemoCluster:
 
     @property
     def plan(self) -> ClusterPlan:
-        """The nodes as they are now."""
+        """Return the cluster's current plan, including nodes that were added later."""
         return self._plan
 
     @property
     def numbers(self) -> tuple[int, ...]:
-        """The numbers of all nodes."""
+        """Return the numbers of all nodes."""
         return tuple(node.number for node in self._plan.nodes)
 
     def node(self, number: int) -> NodePlan:
-        """One node's plan."""
+        """Return the plan of the node with this number."""
         return next(node for node in self._plan.nodes if node.number == number)
 
     # Starting and stopping
 
     def launch(self, number: int, *, bootstrap: bool = False) -> None:
-        """Start a node's process; what becomes of it is for `wait_for`."""
+        """Start a node's process without waiting for it; use `wait_for` to wait until it serves."""
         if self.is_running(number):
             raise DemoError(f"node-{number} runs already")
         node = self.node(number)
@@ -97,13 +97,13 @@ class DemoCluster:
         self._processes[number] = self.start_process(node, bootstrap=bootstrap)
 
     def start_process(self, node: NodePlan, *, bootstrap: bool) -> NodeProcess:
-        """Run `wolfscale start`; a place for another way to do so."""
+        """Run `wolfscale start` for a node; subclasses may override this to start it differently."""
         return start_node_process(node.config_path, node.log_path, bootstrap=bootstrap)
 
     async def start(self, report: Reporter = lambda _: None) -> None:
-        """Write the configurations, bring all nodes up and create the demo's account and database.
+        """Write the configurations, start all nodes, and create the demo's account and database.
 
-        The first node bootstraps; on a directory that a cluster has lived in before it rejoins instead.
+        The first node bootstraps the cluster, or rejoins it if the directory already holds one.
         """
         self._plan.write()
         first, *others = self.numbers
@@ -120,15 +120,15 @@ class DemoCluster:
         await self.create_account()
 
     def _has_state(self, numbers: Iterable[int]) -> bool:
-        """Whether these nodes have been members before: then a quorum needs them to be up."""
+        """Return whether any of these nodes has data from an earlier run, and so counts toward the quorum."""
         return any(self.node(number).data_dir.exists() for number in numbers)
 
     async def create_account(self) -> None:
-        """Create account, database and table on whichever node takes writes; no harm when they are there."""
+        """Create the demo's account, database and table on the leader, unless they already exist."""
         await self.on_writable([*account_statements(), database_statement(), users_statement()])
 
     def add_node(self) -> int:
-        """Plan one more node on free ports, knowing all others as peers; returns its number. Not started."""
+        """Plan, but do not start, a node on free ports with all others as peers; return its number."""
         number = max(self.numbers) + 1
         mysql_port, http_port, peer_port = free_ports(3)
         node = NodePlan(
@@ -149,10 +149,10 @@ class DemoCluster:
         shutil.rmtree(self.node(number).data_dir, ignore_errors=True)
 
     async def terminate(self, number: int, timeout_seconds: float = STOP_WAIT_SECONDS) -> int:
-        """Stop a node in good order (SIGTERM) and return its exit code.
+        """Stop a node gracefully (SIGTERM) and return its exit code.
 
         Raises:
-            WaitedInVainError: it has not ended in time; it is left as it is.
+            WaitedInVainError: the node has not exited in time; it is left running.
         """
         process = self._processes[number]
         self._expected_dead.add(number)
@@ -166,10 +166,10 @@ class DemoCluster:
         return exit_code
 
     async def stop(self) -> bool:
-        """Stop all nodes together; returns whether each ended in good order by itself within a minute.
+        """Stop all nodes concurrently, and return whether each exited cleanly within a minute.
 
-        Afterwards nothing of the cluster runs any more, whatever was done to it. Shielded against
-        cancellation, because nobody else would clean up.
+        Afterwards no process of the cluster is left, whatever was done to it. The method is shielded from
+        cancellation, because nothing else would clean up.
         """
         results: list[bool] = []
         with trio.CancelScope(shield=True):
@@ -188,23 +188,23 @@ class DemoCluster:
         except WaitedInVainError:
             results.append(False)
 
-    # Hurting
+    # Injecting failures
 
     def is_running(self, number: int) -> bool:
-        """Whether a node's process is there (paused counts)."""
+        """Return whether a node's process exists, even if it is paused."""
         process = self._processes.get(number)
         return process is not None and process.poll() is None
 
     def process_id(self, number: int) -> int:
-        """The id of a node's main process."""
+        """Return the id of a node's main process."""
         return self._processes[number].pid
 
     def mariadb_process_ids(self, number: int) -> list[int]:
-        """The ids of the MariaDB servers on a node's data; more than one only while something is wrong."""
+        """Return the pids of the MariaDB servers on a node's data; more than one indicates a fault."""
         return server_processes(self.node(number).directory)
 
     def process_ids(self, number: int, part: Part = Part.BOTH) -> list[int]:
-        """The ids of all of a node's processes, or of one part of them; the node's own come first."""
+        """Return the ids of a node's processes in the given part, with the `wolfscale` processes first."""
         servers = self.mariadb_process_ids(number)
         node: list[int] = []
         if part is not Part.MARIADB and self.is_running(number):
@@ -212,7 +212,7 @@ class DemoCluster:
         return node + (servers if part is not Part.NODE else [])
 
     def kill(self, number: int, part: Part = Part.BOTH) -> None:
-        """`kill -9` a node, its MariaDB, or both; returns when they are gone."""
+        """Send SIGKILL to a node, its MariaDB or both, and return when the processes have exited."""
         pids = self.process_ids(number, part)
         if part is not Part.MARIADB:
             self._expected_dead.add(number)
@@ -221,20 +221,20 @@ class DemoCluster:
             process.wait()
 
     def pause(self, number: int, part: Part = Part.BOTH) -> None:
-        """Stop a node's processes where they stand (SIGSTOP)."""
+        """Freeze a node's processes (SIGSTOP)."""
         send_signal(self.process_ids(number, part), signal.SIGSTOP)
 
     def resume(self, number: int, part: Part = Part.BOTH) -> None:
-        """Let paused processes go on (SIGCONT)."""
+        """Resume a node's paused processes (SIGCONT)."""
         send_signal(self.process_ids(number, part), signal.SIGCONT)
 
     def resume_all(self) -> None:
-        """Let everything go on, so that it can be stopped."""
+        """Resume all paused processes of the cluster, so that they can be stopped."""
         for number in self.numbers:
             self.resume(number)
 
     async def wait_dead(self, pids: Iterable[int], timeout_seconds: float = DEFAULT_WAIT_SECONDS) -> None:
-        """Wait until none of these processes is there any more, reaped or not."""
+        """Wait until all of these processes have exited, whether or not they have been reaped."""
         wanted = list(pids)
         with trio.move_on_after(timeout_seconds):
             for pid in wanted:
@@ -243,17 +243,17 @@ class DemoCluster:
         alive = [pid for pid in wanted if is_alive(pid)]
         raise WaitedInVainError("processes to end", timeout_seconds, f"alive: {alive}")
 
-    # Asking and waiting
+    # Querying and waiting
 
     async def status(self, number: int) -> NodeStatus | None:
-        """A node's own status; None when it does not answer within two seconds."""
+        """Return a node's own status, or None if the node does not respond within two seconds."""
         try:
             return await fetch_status(self.node(number).endpoint, timeout_seconds=_STATUS_TIMEOUT_SECONDS)
         except ApiError:
             return None
 
     async def statuses(self) -> dict[int, NodeStatus | None]:
-        """All nodes' status, asked at the same time."""
+        """Fetch the status of all nodes concurrently."""
         found: dict[int, NodeStatus | None] = dict.fromkeys(self.numbers)
 
         async def ask(number: int) -> None:
@@ -272,34 +272,34 @@ class DemoCluster:
         timeout_seconds: float = DEFAULT_WAIT_SECONDS,
         report: Reporter = lambda _: None,
     ) -> Statuses:
-        """Ask all nodes again and again until a condition over their status holds; returns that status.
+        """Poll the status of all nodes until a condition holds, and return those statuses.
 
         Args:
-            condition: see `conditions`.
-            what: completes "waiting for ..." in the error.
-            timeout_seconds: for how long at most.
-            report: told in words whenever what is found changes.
+            condition: a predicate from `conditions`.
+            what: the words that complete "waiting for ..." in the error message.
+            timeout_seconds: the maximum time to wait.
+            report: called with a line of progress whenever the statuses change.
 
         Raises:
-            WaitedInVainError: in time it did not.
-            NodeEndedError: a node's process ended that nobody stopped.
+            WaitedInVainError: the condition did not hold in time.
+            NodeEndedError: a node's process exited unexpectedly.
         """
         found: Statuses = {}
-        told = ""
+        reported = ""
         with trio.move_on_after(timeout_seconds):
             while True:
                 self.check_processes()
                 found = await self.statuses()
                 if condition(found):
                     return found
-                if (now := _progress(found)) != told:
+                if (now := _progress(found)) != reported:
                     report(now)
-                    told = now
+                    reported = now
                 await trio.sleep(_POLL_SECONDS)
         raise WaitedInVainError(what, timeout_seconds, describe(found))
 
     async def wait_writable(self, *, other_than: int | None = None) -> int:
-        """Wait for a node that takes writes, and is not the one given; returns its number."""
+        """Wait until a node other than `other_than` accepts writes, and return its number."""
         found = await self.wait_for(
             lambda statuses: writable_node(statuses) not in {None, other_than}, "a node that takes writes"
         )
@@ -308,14 +308,14 @@ class DemoCluster:
         return number
 
     def check_processes(self) -> None:
-        """Raise `NodeEndedError` for a node that ended without having been stopped or killed."""
+        """Raise `NodeEndedError` if a node has exited without having been stopped or killed."""
         for number, process in self._processes.items():
             if number not in self._expected_dead and process.poll() is not None:
                 self._expected_dead.add(number)
                 raise NodeEndedError(self.node(number).name, process.returncode, self.log_tail(number))
 
     def log_tail(self, number: int, lines: int = _LOG_TAIL_LINES) -> str:
-        """The last lines of a node's log."""
+        """Return the last lines of a node's log file."""
         try:
             text = self.node(number).log_path.read_text(encoding="utf-8", errors="replace")
         except OSError:
@@ -323,25 +323,25 @@ class DemoCluster:
         return "\n".join(text.splitlines()[-lines:])
 
     async def query(self, number: int, sql: str, database: str | None = None) -> tuple[Row, ...]:
-        """Run a statement on a node's own MariaDB, beside the proxy, with the node's account."""
+        """Run a statement directly on a node's MariaDB with the node's account, bypassing the proxy."""
         [rows] = await self.run_on(number, [sql], database)
         return rows
 
     async def run_on(
         self, number: int, statements: Sequence[str], database: str | None = None
     ) -> list[tuple[Row, ...]]:
-        """The same for several statements in one connection."""
+        """Run several statements in one connection directly on a node's MariaDB, and return their rows."""
         return await query_server(self.access(self.node(number).data_dir), statements, database)
 
     async def on_writable(self, statements: Sequence[str]) -> list[tuple[Row, ...]]:
-        """Run statements that may be run twice on whichever node takes writes, past a change of leader."""
+        """Run idempotent statements on the leader's MariaDB, retrying after a leader change."""
         with trio.move_on_after(DEFAULT_WAIT_SECONDS):
             while True:
                 number = await self.wait_writable()
                 try:
                     return await self.run_on(number, statements)
                 except (pymysql.err.OperationalError, pymysql.err.InterfaceError):
-                    # The leader may have changed between asking and running.
+                    # The leader may have changed since its status was fetched.
                     await trio.sleep(_POLL_SECONDS)
         raise WaitedInVainError(
             "the node's account on the leader", DEFAULT_WAIT_SECONDS, describe(await self.statuses())
@@ -352,7 +352,7 @@ class DemoCluster:
 async def running_cluster(
     plan: ClusterPlan, *, access: DatabaseAccess = admin_connection_info, report: Reporter = lambda _: None
 ) -> AsyncIterator[DemoCluster]:
-    """A started cluster that is stopped and cleaned of processes on the way out; its files stay."""
+    """Start a cluster for the enclosed block, and stop all its processes afterwards; its files remain."""
     cluster = DemoCluster(plan, access=access)
     try:
         await cluster.start(report)

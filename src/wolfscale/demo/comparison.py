@@ -1,4 +1,4 @@
-"""Whether all of a cluster's servers hold the same, and everything that was acknowledged."""
+"""These checks verify that all servers of a cluster hold the same data and every acknowledged write."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -14,21 +14,21 @@ _TABLES = (
     "WHERE table_type IN ('BASE TABLE', 'SEQUENCE') "
     f"AND table_schema NOT IN ({_SYSTEM_SCHEMAS}) ORDER BY 1, 2"
 )
-_MOST_SHOWN = 5
+_MAX_SHOWN = 5
 _OWN_SCHEMA = "`wolfscale`."
 _OWN_SECONDS = 60.0
 
 Checksums = Mapping[str, int | None]
-"""From a table's quoted name to its checksum; None for a table that cannot be read."""
+"""Checksums map each table's quoted name to its checksum, or to None if the table cannot be read."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Comparison:
-    """What a comparison found.
+    """A comparison holds the table checksums of several servers, and the differences between them.
 
     Attributes:
-        checksums: by node number; all equal when the servers hold the same.
-        differences: one line for each table that is not the same everywhere.
+        checksums: the checksums by node number; all are equal if the servers hold the same data.
+        differences: one line for each table that differs between the servers.
     """
 
     checksums: Mapping[int, Checksums]
@@ -36,12 +36,12 @@ class Comparison:
 
     @property
     def tables(self) -> int:
-        """How many tables were compared."""
+        """Return the number of tables that were compared."""
         return max((len(checksums) for checksums in self.checksums.values()), default=0)
 
 
 async def table_checksums(cluster: DemoCluster, number: int) -> dict[str, int | None]:
-    """`CHECKSUM TABLE` of every table outside the system schemas, on the node's own MariaDB."""
+    """Return `CHECKSUM TABLE` of every table outside the system schemas on a node's MariaDB."""
     tables = [
         f"`{schema.replace('`', '``')}`.`{table.replace('`', '``')}`"
         for schema, table in await cluster.query(number, _TABLES)
@@ -55,18 +55,18 @@ async def _checksums(cluster: DemoCluster, number: int, tables: Sequence[str]) -
 
 
 async def compare_servers(cluster: DemoCluster, numbers: Sequence[int]) -> Comparison:
-    """Compare every table on these nodes' servers; wait for them to be level first."""
+    """Compare every table on these nodes' servers; the caller must first wait for them to catch up."""
     checksums = {number: await table_checksums(cluster, number) for number in numbers}
     with trio.move_on_after(_OWN_SECONDS):
         while (found := _differing(checksums)) and all(table.startswith(_OWN_SCHEMA) for table in found):
-            # A primary's node writes rows of its own now and then: they came between the servers' answers.
+            # The primary's node sometimes writes rows of its own, which may arrive between the checksums.
             for number in numbers:
                 checksums[number] = {**checksums[number], **await _checksums(cluster, number, list(found))}
     return Comparison(checksums=checksums, differences=tuple(differences(checksums)))
 
 
 def differences(checksums: Mapping[int, Checksums]) -> list[str]:
-    """One line for each table whose checksum is missing somewhere or not the same everywhere. Pure."""
+    """Return one line for each table whose checksum is missing on a server or differs between servers."""
     return [
         f"{table}: " + ", ".join(f"node-{number} {value}" for number, value in by_node.items())
         for table, by_node in _differing(checksums).items()
@@ -83,13 +83,13 @@ def _differing(checksums: Mapping[int, Checksums]) -> dict[str, dict[int, int | 
 
 
 async def written_keys(cluster: DemoCluster, number: int, database: str) -> set[WriteKey]:
-    """The writers' rows on a node's own MariaDB."""
+    """Return the keys of the writers' rows on a node's MariaDB."""
     rows = await cluster.query(number, f"SELECT writer, number FROM {TABLE}", database)
     return {(int(writer), int(key)) for writer, key in rows}
 
 
 def judge(record: Record, present: set[WriteKey]) -> list[str]:
-    """What is wrong with the rows on a server, one line each: lost, or never sent. Pure."""
+    """Return a line each for acknowledged rows that a server lacks, and for rows that were never sent."""
     acknowledged = record.keys()
     lost = acknowledged - present
     invented = present - acknowledged - record.unknown
@@ -102,5 +102,5 @@ def judge(record: Record, present: set[WriteKey]) -> list[str]:
 
 
 def _some(keys: set[WriteKey]) -> str:
-    shown = ", ".join(f"writer {writer} number {number}" for writer, number in sorted(keys)[:_MOST_SHOWN])
-    return shown + (" ..." if len(keys) > _MOST_SHOWN else "")
+    shown = ", ".join(f"writer {writer} number {number}" for writer, number in sorted(keys)[:_MAX_SHOWN])
+    return shown + (" ..." if len(keys) > _MAX_SHOWN else "")

@@ -1,4 +1,4 @@
-"""What a cluster is waited for: predicates over all nodes' status; None is a node that is silent."""
+"""The demo waits on these predicates over all nodes' statuses; None stands for an unresponsive node."""
 
 from collections.abc import Callable, Mapping
 
@@ -11,7 +11,7 @@ _SERVING = frozenset({DatabaseState.REPLICA, DatabaseState.PRIMARY})
 
 
 def writable_node(statuses: Statuses) -> int | None:
-    """The number of the node that takes writes, by its own word and in the highest term; None without one."""
+    """Return the number of the node that reports itself as writable leader in the highest term, or None."""
     writers = [
         (status.term, number)
         for number, status in statuses.items()
@@ -21,12 +21,12 @@ def writable_node(statuses: Statuses) -> int | None:
 
 
 def has_writable(statuses: Statuses) -> bool:
-    """Some node takes writes."""
+    """Return whether some node accepts writes."""
     return writable_node(statuses) is not None
 
 
 def is_serving(status: NodeStatus | None) -> bool:
-    """A node is a full member whose MariaDB serves."""
+    """Return whether a node is a voting member that knows a leader and whose MariaDB is serving."""
     return (
         status is not None
         and status.leader is not None
@@ -36,7 +36,7 @@ def is_serving(status: NodeStatus | None) -> bool:
 
 
 def serving(*numbers: int) -> Condition:
-    """Each of these nodes serves, and some node takes writes."""
+    """Return the condition that each of these nodes is serving and some node accepts writes."""
 
     def holds(statuses: Statuses) -> bool:
         return has_writable(statuses) and all(is_serving(statuses.get(number)) for number in numbers)
@@ -45,7 +45,7 @@ def serving(*numbers: int) -> Condition:
 
 
 def level(*numbers: int) -> Condition:
-    """Each of these nodes serves and has applied everything that any of them knows to be committed."""
+    """Return the condition that these nodes are serving and have all applied the same committed log."""
     all_serve = serving(*numbers)
 
     def holds(statuses: Statuses) -> bool:
@@ -60,7 +60,7 @@ def level(*numbers: int) -> Condition:
 
 
 def describe(statuses: Statuses) -> str:
-    """All nodes in one line, for errors."""
+    """Describe the statuses of all nodes in one line, for error messages."""
     parts = []
     for number, status in statuses.items():
         if status is None:

@@ -1,18 +1,18 @@
-"""What can go wrong with a cluster on one machine."""
+"""The demo raises these errors when its cluster or its tour fails."""
 
 from wolfscale.errors import WolfScaleError
 
 
 class DemoError(WolfScaleError):
-    """The root of this package's errors."""
+    """All errors of the demo derive from this class."""
 
 
 class NodeEndedError(DemoError):
-    """A node's process ended that nobody had stopped.
+    """A node's process exited although the demo had not stopped it.
 
     Attributes:
-        name: the node.
-        exit_code: as the system reports it; negative for a signal.
+        name: the node's name.
+        exit_code: the process's exit code, or the negated number of the signal that ended it.
     """
 
     def __init__(self, name: str, exit_code: int, log_tail: str) -> None:
@@ -23,11 +23,11 @@ class NodeEndedError(DemoError):
 
 
 class WaitedInVainError(DemoError):
-    """Something did not become true in time.
+    """An awaited condition did not become true before the timeout.
 
     Attributes:
-        what: what was waited for.
-        seconds: for how long.
+        what: a description of the condition.
+        seconds: the timeout.
     """
 
     def __init__(self, what: str, seconds: float, found: str) -> None:
@@ -37,4 +37,4 @@ class WaitedInVainError(DemoError):
 
 
 class StepFailedError(DemoError):
-    """A step of the tour did not hold; the message says what was found instead."""
+    """A step of the tour failed, and the message says what was found instead."""

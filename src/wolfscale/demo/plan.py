@@ -1,4 +1,4 @@
-"""Which nodes a cluster on one machine has: names, directories, ports, and the configuration of each."""
+"""A plan gives each node of a cluster on one machine its name, directory, ports and configuration."""
 
 import json
 import os
@@ -13,25 +13,25 @@ from wolfscale.demo.accounts import DATABASE
 
 FIRST_FREE_PORT, FIRST_OUTGOING_PORT = 10_000, 32_768
 SHARES = 16
-"""Parts of these ports, by process."""
+"""The range of free ports is divided into this many shares, and each process picks from one."""
 LOOPBACK = "127.0.0.1"
 MYSQL_PORT = 3307
 HTTP_PORT = 8080
 PEER_PORT = 7400
 
 Settings = Mapping[str, Mapping[str, object]]
-"""Keys of wolfscale.toml by section, over what the plan would write."""
+"""Settings are keys of wolfscale.toml by section, which override what the plan would write."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodePlan:
-    """One node: where it lives and where it listens (for clients always on loopback).
+    """A node's plan gives its directory and ports; it always listens for clients on loopback.
 
     Attributes:
-        number: from 1.
-        directory: holds the configuration, the log file and the data directory.
-        peer_host: the address at which it listens for the other nodes.
-        settings: this node's own keys over everything else.
+        number: the node's number, counted from 1.
+        directory: the directory for the configuration, the log file and the data directory.
+        peer_host: the address on which the node listens for the other nodes.
+        settings: this node's own configuration keys, which override all others.
     """
 
     number: int
@@ -44,43 +44,43 @@ class NodePlan:
 
     @property
     def name(self) -> str:
-        """`node-1` and so on."""
+        """Return the node's name, such as `node-1`."""
         return f"node-{self.number}"
 
     @property
     def data_dir(self) -> Path:
-        """The node's data directory."""
+        """Return the node's data directory."""
         return self.directory / "data"
 
     @property
     def config_path(self) -> Path:
-        """The node's wolfscale.toml."""
+        """Return the path of the node's wolfscale.toml."""
         return self.directory / "wolfscale.toml"
 
     @property
     def log_path(self) -> Path:
-        """Where the node's output goes."""
+        """Return the path of the file that receives the node's output."""
         return self.directory / "node.log"
 
     @property
     def endpoint(self) -> str:
-        """The URL of its HTTP side."""
+        """Return the URL of the node's HTTP API."""
         return f"http://{LOOPBACK}:{self.http_port}"
 
     @property
     def peer_address(self) -> str:
-        """Where the other nodes reach it."""
+        """Return the address at which the other nodes reach this node."""
         return f"{self.peer_host}:{self.peer_port}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterPlan:
-    """A cluster's nodes and what they share.
+    """A cluster's plan lists its nodes and the settings that they share.
 
     Attributes:
-        directory: a directory of its own; each node has one below it.
-        nodes: in order of their numbers.
-        settings: keys that all nodes have over the defaults.
+        directory: the cluster's directory, with a subdirectory for each node.
+        nodes: the nodes' plans, ordered by number.
+        settings: the configuration keys that override the defaults on all nodes.
     """
 
     directory: Path
@@ -98,7 +98,7 @@ class ClusterPlan:
         peer_port: int = PEER_PORT,
         settings: Settings | None = None,
     ) -> "ClusterPlan":
-        """A plan whose ports are known beforehand: node n has each base plus n - 1."""
+        """Return a plan with predictable ports: node n gets each base port plus n - 1."""
         planned = tuple(
             NodePlan(
                 number=offset + 1,
@@ -120,7 +120,7 @@ class ClusterPlan:
         settings: Settings | None = None,
         node_settings: Mapping[int, Settings] | None = None,
     ) -> "ClusterPlan":
-        """A plan on ports that nothing uses now; `node_settings` holds keys of single nodes by number."""
+        """Return a plan on currently free ports; `node_settings` holds overrides by node number."""
         ports = free_ports(3 * nodes)
         planned = tuple(
             NodePlan(
@@ -137,11 +137,11 @@ class ClusterPlan:
 
     @property
     def secret_path(self) -> Path:
-        """The file with the secret that all nodes share."""
+        """Return the path of the file with the secret that all nodes share."""
         return self.directory / "cluster-secret"
 
     def write(self) -> None:
-        """Write the shared secret (kept when it is there) and each node's configuration."""
+        """Write each node's configuration, and the shared secret unless it already exists."""
         self.directory.mkdir(parents=True, exist_ok=True)
         if not self.secret_path.exists():
             descriptor = os.open(self.secret_path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
@@ -156,7 +156,7 @@ class ClusterPlan:
         node.config_path.write_text(self.configuration(node), encoding="utf-8")
 
     def configuration(self, node: NodePlan) -> str:
-        """One node's wolfscale.toml."""
+        """Return the content of one node's wolfscale.toml."""
         sections: dict[str, dict[str, object]] = {
             "node": {"id": node.name, "bind_address": node.peer_address, "data_dir": str(node.data_dir)},
             "database": {"database": DATABASE},
@@ -171,12 +171,12 @@ class ClusterPlan:
             for section, keys in settings.items():
                 sections.setdefault(section, {}).update(keys)
         if sections["node"].get("witness"):
-            del sections["database"]  # it has none, and a configuration that speaks of one is refused
+            del sections["database"]  # a witness has no database, and refuses this section
         return _toml(sections)
 
 
 def _toml(sections: Mapping[str, Mapping[str, object]]) -> str:
-    """Sections as TOML; a JSON text, number, truth value or list of texts means the same there."""
+    """Format sections as TOML, in which JSON strings, numbers, booleans and string lists are valid."""
     lines: list[str] = []
     for section, keys in sections.items():
         if keys:
@@ -187,11 +187,11 @@ def _toml(sections: Mapping[str, Mapping[str, object]]) -> str:
 
 
 def free_ports(count: int) -> list[int]:
-    """Ports of 127.0.0.1 that nothing listens on now, all different.
+    """Return `count` distinct ports of 127.0.0.1 on which nothing listens now.
 
-    None of those that Linux gives to outgoing connections, from 32768 on: one of them could have the port
-    before its node does. And each process chooses from a share of its own, since nobody listens yet on those
-    that another one has just chosen.
+    The ports lie below Linux's ephemeral range, which starts at 32768, because an outgoing connection could
+    otherwise take a port before its node does. Each process picks from its own share of the range, since
+    ports that another process has just picked still look free.
     """
     ports: set[int] = set()
     share = (FIRST_OUTGOING_PORT - FIRST_FREE_PORT) // SHARES
@@ -205,7 +205,7 @@ def free_ports(count: int) -> list[int]:
 
 
 def taken_ports(plan: ClusterPlan) -> Sequence[int]:
-    """Those of the plan's ports that something else listens on."""
+    """Return the ports of a plan on which another process already listens."""
     taken = []
     for node in plan.nodes:
         for port in (node.mysql_port, node.http_port, node.peer_port):

@@ -1,4 +1,4 @@
-"""Starting, finding and signalling the processes of one node."""
+"""These functions start, find and signal the processes of one node."""
 
 import contextlib
 import os
@@ -19,27 +19,27 @@ _NODE_VARIABLES = ("WOLFSCALE_CONFIG", "WOLFSCALE_SECRET")
 
 
 class NodeProcess(Protocol):
-    """What a cluster asks of a node's process: what `subprocess.Popen` gives."""
+    """A demo cluster controls a node's process through this subset of `subprocess.Popen`."""
 
     @property
     def pid(self) -> int:
-        """The process id."""
+        """Return the process id."""
 
     @property
     def returncode(self) -> int:
-        """The exit code of a process that has ended; a signal's number is negative."""
+        """Return the exit code of a process that has ended, or the negated number of its fatal signal."""
 
     def poll(self) -> int | None:
-        """The exit code, None while the process runs."""
+        """Return the exit code, or None while the process is running."""
 
     def wait(self) -> int:
-        """Return the exit code when the process has ended; blocks."""
+        """Block until the process has ended, and return its exit code."""
 
     def terminate(self) -> None:
-        """SIGTERM."""
+        """Send SIGTERM to the process."""
 
     def kill(self) -> None:
-        """SIGKILL."""
+        """Send SIGKILL to the process."""
 
 
 def start_node_process(config: Path, log: Path, *, bootstrap: bool) -> subprocess.Popen[bytes]:
@@ -64,9 +64,9 @@ def start_node_process(config: Path, log: Path, *, bootstrap: bool) -> subproces
 
 
 def server_processes(data_dir: Path) -> list[int]:
-    """Process ids of MariaDB servers that run on anything below a directory, whoever started them.
+    """Return the pids of all MariaDB servers that use a path below a directory, whoever started them.
 
-    One in a container that has the same path is another's.
+    A server in a container that merely has the same path is left out.
     """
     prefix = f"{data_dir}/"
     found = []
@@ -78,7 +78,7 @@ def server_processes(data_dir: Path) -> list[int]:
 
 
 def with_descendants(pid: int, *, without: Sequence[int] = ()) -> list[int]:
-    """A process and all that descend from it, parents first, leaving out subtrees that begin in `without`."""
+    """Return a process and its descendants, parents first, omitting the subtrees rooted in `without`."""
     children: dict[int, list[int]] = {}
     for child, _ in _processes():
         parent = _parent(child)
@@ -95,37 +95,37 @@ def with_descendants(pid: int, *, without: Sequence[int] = ()) -> list[int]:
 
 
 def send_signal(pids: Sequence[int], number: signal.Signals) -> None:
-    """Send a signal to processes; those that are gone do not matter."""
+    """Send a signal to processes, ignoring those that have already exited."""
     for pid in pids:
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, number)
 
 
 def kill_now(pids: Sequence[int]) -> None:
-    """Send SIGKILL and return when the processes are gone, whoever their parent is; blocks."""
+    """Send SIGKILL to processes and block until they have exited, even if they are not our children."""
     descriptors = []
     for pid in pids:
         with contextlib.suppress(ProcessLookupError):
             descriptors.append(os.pidfd_open(pid))
             os.kill(pid, signal.SIGKILL)
     for descriptor in descriptors:
-        # A killed process is gone as soon as it is next scheduled, which nothing can keep it from.
+        # A killed process exits as soon as it is next scheduled, so this needs no timeout.
         select.select([descriptor], [], [])
         os.close(descriptor)
 
 
 def is_alive(pid: int) -> bool:
-    """Whether a process runs; one that has ended and is not yet waited for does not."""
+    """Return whether a process is running; a zombie does not count."""
     try:
         status = Path(f"/proc/{pid}/stat").read_bytes()
     except OSError:
         return False
-    # A zombie, or one whose parent is just waiting for it.
+    # Z is a zombie, and X is a process that its parent is just reaping.
     return status.rpartition(b") ")[2][:1] not in (b"Z", b"X")
 
 
 async def wait_ended(pid: int) -> None:
-    """Return when a process has ended, child of ours or not; at once when there is none."""
+    """Wait until a process has exited, even if it is not our child; return at once if it does not exist."""
     try:
         descriptor = os.pidfd_open(pid)
     except ProcessLookupError:
@@ -138,7 +138,7 @@ async def wait_ended(pid: int) -> None:
 
 
 def resident_bytes(pid: int) -> int:
-    """Memory that a process holds in RAM; 0 when it is gone."""
+    """Return the resident memory of a process in bytes, or 0 if it has exited."""
     try:
         pages = int(Path(f"/proc/{pid}/statm").read_bytes().split()[1])
     except OSError:
@@ -147,12 +147,12 @@ def resident_bytes(pid: int) -> int:
 
 
 def processor_seconds(pid: int) -> float:
-    """Processor time that a process has used so far; 0 when it is gone."""
+    """Return the CPU time that a process has used so far, or 0 if it has exited."""
     try:
         fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b") ")[2].split()
     except OSError:
         return 0.0
-    # utime and stime, the 14th and 15th field of the line (proc(5)); the cut left the third in front.
+    # utime and stime are fields 14 and 15 of the line (proc(5)), and `fields` starts at field 3.
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 

@@ -1,4 +1,4 @@
-"""The tour's last steps: a table is dropped by mistake, and a new cluster has everything from before that."""
+"""In the tour's last step a table is dropped by mistake, and a point-in-time restore recovers it."""
 
 import shutil
 import subprocess
@@ -21,11 +21,11 @@ _POLL_SECONDS = 0.1
 
 
 class Guide(Protocol):
-    """These steps need this much of a `Tour`."""
+    """The restore step uses this subset of a `Tour`."""
 
     @property
     def cluster(self) -> DemoCluster:
-        """Return the cluster that is shown."""
+        """Return the cluster on which the tour runs."""
 
     @property
     def say(self) -> Reporter:
@@ -36,12 +36,12 @@ class Guide(Protocol):
 
 
 async def restore_dropped_table(tour: Guide) -> str:
-    """Back up, write on, drop a table, and restore all of it up to the transaction before."""
+    """Take a backup, write more, drop a table, and restore a new cluster to just before the DROP."""
     cluster = tour.cluster
     leader = await cluster.wait_writable()
     follower = next(number for number in cluster.numbers if number != leader)
     directory = cluster.plan.directory / "restored"
-    shutil.rmtree(directory, ignore_errors=True)  # an earlier tour's
+    shutil.rmtree(directory, ignore_errors=True)  # left over from an earlier tour
     archive, backup = directory / "archive", directory / "backup"
     config = ("--config", str(cluster.node(follower).config_path))
     async with _archiving(archive, config):
@@ -70,7 +70,7 @@ async def restore_dropped_table(tour: Guide) -> str:
 
 
 async def _find_drop(archive: Path, *, after: Gtid) -> str:
-    """The GTID of the DROP TABLE after a transaction; the archive has older ones, and may not have it yet."""
+    """Wait until the archive has a DROP TABLE later than `after`, and return its GTID."""
     with trio.fail_after(_WAIT_SECONDS):
         while True:
             found = await _wolfscale("archive", "find", str(archive), "drop table", may_fail=True)
@@ -95,10 +95,10 @@ async def _archiving(archive: Path, config: tuple[str, ...]) -> AsyncIterator[No
 
 
 async def _wolfscale(*arguments: str, may_fail: bool = False) -> str:
-    """What a command prints; empty where it fails and may.
+    """Run a `wolfscale` command and return its output, or "" if it fails and `may_fail` is set.
 
     Raises:
-        StepFailedError: it fails.
+        StepFailedError: the command fails and `may_fail` is not set.
     """
     done = await trio.run_process(
         [sys.executable, "-m", "wolfscale", *arguments], capture_stdout=True, capture_stderr=True, check=False

@@ -1,4 +1,4 @@
-"""SQL on a node's own MariaDB, beside the proxy: over its unix socket, with the node's account."""
+"""These functions run SQL directly on a node's MariaDB, over its unix socket and with the node's account."""
 
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -8,11 +8,11 @@ import pymysql
 import trio
 
 DatabaseAccess = Callable[[Path], tuple[str, str, str]]
-"""From a node's data directory to its MariaDB's unix socket, and the node's account and password there."""
+"""This function type maps a node's data directory to its MariaDB's unix socket, account and password."""
 
 Row = tuple[Any, ...]
 
-# Longer than a commit may wait for a quorum during an election; a dead server closes its socket at once.
+# This exceeds a commit's wait for a quorum during an election; a dead server closes its socket at once.
 _READ_TIMEOUT_SECONDS = 60
 _CONNECT_TIMEOUT_SECONDS = 10
 
@@ -20,10 +20,10 @@ _CONNECT_TIMEOUT_SECONDS = 10
 def run_statements(
     access: tuple[str, str, str], statements: Sequence[str], database: str | None = None
 ) -> list[tuple[Row, ...]]:
-    """Run statements in one connection and return the rows of each; blocks.
+    """Run statements in one connection and return the rows of each; this call blocks.
 
     Raises:
-        pymysql.err.MySQLError: the server refused one, or cannot be reached.
+        pymysql.err.MySQLError: the server rejected a statement or cannot be reached.
     """
     socket_path, user, password = access
     connection = pymysql.connect(
@@ -51,5 +51,5 @@ def run_statements(
 async def query_server(
     access: tuple[str, str, str], statements: Sequence[str], database: str | None = None
 ) -> list[tuple[Row, ...]]:
-    """The same in a worker thread; a cancelled caller does not wait for the statement to end."""
+    """Run statements on a node's MariaDB in a worker thread, which is abandoned on cancellation."""
     return await trio.to_thread.run_sync(run_statements, access, statements, database, abandon_on_cancel=True)

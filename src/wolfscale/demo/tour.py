@@ -1,4 +1,4 @@
-"""The scripted tour: small steps against a running cluster, each of which holds or ends the tour."""
+"""The tour plays scripted steps against a running cluster, and ends at the first step that fails."""
 
 import time
 from collections.abc import Awaitable, Callable, Sequence
@@ -37,18 +37,18 @@ _GUESTS = ("Ada", "Grace", "Katherine", "Hedy", "Radia")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Step:
-    """One step: what it shows, and the coroutine that does it and returns what happened, in words."""
+    """A tour step has a title, and a coroutine that performs it and returns a summary of the result."""
 
     title: str
     play: Callable[["Tour"], Awaitable[str]]
 
 
 class Tour:
-    """State that the steps of one tour share. Play it with `play`.
+    """A tour holds the state that its steps share; `play` runs the steps.
 
     Args:
-        cluster: started, with the demo's account and database; at least three nodes.
-        report: told each line as it happens.
+        cluster: a started cluster of at least three nodes, with the demo's account and database.
+        report: called with each line of output as it is produced.
     """
 
     def __init__(self, cluster: DemoCluster, report: Reporter) -> None:
@@ -61,11 +61,11 @@ class Tour:
         self.stopped_at = 0.0
 
     def say(self, text: str) -> None:
-        """Report a line with the seconds since the tour began."""
+        """Report a line, prefixed with the seconds since the tour began."""
         self._report(f"{trio.current_time() - self._started:7.2f} s  {text}")
 
     async def play(self, steps: Sequence[Step] | None = None) -> bool:
-        """Play all steps in order, or these; whether each held. The first that does not ends the tour."""
+        """Play the given steps, or all, in order until one fails; return whether all succeeded."""
         steps = STEPS if steps is None else steps
         async with trio.open_nursery() as nursery:
             self.nursery = nursery
@@ -120,22 +120,22 @@ async def _write(tour: Tour) -> str:
 
 
 async def _read_everywhere(tour: Tour) -> str:
-    question = (
+    queries = (
         "SELECT id, name, arrived, ticket FROM guests ORDER BY id",
         "SELECT guest, note FROM notes ORDER BY guest",
         "SELECT total FROM visits",
     )
-    answers: dict[int, list[tuple[Row, ...]]] = {}
+    results: dict[int, list[tuple[Row, ...]]] = {}
     with trio.move_on_after(_WAIT_SECONDS):
         while True:
-            answers = {number: await tour.run(number, *question) for number in tour.cluster.numbers}
-            first = next(iter(answers.values()))
-            if all(answer == first for answer in answers.values()) and len(first[0]) == len(_GUESTS) - 1:
+            results = {number: await tour.run(number, *queries) for number in tour.cluster.numbers}
+            first = next(iter(results.values()))
+            if all(result == first for result in results.values()) and len(first[0]) == len(_GUESTS) - 1:
                 if first[2] != ((len(_GUESTS),),):
                     raise StepFailedError(f"the trigger counted {first[2]} instead of {len(_GUESTS)}")
-                return f"{len(answers)} nodes give the same {len(first[0])} guests, down to NOW(6) and UUID()"
+                return f"{len(results)} nodes give the same {len(first[0])} guests, down to NOW(6) and UUID()"
             await trio.sleep(_POLL_SECONDS)
-    raise StepFailedError(f"the nodes do not agree: {answers}")
+    raise StepFailedError(f"the nodes do not agree: {results}")
 
 
 async def _read_own_writes(tour: Tour) -> str:

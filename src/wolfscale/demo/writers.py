@@ -1,6 +1,7 @@
-"""Clients that write through the nodes' proxies and remember what was acknowledged, and when.
+"""The writers insert rows through the nodes' proxies, and record which writes were acknowledged and when.
 
-Each runs in a thread with PyMySQL, an independent client: what it was told is the truth to compare with.
+Each writer runs in a thread and uses PyMySQL. The responses that this independent client saw are the
+reference against which the servers are checked.
 """
 
 import itertools
@@ -23,23 +24,23 @@ CREATE_TABLE = (
     "written_at DATETIME(6) NOT NULL DEFAULT NOW(6), note VARCHAR(64) NOT NULL, PRIMARY KEY (writer, number))"
 )
 _CONNECT_TIMEOUT_SECONDS = 2
-# A write that waits for a new leader is answered by the proxy long before this.
+# The proxy responds to a write that waits for a new leader long before this timeout.
 _READ_TIMEOUT_SECONDS = 30
 _RETRY_SECONDS = 0.02
 
 Client: TypeAlias = "pymysql.Connection[pymysql.cursors.Cursor]"
 WriteKey = tuple[int, int]
-"""A write's writer and its number, both part of the row that it makes."""
+"""A write is identified by its writer and its number, which are both stored in its row."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Acknowledged:
-    """A write whose OK the client has seen.
+    """An acknowledged write is one for which the client has received an OK.
 
     Attributes:
-        key: the row.
-        port: the proxy that it went through.
-        at: when the OK came, on the monotonic clock.
+        key: the primary key of the row.
+        port: the port of the proxy that handled the write.
+        at: the time of the OK, on the monotonic clock.
     """
 
     key: WriteKey
@@ -49,12 +50,12 @@ class Acknowledged:
 
 @dataclass(slots=True)
 class Record:
-    """What all writers of one run were told; safe to read while they run.
+    """A record collects the responses that all writers of one run got; it is safe to read while they run.
 
     Attributes:
-        acknowledged: in the order of the OKs of each writer.
-        unknown: writes that were sent and never answered with an OK; they may be there or not.
-        errors: texts of the errors seen, with how often.
+        acknowledged: the acknowledged writes, in order for each writer.
+        unknown: the writes that were sent but never got an OK, so their rows may or may not exist.
+        errors: the number of occurrences of each error message.
     """
 
     acknowledged: list[Acknowledged] = field(default_factory=list)
@@ -62,27 +63,27 @@ class Record:
     errors: dict[str, int] = field(default_factory=dict)
 
     def keys(self) -> set[WriteKey]:
-        """The rows that must be there."""
+        """Return the keys of the acknowledged rows, which every server must have."""
         return {write.key for write in self.acknowledged}
 
     def longest_gap(self, since: float, until: float) -> float:
-        """The longest time without any acknowledged write between two moments of the monotonic clock."""
+        """Return the longest time without an acknowledged write in an interval of the monotonic clock."""
         moments = sorted(write.at for write in list(self.acknowledged) if since <= write.at <= until)
         edges = [since, *moments, until]
         return max(later - earlier for earlier, later in itertools.pairwise(edges))
 
     def first_after(self, moment: float) -> float | None:
-        """When the first write after a moment was acknowledged."""
+        """Return the time of the first acknowledged write after a moment, or None."""
         return min((write.at for write in list(self.acknowledged) if write.at > moment), default=None)
 
 
 class Writers:
-    """Runs writers until told to stop.
+    """This class runs concurrent writers until it is stopped.
 
     Args:
-        ports: the proxies; writer w begins with the w-th and goes to the next when its connection breaks.
-        count: how many write at the same time.
-        first_writer: the number of the first, so that several runs can share the table.
+        ports: the proxies' ports. Writer w starts at the w-th, and moves on when its connection breaks.
+        count: the number of concurrent writers.
+        first_writer: the number of the first writer, so that several runs can share the table.
     """
 
     def __init__(self, ports: Sequence[int], *, count: int = 6, first_writer: int = 1) -> None:
@@ -94,7 +95,7 @@ class Writers:
         self._ended = trio.Event()
 
     async def run(self) -> None:
-        """Write until `stop`; cancelling tells the writers to stop and does not wait for them."""
+        """Write until `stop` is called; cancellation stops the writers without waiting for them."""
         limiter = trio.CapacityLimiter(self._count)
         try:
             async with trio.open_nursery() as nursery:
@@ -110,15 +111,15 @@ class Writers:
         )
 
     def stop(self) -> None:
-        """Let every writer end after the write that it has under way."""
+        """Ask every writer to stop after its current write."""
         self._stop.set()
 
     async def wait_ended(self) -> None:
-        """Wait until no writer has anything under way: the record is whole then."""
+        """Wait until all writers have stopped, after which the record is complete."""
         await self._ended.wait()
 
     async def wait_acknowledged(self, more: int, *, timeout_seconds: float = 60.0) -> bool:
-        """Wait until this many more writes are acknowledged; False when that did not happen in time."""
+        """Wait until this many more writes are acknowledged; return False on timeout."""
         wanted = len(self.record.acknowledged) + more
         with trio.move_on_after(timeout_seconds):
             # The writers are threads that must not be slowed down by waking a task at each write.
@@ -130,8 +131,8 @@ class Writers:
     def _write_until_stopped(self, offset: int) -> None:
         writer = self._first_writer + offset
         numbers = itertools.count(1)
-        turn = offset % len(self._ports)
-        for port in itertools.cycle(self._ports[turn:] + self._ports[:turn]):
+        first = offset % len(self._ports)
+        for port in itertools.cycle(self._ports[first:] + self._ports[:first]):
             if self._stop.is_set():
                 return
             try:
@@ -147,7 +148,7 @@ class Writers:
                 connection._force_close()  # type: ignore[attr-defined]
 
     def _write_through(self, connection: Client, port: int, writer: int, numbers: Iterator[int]) -> None:
-        """Write until stopped or the connection breaks. Each number is used once, whatever became of it."""
+        """Write until stopped or until the connection breaks; no number is reused, even after an error."""
         with connection.cursor() as cursor:
             while not self._stop.is_set():
                 number = next(numbers)
@@ -182,11 +183,11 @@ def connect(
     connect_timeout: int = 10,
     read_timeout: int = _READ_TIMEOUT_SECONDS,
 ) -> Client:
-    """A client of a node's proxy as the demo's account, autocommit on; blocks."""
+    """Open an autocommit connection to a node's proxy, by default as the demo's account; this call blocks."""
     return pymysql.connect(
         host=LOOPBACK,
         port=port,
-        # PyMySQL reads all of the machine's certificates for each connection: a tenth of a second.
+        # With TLS, PyMySQL loads all system certificates for each connection, which takes 0.1 s.
         ssl_disabled=True,
         user=user,
         password=password,
