@@ -51,7 +51,7 @@ class EventType(IntEnum):
 class EventFlag(IntFlag):
     """An event header can carry these flags."""
 
-    BINLOGIN_USE = 0x1
+    BINLOG_IN_USE = 0x1
     """In a Format Description event, this flag says that the binlog file has not been closed."""
     ARTIFICIAL = 0x20
     """The event was generated for the replica, and is not in the primary's binlog file."""
@@ -131,10 +131,10 @@ def check_checksum(event: bytes | bytearray | memoryview) -> None:
     (expected,) = _UINT32.unpack_from(event, end)
     # `parse_header` is not used, because the length field may be the damaged part.
     _, event_type, _, _, end_position, flags = HEADER.unpack_from(event)
-    if event_type == EventType.FORMAT_DESCRIPTION and flags & EventFlag.BINLOGIN_USE:
+    if event_type == EventType.FORMAT_DESCRIPTION and flags & EventFlag.BINLOG_IN_USE:
         # The checksum is that of the closed file, whose flag is not set (MariaDB sql/log_event_server.cc).
         closed = bytearray(event[:end])
-        closed[FLAGS_OFFSET] &= ~EventFlag.BINLOGIN_USE & 0xFF
+        closed[FLAGS_OFFSET] &= ~EventFlag.BINLOG_IN_USE & 0xFF
         if zlib.crc32(closed) == expected:
             return
     raise ChecksumMismatch(event_type, end_position)
