@@ -14,6 +14,7 @@ from wolfscale.api.serving.json_body import parse_json
         (b'{"a": 1,}', "line 1, column"),
         (b'{"a": 1\n', "line 2, column 1"),
         (b"", "line 1, column 1"),
+        (b"1e9999999999999999999999", "exponent is too large"),
         (b"NaN", "NaN"),
         (b"[Infinity]", "Infinity"),
         (b'{"a": 1, "b": {"c": 1, "c": 2}}', "'c' stands twice"),

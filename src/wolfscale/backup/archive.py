@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from wolfscale.backup.errors import ArchiveUnusable
-from wolfscale.host.durability import sync_directory
+from wolfscale.host.durability import sync_directory, sync_file
 from wolfscale.host.process import allow_open_files
 from wolfscale.mysql.binlog.dump import EventPart
 from wolfscale.mysql.binlog.events import build_gtid_list, parse_gtid_list
@@ -173,7 +173,7 @@ class ArchiveWriter:
         """Flush and sync the archive's current file to disk."""
         if self._file is not None:
             self._file.flush()
-            os.fdatasync(self._file.fileno())
+            sync_file(self._file.fileno())
 
     def close(self) -> None:
         """Sync and close the archive, and release its lock for the next writer."""

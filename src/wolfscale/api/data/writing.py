@@ -253,6 +253,8 @@ async def run_on_leader(
             unknown = error
         except (ConnectionLost, RemoteProtocolError) as error:
             if trio.current_time() > until:
+                if unknown is not None:
+                    raise unknown_problem(unknown, retry_is_safe=retries_unknown) from error
                 raise no_leader_problem(error) from error
         except ServerError as error:
             conflicts += error.errno in CONFLICTS

@@ -1,8 +1,9 @@
 """Request bodies are parsed as strict JSON: no digit is lost, and duplicate names and NaN are refused."""
 
 import json
+from collections import Counter
 from collections.abc import Callable, Coroutine
-from decimal import Decimal
+from decimal import Decimal, InvalidOperation
 from typing import Any
 
 from fastapi import Request, Response
@@ -31,6 +32,8 @@ def parse_json(body: bytes) -> Any:
         raise _bad(f"the body is no JSON: it is no UTF-8 at byte {error.start}") from error
     except RecursionError as error:
         raise _bad("the body is nested too deeply") from error
+    except InvalidOperation as error:
+        raise _bad("the body has a number whose exponent is too large") from error
     except ValueError as error:
         raise _bad(f"the body is no JSON that can be used: {error}") from error
 
@@ -46,8 +49,7 @@ def _refuse_constant(text: str) -> None:
 def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     found = dict(pairs)
     if len(found) != len(pairs):
-        names = [name for name, _ in pairs]
-        twice = next(name for name in names if names.count(name) > 1)
+        [(twice, _)] = Counter(name for name, _ in pairs).most_common(1)
         raise ValueError(f"the name {twice!r} stands twice in one object")
     return found
 

@@ -21,8 +21,6 @@ _DURABILITY = {
     ConfiguredDurability.WAL: Durability.WAL,
     ConfiguredDurability.FULL: Durability.FULL,
 }
-CONNECTION_FILE = "database-connection"
-"""This file in the data directory is meant to give local tools the path of MariaDB's socket."""
 EXTERNAL_SOCKET = "/run/mysqld/mysqld.sock"
 EXTERNAL_DATA = Path("/var/lib/mysql")
 """Debian's socket and data directory are assumed if the server's option files name none."""

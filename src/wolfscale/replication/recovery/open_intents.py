@@ -80,8 +80,9 @@ class OpenIntents:
             await sleep_aligned(SWEEP_SECONDS)
             if not self._open:
                 continue
-            known = await self._database.sessions.ids()
-            for connection_id in set(self._open) - known:
+            # A session that connects while the list is fetched is not in it, and must keep its intent.
+            opened_before = set(self._open)
+            for connection_id in opened_before - await self._database.sessions.ids():
                 while connection_id in self._open:
                     self._close(connection_id)
 
