@@ -20,19 +20,19 @@ async def test_successor_is_there_soon_after_a_change_of_many_rows_without_a_key
     leader = await cluster.wait_writable()
     with cluster.clients.connect(leader) as connection, connection.cursor() as cursor:
         cursor.execute(
-            "CREATE OR REPLACE TABLE demo.keyless (a INT, t TEXT, d DOUBLE, v INT AS (a + 1), p POINT)"
+            "CREATE OR REPLACE TABLE demo.first_keyless (a INT, t TEXT, d DOUBLE, v INT AS (a + 1), p POINT)"
         )
         cursor.execute(
-            f"INSERT INTO demo.keyless (a, t, d) SELECT seq, CONCAT('row ', seq), seq / 7 "
+            f"INSERT INTO demo.first_keyless (a, t, d) SELECT seq, CONCAT('row ', seq), seq / 7 "
             f"FROM seq_1_to_{ROWS}"
         )
-        cursor.execute("CREATE OR REPLACE TABLE demo.second_keyless AS SELECT a, t FROM demo.keyless")
+        cursor.execute("CREATE OR REPLACE TABLE demo.second_keyless AS SELECT a, t FROM demo.first_keyless")
         cursor.execute("BEGIN")
-        cursor.execute("UPDATE demo.keyless SET a = a + 1")
+        cursor.execute("UPDATE demo.first_keyless SET a = a + 1")
         cursor.execute("DELETE FROM demo.second_keyless WHERE a % 2")
         cursor.execute("COMMIT")
         # Has the definition that the server shows while it applies this.
-        cursor.execute("CREATE OR REPLACE TABLE demo.like_keyless LIKE demo.keyless")
+        cursor.execute("CREATE OR REPLACE TABLE demo.like_keyless LIKE demo.first_keyless")
     # The successor changes its role between the first table's index and the second's.
     await cluster.wait_for(
         lambda _: all(logged(cluster, number, INDEXING) for number in cluster.followers(leader)),
@@ -42,3 +42,4 @@ async def test_successor_is_there_soon_after_a_change_of_many_rows_without_a_key
     await cluster.wait_successor(leader)
     cluster.launch(leader)
     await assert_identical(cluster)
+    await cluster.on_writable(["DROP TABLE demo.first_keyless, demo.second_keyless, demo.like_keyless"])
