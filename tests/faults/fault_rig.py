@@ -151,6 +151,10 @@ class Member:
     def kill(self) -> None:
         """`kill -9` of node and server; `wait_dead` follows."""
         self.kill_server()
+        self.cancel()
+
+    def cancel(self) -> None:
+        """End the node alone; `wait_dead` follows."""
         self.alive = False
         self._scope.cancel()
 

@@ -9,6 +9,7 @@ from typing import Self
 import trio
 
 from wolfscale import logs
+from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.errors import Superseded, WritebackLost
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
@@ -16,6 +17,7 @@ from wolfscale.replication.lifecycle.fencing import fence
 from wolfscale.replication.lifecycle.replica_health import ReplicaBroken
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.log.gtid_position import parse_position
+from wolfscale.replication.mariadb.database import DAMAGE_ERRNOS
 from wolfscale.replication.mariadb.filesystem import describe_fault
 from wolfscale.replication.members.candidates import are_stranded
 from wolfscale.replication.members.steps import Step
@@ -39,12 +41,14 @@ class Failure:
         writeback_lost: the error, if the disk has lost writes.
         replica_broken: the error, if the data turned out to differ from the cluster's.
         start_failed: whether the server did not start, possibly because of its data.
+        damaged: whether a table that the node needs cannot be used.
     """
 
     reason: str
     writeback_lost: WritebackLost | None
     replica_broken: ReplicaBroken | Superseded | None
     start_failed: bool
+    damaged: bool
 
     @classmethod
     def of(cls, group: BaseExceptionGroup[BaseException], data_directory: Path) -> Self:
@@ -63,6 +67,7 @@ class Failure:
             start_failed=any(
                 isinstance(error, ServerStartFailed) and error.data_may_be_why for error in errors
             ),
+            damaged=any(isinstance(error, ServerError) and error.errno in DAMAGE_ERRNOS for error in errors),
         )
 
 
@@ -107,7 +112,7 @@ class FailureHandler:
                 await context.records.update(intent=str(failure.writeback_lost))
         if failure.replica_broken is not None:
             await self._give_up_data(str(failure.replica_broken))
-        condition.failed_starts += failure.start_failed
+        condition.failed_starts += failure.start_failed or (failure.damaged and step is Step.RECOVER)
         condition.failed_recoveries += step is Step.RECOVER
         if self._is_useless():
             condition.failed_starts = condition.failed_recoveries = 0

@@ -24,7 +24,7 @@ from wolfscale.replication.mariadb.client_sessions import ClientSessions, make_r
 from wolfscale.replication.mariadb.process import Account, Server, open_connection, program_version
 from wolfscale.replication.mariadb.replica_threads import ReplicaThreads
 from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
-from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA, schema_statements
+from wolfscale.replication.mariadb.schema import MARKER_TABLE, POSITION_TABLE, SCHEMA, schema_statements
 from wolfscale.replication.mariadb.settings import Boot
 from wolfscale.replication.mariadb.time_zones import QUESTION as TIME_ZONE
 from wolfscale.replication.mariadb.time_zones import time_zone
@@ -44,6 +44,11 @@ FULL_SECONDS = 5.0
 
 Otherwise a new leader would restart its server, which would end all clients' sessions.
 """
+
+DAMAGE_ERRNOS = frozenset(
+    {Errno.GET_ERRNO, Errno.NO_SUCH_TABLE, Errno.NO_SUCH_TABLE_IN_ENGINE, Errno.TABLE_CORRUPT}
+)
+"""A table that a crash or a disk has damaged gives one of these errors."""
 
 _LOCK_RETRY_SECONDS = 0.02
 _FULL_RETRY_SECONDS = 0.01
@@ -231,6 +236,19 @@ class Database:
                         if error.errno != Errno.LOCK_WAIT_TIMEOUT:
                             raise
                     await trio.sleep(_LOCK_RETRY_SECONDS)
+
+    async def restore_position_table(self) -> None:
+        """Create `mysql.gtid_slave_pos` again if it cannot be read; the position must be set afterwards.
+
+        Setting the position truncates that table, and a full disk can then cost it its tablespace.
+        """
+        try:
+            await self.query("SELECT 1 FROM mysql.gtid_slave_pos LIMIT 1")
+        except ServerError as error:
+            if error.errno not in DAMAGE_ERRNOS:
+                raise
+            log.warning("creating mysql.gtid_slave_pos again", reason=str(error))
+            await self.query(f"SET STATEMENT sql_log_bin=0 FOR {POSITION_TABLE}")
 
     async def binlog_end(self) -> BinlogPosition:
         """Return the position at which the server's own binlog ends."""

@@ -24,6 +24,13 @@ SEQUENCE_VALUES = (
 )
 """The statement creates the table of the high-water marks of the primary's sequences."""
 
+POSITION_TABLE = (
+    "CREATE OR REPLACE TABLE mysql.gtid_slave_pos (domain_id INT UNSIGNED NOT NULL, sub_id BIGINT UNSIGNED "
+    "NOT NULL, server_id INT UNSIGNED NOT NULL, seq_no BIGINT UNSIGNED NOT NULL, PRIMARY KEY (domain_id, "
+    "sub_id)) ENGINE=InnoDB CHARSET=latin1"
+)
+"""The statement replaces the table in which MariaDB keeps a replica's position by an empty one."""
+
 
 def schema_statements() -> list[str]:
     """Return the statements that create the schema `wolfscale`; running them again changes nothing."""

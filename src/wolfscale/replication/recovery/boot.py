@@ -207,6 +207,7 @@ async def place(database: Database, store: RecordStore, position: Gtid | None) -
     await sync_file_system(database.data_directory)
     # The binlog is no longer evidence: from here on it holds only this node's own statements.
     await store.update(placed=Placed(gtid=str(position) if position else ""), recovering=True)
+    await database.restore_position_table()
     await database.set_position(position)
 
 
