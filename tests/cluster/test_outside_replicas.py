@@ -37,7 +37,7 @@ def replica() -> Iterator[ScratchMariaDB]:
 
 
 def copy(cluster: ClusterUnderTest, number: int, replica: ScratchMariaDB) -> None:
-    """As documented: the accounts, to whom views belong, then a dump that names its GTID position.
+    """As documented: the accounts, to whom views belong, a dump that names its GTID position, the events.
 
     Rights on tables that are not there yet are errors at first. The second dump has them too.
     """
@@ -45,8 +45,20 @@ def copy(cluster: ClusterUnderTest, number: int, replica: ScratchMariaDB) -> Non
     dump = ["mariadb-dump", "--no-defaults", "--skip-ssl", "-h127.0.0.1", "-uoutside"]
     dump.append(f"-P{cluster.node(number).mysql_port}")
     everything = ["--all-databases", "--single-transaction", "--skip-add-locks", "--gtid", "--master-data=1"]
-    for what, force in ((["--system=users", "--insert-ignore"], ["--force"]), (everything, [])):
-        environment = os.environ | {"MYSQL_PWD": PASSWORD}
+    with cluster.clients.connect(number) as connection, connection.cursor() as cursor:
+        cursor.execute("SELECT event_schema FROM information_schema.events UNION SELECT 'demo'")
+        schemas = [schema for (schema,) in cursor.fetchall()]
+    events = [
+        "-uapp",
+        "--events",
+        "--no-data",
+        "--no-create-info",
+        "--skip-triggers",
+        "--databases",
+        *schemas,
+    ]
+    for what, force in ((["--system=users", "--insert-ignore"], ["--force"]), (everything, []), (events, [])):
+        environment = os.environ | {"MYSQL_PWD": APP_PASSWORD if what is events else PASSWORD}
         with subprocess.Popen([*dump, *what], stdout=subprocess.PIPE, env=environment) as dumping:
             subprocess.run([*client, *force], stdin=dumping.stdout, check=not force)
         assert dumping.returncode == 0
@@ -67,7 +79,7 @@ async def catch_up(cluster: ClusterUnderTest, replica: ScratchMariaDB) -> None:
 
     def wait() -> None:
         found = replica.execute(f"SELECT MASTER_GTID_WAIT('{position}', {PATIENCE})")
-        assert found == ((0,),), replica.execute("SHOW SLAVE STATUS")
+        assert found == ((0,),), str(replica.execute("SHOW SLAVE STATUS"))
 
     await trio.to_thread.run_sync(wait)
 
@@ -77,6 +89,7 @@ async def test_replica_follows_through_failovers(cluster: ClusterUnderTest, repl
         [
             *ACCOUNT,
             "CREATE OR REPLACE VIEW demo.of_the_node AS SELECT 1 AS one",
+            "CREATE OR REPLACE EVENT demo.yearly ON SCHEDULE EVERY 1 YEAR DO DO 1",
             "CREATE OR REPLACE SEQUENCE demo.tickets",
             "CREATE OR REPLACE TABLE demo.ticketed (id BIGINT DEFAULT NEXTVAL(demo.tickets) PRIMARY KEY)",
             "INSERT INTO demo.ticketed VALUES ()",
@@ -103,6 +116,7 @@ async def test_replica_follows_through_failovers(cluster: ClusterUnderTest, repl
     await catch_up(cluster, replica)
     tables = "CHECKSUM TABLE demo.written, demo.keyless, demo.parents, demo.children, demo.totals"
     assert list(replica.execute(tables)) == list((await cluster.on_writable([tables]))[0])
+    await cluster.on_writable(["DROP EVENT demo.yearly"])
 
 
 def changes(cluster: ClusterUnderTest, number: int, position: str) -> Generator[tuple[str, int], None, None]:
