@@ -27,7 +27,7 @@ _FUNCTIONS = frozenset(
             "BENCHMARK",
             "SLEEP",
         ),
-        *("NEXTVAL", "LASTVAL", "SETVAL", "LAST_INSERT_ID", "FOUND_ROWS", "ROW_COUNT", "CONNECTION_ID"),
+        *("LAST_INSERT_ID", "FOUND_ROWS", "ROW_COUNT", "CONNECTION_ID"),
         *("USER", "SESSION_USER", "SYSTEM_USER", "CURRENT_USER", "CURRENT_ROLE", "VERSION", "LOAD_FILE"),
         *("GET_LOCK", "RELEASE_LOCK", "RELEASE_ALL_LOCKS", "IS_FREE_LOCK", "IS_USED_LOCK"),
         # Without a second argument, WEEK uses the session's default_week_format, which is not logged.
@@ -37,7 +37,17 @@ _FUNCTIONS = frozenset(
 _TRANSACTION_TYPES = frozenset({"BIGINT", "INT8"})
 _BEFORE_NAMES = (["TABLE"], ["EXISTS"], ["."])
 _END = Token(kind=TokenKind.SYMBOL, value="", word="", start=0, end=0)
-_WITHOUT_PARENTHESES = frozenset({"CURRENT_USER", "CURRENT_ROLE"})
+_WITHOUT_PARENTHESES = frozenset({"CURRENT_USER", "CURRENT_ROLE", "@", "@@"})
+_SEQUENCE_READS = frozenset(
+    {
+        ("NEXTVAL", "("),
+        ("LASTVAL", "("),
+        ("SETVAL", "("),
+        ("VALUE", "FOR"),
+        (".", "NEXTVAL"),
+        (".", "CURRVAL"),
+    }
+)
 
 
 def has_nondeterministic_default(tokens: Sequence[Token]) -> bool:
@@ -49,9 +59,22 @@ def has_nondeterministic_default(tokens: Sequence[Token]) -> bool:
         words = [token.word for token in item]
         if "ADD" not in words or "DEFAULT" not in words:
             continue
-        if any(_is_own(item, number) for number in range(words.index("DEFAULT") + 1, len(item))):
+        if differs_between_servers(item[words.index("DEFAULT") + 1 :]):
             return True
     return False
+
+
+def differs_between_servers(tokens: Sequence[Token]) -> bool:
+    """Return whether the tokens contain an expression whose value differs between servers."""
+    return reads_sequence(tokens) or any(
+        token.word in _WITHOUT_PARENTHESES or (token.word in _FUNCTIONS and following.word == "(")
+        for token, following in itertools.pairwise([*tokens, _END])
+    )
+
+
+def reads_sequence(tokens: Sequence[Token]) -> bool:
+    """Return whether the tokens contain a function of a sequence."""
+    return not _SEQUENCE_READS.isdisjoint(itertools.pairwise(token.word for token in tokens))
 
 
 def counts_transactions(tokens: Sequence[Token]) -> bool:
@@ -125,7 +148,9 @@ def order_query(schema: str, name: str) -> str:
     return (
         f"SELECT 1 FROM information_schema.TABLES WHERE {this} AND ENGINE='InnoDB' AND NOT EXISTS "
         f"(SELECT 1 FROM information_schema.STATISTICS WHERE {this} AND NON_UNIQUE=0 "
-        "GROUP BY INDEX_NAME HAVING MAX(NULLABLE)='') LIMIT 1"
+        "GROUP BY INDEX_NAME HAVING INDEX_NAME='PRIMARY' OR "
+        # InnoDB does not store rows in the order of a unique key on a prefix or a hash.
+        "MAX(NULLABLE='YES' OR SUB_PART IS NOT NULL OR INDEX_TYPE='HASH')=0) LIMIT 1"
     )
 
 
@@ -140,17 +165,3 @@ def _changed_column(item: Sequence[Token]) -> str | None:
         if word in ("ADD", "("):
             break
     return None
-
-
-def _is_own(tokens: Sequence[Token], number: int) -> bool:
-    """Return whether the token at this index starts an expression whose value differs between servers."""
-    token = tokens[number]
-    following = tokens[number + 1].word if number + 1 < len(tokens) else ""
-    if token.kind is TokenKind.SYMBOL:
-        return token.word in ("@", "@@")
-    if token.word in _WITHOUT_PARENTHESES or (token.word in _FUNCTIONS and following == "("):
-        return True
-    # Sequences are read by NEXT VALUE FOR s, PREVIOUS VALUE FOR s, and Oracle's s.nextval.
-    if token.word == "VALUE" and following == "FOR":
-        return True
-    return token.word in ("NEXTVAL", "CURRVAL") and tokens[number - 1].word == "."

@@ -18,7 +18,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from wolfscale.mariadb_versions import BLOCK_ENCRYPTION_MODE, Version
-from wolfscale.proxy.rules.table_changes import depends_on_order, numbered_column
+from wolfscale.proxy.rules.table_changes import (
+    depends_on_order,
+    has_nondeterministic_default,
+    numbered_column,
+)
 from wolfscale.proxy.rules.table_engines import engine_place
 from wolfscale.proxy.rules.versioned_cascades import cascades, is_versioned
 from wolfscale.proxy.sql.lexer import Token, TokenKind, starts_with, words_of
@@ -95,6 +99,7 @@ class LoggedTables:
         changes_mode: whether the SQL may set sql_mode to a value that includes one of `LOSSY_MODES`.
         renamed: the source tables of RENAME TABLE, each with its schema or None.
         altered: whether the SQL contains an ALTER TABLE.
+        filled: whether an ALTER TABLE adds a column whose default may differ between servers.
         numbered: the tables whose ALTER TABLE depends on the row order, each with the existing column that
             becomes AUTO_INCREMENT, or None.
         versioned: the tables to which an ALTER TABLE adds system versioning.
@@ -113,6 +118,7 @@ class LoggedTables:
     changes_mode: bool = False
     renamed: tuple[tuple[str | None, str], ...] = ()
     altered: bool = False
+    filled: bool = False
     numbered: tuple[tuple[str | None, str, str | None], ...] = ()
     versioned: tuple[tuple[str | None, str], ...] = ()
     cascading: tuple[tuple[str | None, str], ...] = ()
@@ -131,6 +137,7 @@ class LoggedTables:
             changes_mode=self.changes_mode or other.changes_mode,
             renamed=self.renamed + other.renamed,
             altered=self.altered or other.altered,
+            filled=self.filled or other.filled,
             numbered=self.numbered + other.numbered,
             versioned=self.versioned + other.versioned,
             cascading=self.cascading + other.cascading,
@@ -186,6 +193,7 @@ def logged_tables(tokens: Sequence[Token]) -> LoggedTables | None:
         temporary=frozenset(temporary),
         renamed=renamed,
         altered=altered,
+        filled=has_nondeterministic_default(tokens),
         numbered=tuple(
             (*table, numbered_column(statement))
             for table, statement in alterations
@@ -209,19 +217,20 @@ def what_changes(tokens: Sequence[Token]) -> LoggedTables:
     )
 
 
+def altered_table(tokens: Sequence[Token], start: int) -> tuple[str | None, str, int] | None:
+    """Return the schema, the name and the index after the name if an ALTER TABLE begins at `start`."""
+    place = start + 1
+    while place < len(tokens) and tokens[place].word in ("ONLINE", "OFFLINE", "IGNORE"):
+        place += 1
+    if not starts_with(tokens[start:place], ("ALTER",)) or not starts_with(tokens[place:], ("TABLE",)):
+        return None
+    return _table_name(tokens, place + (3 if starts_with(tokens[place + 1 :], ("IF", "EXISTS")) else 1))
+
+
 def _alterations(tokens: Sequence[Token]) -> Iterator[tuple[tuple[str | None, str], Sequence[Token]]]:
     """Yield the table and the tokens of each ALTER TABLE in the SQL."""
     for start, token in enumerate(tokens):
-        if token.word != "ALTER":
-            continue
-        place = start + 1
-        while place < len(tokens) and tokens[place].word in ("ONLINE", "OFFLINE", "IGNORE"):
-            place += 1
-        if not starts_with(tokens[place:], ("TABLE",)):
-            continue
-        place += 3 if starts_with(tokens[place + 1 :], ("IF", "EXISTS")) else 1
-        target = _table_name(tokens, place)
-        if target is not None:
+        if token.word == "ALTER" and (target := altered_table(tokens, start)) is not None:
             yield target[:2], list(itertools.takewhile(lambda token: token.word != ";", tokens[start:]))
 
 

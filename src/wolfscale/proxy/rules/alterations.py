@@ -1,0 +1,219 @@
+"""These rules split an ALTER TABLE, and rewrite it to take new columns from helper columns (pure).
+
+`ADD u UUID DEFAULT UUID()` becomes `CHANGE helper u UUID DEFAULT UUID()`. That gives the same definition and
+evaluates no default. `execution.leader_rows` has filled the helper column before.
+"""
+
+import itertools
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+
+from wolfscale.errors import WolfScaleError
+from wolfscale.proxy.rules.table_changes import depends_on_order, differs_between_servers, numbered_column
+from wolfscale.proxy.rules.table_definitions import altered_table, qualified
+from wolfscale.proxy.sql.lexer import Token, TokenKind, words_of
+from wolfscale.proxy.sql.set_statement import split_list
+
+HELPER_PREFIX = "wolfscale_helper_"
+"""The name of each helper column begins with this prefix."""
+
+_ATTRIBUTES = frozenset(
+    {
+        *("AS", "AUTO_INCREMENT", "CHECK", "COLLATE", "COMMENT", "CONSTRAINT", "DEFAULT", "GENERATED"),
+        *("INVISIBLE", "KEY", "NOT", "NULL", "ON", "PRIMARY", "REFERENCES", "SERIAL", "UNIQUE", "WITH"),
+        *("WITHOUT", "AFTER", "FIRST", "PARTITION", "REMOVE"),
+    }
+)
+"""In a column definition, each of these words ends the data type or the attribute before it."""
+_NOT_COLUMNS = (
+    *(("CHECK",), ("CONSTRAINT",), ("FOREIGN",), ("FULLTEXT",), ("INDEX",), ("KEY",), ("PARTITION",)),
+    *(("PRIMARY",), ("SPATIAL",), ("UNIQUE",), ("PERIOD", "FOR"), ("PERIOD", "IF"), ("SYSTEM", "VERSIONING")),
+    *(("VECTOR", "INDEX"), ("VECTOR", "KEY"), ("VECTOR", "(")),
+)
+_CHANGES = ("CHANGE", "MODIFY", "DROP", "RENAME")
+
+
+class NotExact(WolfScaleError):
+    """Helper columns cannot give every server the result of one MariaDB; the message is the reason."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Alteration:
+    """This record holds the parts of one ALTER TABLE.
+
+    Attributes:
+        schema: the table's schema, or None for the default schema.
+        name: the table's name.
+        head: the statement's SQL before its first clause.
+        wait: the statement's WAIT or NOWAIT, or "".
+        clauses: the tokens after `head`.
+        ordered: whether the result depends on the order of the rows.
+        numbered: the existing column that becomes AUTO_INCREMENT, if nothing else depends on that order.
+        text: the SQL to which the offsets of the tokens refer.
+    """
+
+    schema: str | None
+    name: str
+    head: str
+    wait: str
+    clauses: Sequence[Token]
+    ordered: bool
+    numbered: str | None
+    text: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Helper:
+    """A helper column has a name, a data type, and an expression with which the leader fills it."""
+
+    name: str
+    data_type: str
+    value: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Clause:
+    """In a clause, `body` follows the verb, COLUMN and IF [NOT] EXISTS, which together are `prefix`."""
+
+    verb: str
+    prefix: Sequence[Token]
+    body: Sequence[Token]
+
+    @property
+    def is_about_column(self) -> bool:
+        is_other = any(_begins(self.body, words) for words in _NOT_COLUMNS)
+        return self.verb in ("ADD", *_CHANGES) and bool(self.body) and not is_other
+
+    @property
+    def names(self) -> list[str]:
+        """Return the column's name, and then its new name if it gets one."""
+        new = {"CHANGE": self.body[1:2], "RENAME": self.body[2:3]}.get(self.verb, ())
+        return [token.value for token in (self.body[0], *new)]
+
+
+def parse_alteration(text: str, tokens: Sequence[Token]) -> Alteration | None:
+    """Split the tokens of one statement, or return None if it is no ALTER TABLE."""
+    if (table := altered_table(tokens, 0)) is None:
+        return None
+    schema, name, place = table
+    end = place + 2 * _begins(tokens[place:], ("WAIT",)) + _begins(tokens[place:], ("NOWAIT",))
+    ordered = depends_on_order(tokens)
+    return Alteration(
+        schema=schema,
+        name=name,
+        head=_sql(text, tokens[:end]),
+        wait=_sql(text, tokens[place:end]),
+        clauses=tokens[end:],
+        ordered=ordered,
+        numbered=numbered_column(tokens) if ordered else None,
+        text=text,
+    )
+
+
+def with_helpers(alteration: Alteration, columns: Collection[str]) -> tuple[str, list[Helper]]:
+    """Return an ALTER TABLE that evaluates no nondeterministic default, and the helper columns that it needs.
+
+    Args:
+        alteration: the client's statement.
+        columns: the names of the table's columns.
+
+    Raises:
+        NotExact: the rewritten statement would have another result.
+    """
+    text, clauses = alteration.text, list(_clauses(alteration.clauses))
+    about_columns = [clause for clause in clauses if clause.is_about_column]
+    named = [_folded(name) for clause in about_columns for name in clause.names]
+    existing = set(map(_folded, columns))
+    helpers: list[Helper] = []
+    parts: list[str] = []
+    # ADD puts a column after those that earlier clauses have appended, while CHANGE leaves it in its place.
+    last: str | None = None
+    for clause in clauses:
+        parts.append(f"{_sql(text, clause.prefix)} {_sql(text, clause.body)}")
+        if not clause.is_about_column:
+            continue
+        adds, name = clause.verb == "ADD", clause.names[-1]
+        attributes = _attributes(clause.body[len(clause.names) :])
+        if "EXISTS" in words_of(clause.prefix):
+            if named.count(_folded(name)) > clause.names.count(name):
+                raise NotExact("a column with IF [NOT] EXISTS is named twice; split the statement")
+            if adds == (_folded(clause.names[0]) in existing):
+                continue
+        appends = adds and not attributes.keys() & {"FIRST", "AFTER"}
+        if adds and differs_between_servers(clause.body) and "DEFAULT" in words_of(clause.body):
+            helpers.append(_helper(f"{HELPER_PREFIX}{len(helpers) + 1}", text, attributes, named))
+            place = f" AFTER {qualified(None, last)}" if appends and last is not None else ""
+            parts[-1] = f"CHANGE {helpers[-1].name} {_sql(text, clause.body)}{place}"
+        after = [_folded(token.value) for token in attributes.get("AFTER", ())[1:]]
+        if appends or (last is not None and after == [_folded(last)]):
+            last = name
+    return f"{alteration.head} {', '.join(parts)}", helpers
+
+
+def _helper(name: str, text: str, attributes: dict[str, list[Token]], named: Collection[str]) -> Helper:
+    value = attributes.get("DEFAULT", [])[1:]
+    others = [token for word, tokens in attributes.items() if word != "DEFAULT" for token in tokens]
+    if not value or differs_between_servers(others):
+        raise NotExact("more than the DEFAULT of a new column depends on the server")
+    if attributes.keys() & {"REFERENCES", "PARTITION", "REMOVE"}:
+        raise NotExact("REFERENCES or partitioning follows the DEFAULT; split the statement")
+    for number, token in enumerate(value):
+        is_function = _begins(value[number + 1 : number + 2], ("(",))
+        is_name = token.kind in (TokenKind.WORD, TokenKind.QUOTED)
+        if is_name and not is_function and _folded(token.value) in named:
+            raise NotExact("the DEFAULT reads a column that the statement changes; split the statement")
+    data_type = _sql(text, attributes[""] + attributes.get("COLLATE", []))
+    return Helper(name=name, data_type=data_type, value=_sql(text, value))
+
+
+def _clauses(tokens: Sequence[Token]) -> Iterator[_Clause]:
+    """Yield the clauses of an ALTER TABLE, with one for each item of ADD (...)."""
+    for item in split_list(tokens):
+        verb, place = item[0].word if item else "", 1
+        if verb not in ("ADD", *_CHANGES):
+            yield _Clause(verb=verb, prefix=(), body=item)
+            continue
+        for words in (("COLUMN",), ("IF", "NOT", "EXISTS"), ("IF", "EXISTS")):
+            place += len(words) * _begins(item[place:], words)
+        if verb != "ADD" or not _begins(item[place:], ("(",)):
+            yield _Clause(verb=verb, prefix=item[:place], body=item[place:])
+            continue
+        if words_of(item) & {"PARTITION", "PARTITIONING"}:
+            raise NotExact("partitioning follows a list of columns; split the statement")
+        for body in split_list(item[place + 1 : -1]):
+            clause = _Clause(verb=verb, prefix=item[:place], body=body)
+            yield clause if clause.is_about_column else _Clause(verb=verb, prefix=item[:1], body=body)
+
+
+def _attributes(definition: Sequence[Token]) -> dict[str, list[Token]]:
+    """Group the tokens of a column definition by the first word of each attribute, and "" for the type."""
+    current = list(definition[:1])
+    found = {"": current}
+    depth = cases = 0
+    for before, token in itertools.pairwise(definition):
+        is_name = before.word in ("@", "@@", ".") or (before.word == "AFTER" and len(current) == 1)
+        if not depth and not is_name:
+            cases = max(0, cases + (token.word == "CASE") - (token.word == "END"))
+            if not cases and token.word in _ATTRIBUTES:
+                current = found[token.word] = []
+        depth += (token.word == "(") - (token.word == ")")
+        current.append(token)
+    return found
+
+
+def _begins(tokens: Sequence[Token], words: tuple[str, ...]) -> bool:
+    """Return whether the tokens begin with these words and symbols."""
+    return tuple(token.word for token in tokens[: len(words)]) == words
+
+
+def _sql(text: str, tokens: Sequence[Token]) -> str:
+    """Return tokens as they were written, but without comments, which a part might cut in two."""
+    pieces = [text[token.start : token.end] for token in tokens[:1]]
+    for before, token in itertools.pairwise(tokens):
+        pieces.append(" " * (before.end != token.start) + text[token.start : token.end])
+    return "".join(pieces)
+
+
+def _folded(name: str) -> str:
+    """Return a column name in lower case; each of its characters is one byte of the client's SQL."""
+    return name.encode("latin-1").decode(errors="surrogateescape").lower()
