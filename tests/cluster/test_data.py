@@ -126,6 +126,7 @@ async def test_rows_of_every_column_type_are_the_same_everywhere(
         columns = columns.replace("KEY (v), ", "")  # only InnoDB has indexes on virtual columns
     table = f"types_{kind}_{engine}".lower()
     keyed = f"{table}_keyed"
+    can_be_filled = engine == "InnoDB" and kind != "generated"
     await run(
         cluster,
         2,
@@ -137,6 +138,7 @@ async def test_rows_of_every_column_type_are_the_same_everywhere(
             f"INSERT INTO {keyed} (a) SELECT a FROM {table}" if kind != "geometries" else "DO 0",
             f"INSERT INTO {table} SELECT * FROM {table} LIMIT 1" if kind != "generated" else "DO 0",
             f"UPDATE {table} SET a = NULL LIMIT 1",
+            f"ALTER TABLE {table} ADD chance DOUBLE DEFAULT RAND()" if can_be_filled else "DO 0",
             f"DELETE FROM {table} LIMIT 1",
         ],
     )

@@ -49,7 +49,7 @@ def test_fact_31_servers_have_the_rows_of_a_table_without_a_key_in_different_ord
 
 
 @pytest.mark.mariadb
-async def test_what_goes_by_the_order_of_rows_is_refused_without_a_key(servers: Pair) -> None:
+async def test_nested_statement_that_goes_by_the_order_of_rows_needs_a_key(servers: Pair) -> None:
     def client(proxy: Cluster) -> None:
         with proxy.connect() as connection:
             for columns, refused in (
@@ -67,10 +67,10 @@ async def test_what_goes_by_the_order_of_rows_is_refused_without_a_key(servers: 
                 ):
                     if refused:
                         with pytest.raises(pymysql.err.MySQLError) as error:
-                            rows(connection, sql)
+                            rows(connection, f"DO 0; {sql}")
                         assert error.value.args[0] == 1235
                     else:
-                        rows(connection, sql)
+                        rows(connection, f"SET STATEMENT max_statement_time = 0 FOR {sql}")
                 servers.catch_up()
                 values = [
                     server.execute("SELECT * FROM demo.ordered")
@@ -101,7 +101,7 @@ async def test_a_column_that_has_all_its_numbers_may_become_the_key(servers: Pai
         with proxy.connect() as connection:
             rows(connection, "CREATE OR REPLACE TABLE ordered (`no``x` DECIMAL(9, 1)) ENGINE=InnoDB")
             rows(connection, f"INSERT INTO ordered VALUES {values}")
-            sql = "ALTER TABLE ordered CHANGE COLUMN `no``x` id INT AUTO_INCREMENT PRIMARY KEY"
+            sql = "BEGIN NOT ATOMIC ALTER TABLE ordered CHANGE COLUMN `no``x` id INT AUTO_INCREMENT KEY; END"
             if values == "(5), (3)":
                 rows(connection, sql)
                 rows(connection, "INSERT INTO ordered VALUES (NULL)")

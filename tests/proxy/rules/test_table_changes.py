@@ -146,7 +146,7 @@ async def test_the_way_that_the_error_names_gives_the_same_values(servers: Pair)
                 rows(connection, "CREATE OR REPLACE TABLE filled (i INT)")
                 rows(connection, "INSERT INTO filled VALUES (1), (2)")
                 for sql in (
-                    "ALTER TABLE filled ADD u VARCHAR(36) DEFAULT UUID()",
+                    "ALTER TABLE filled ADD u VARCHAR(36) DEFAULT NEXTVAL(s)",
                     "EXECUTE IMMEDIATE 'ALTER TABLE filled ADD u VARCHAR(36) DEFAULT UUID()'",
                     "CREATE PROCEDURE fills() ALTER TABLE filled ADD u VARCHAR(36) DEFAULT UUID()",
                 ):

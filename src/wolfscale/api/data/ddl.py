@@ -97,8 +97,7 @@ async def _check_order(session: LeaderSession, queries: Sequence[str]) -> None:
                 422,
                 "unordered_rows",
                 "the table has no primary key, so its rows may be in another order on each server, which "
-                "would number them or choose among them differently: make a new table with the key, INSERT "
-                "INTO new SELECT ... FROM old (on the MySQL port), and RENAME TABLE",
+                "would number them or choose among them differently: send the statement to the MySQL port",
                 field="ddl",
             )
 

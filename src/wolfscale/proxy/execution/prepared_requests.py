@@ -165,6 +165,11 @@ class ExecuteRequest:
             payload = self._payload
         return with_statement_id(payload, own)
 
+    def is_read_as_prepared(self, connection: BackendConnection) -> bool:
+        """Return whether the session still has the schema and variables under which it prepared the SQL."""
+        prepared = self._prepared
+        return prepared.schema == prepared.journal.schema and prepared.variables == _context_of(connection)
+
     def _with_types(self, connection: BackendConnection) -> bytes:
         payload, count = self._payload, self._prepared.parameters
         flag = EXECUTE_HEAD_BYTES + (count + 7) // 8

@@ -6,7 +6,7 @@ committed in the Raft log before the client gets the OK (the "second lock"; the 
 replication).
 """
 
-from contextlib import nullcontext
+from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import replace
 from functools import cached_property, partial
 from time import monotonic
@@ -34,6 +34,7 @@ from wolfscale.proxy.execution.freshness import Freshness
 from wolfscale.proxy.execution.intent_mark import IntentMark, LeaderReplaced
 from wolfscale.proxy.execution.keepalive import Keepalive
 from wolfscale.proxy.execution.leader_opening import LOGGING_IN, may_follow_login
+from wolfscale.proxy.execution.leader_rows import LeaderRows
 from wolfscale.proxy.execution.lost_responses import LostResponses
 from wolfscale.proxy.execution.outcomes import Outcomes
 from wolfscale.proxy.execution.responses import Responses, is_sent_once
@@ -263,7 +264,7 @@ class Runner:
                     await writer.run(())
                 if writer.forbidden_changes:
                     await self.outcomes.end_diverging_session(writer, sent=False)
-                await self.table_checks.before(writer, statement)
+                alteration = await self.table_checks.before(writer, statement, request, sql)
                 payload = await request.payload_for(writer)
             except RefusedStatement:
                 self._statistics.refused_statements += 1
@@ -276,12 +277,25 @@ class Runner:
                 around = self._intent_mark.around(writer, request) if statement.intent else nullcontext()
                 if runs_again and may_write_twice(statement, self.facts, sql):
                     around = reading_only(writer)
-                async with around:
+                steps: AbstractAsyncContextManager[tuple[Request, bytes]] = nullcontext((request, payload))
+                if alteration is not None:
+                    # Several groups are logged, so the log cannot stand in for a lost response.
+                    statement = replace(statement, defines=False)
+                    steps = LeaderRows(
+                        writer,
+                        alteration,
+                        checks=self.table_checks,
+                        connections=self.connections,
+                        outcomes=self.outcomes,
+                        keepalive=self.keepalive,
+                        statistics=self._statistics,
+                        intent_mark=partial(self._intent_mark.around, writer, request),
+                    ).around(statement, request, payload)
+                async with steps as command, around:
                     done = await self._send(
                         writer,
                         statement,
-                        request,
-                        payload,
+                        *command,
                         sql,
                         may_decline=not self.facts.dies_with_connection,
                     )

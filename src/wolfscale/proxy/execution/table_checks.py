@@ -1,7 +1,8 @@
 """Before CREATE, ALTER or RENAME TABLE, the proxy checks that replicas will build the same table.
 
 The checks query the leader on the session's own connection, which has its temporary tables. A statement that
-would give replicas a different table is refused, since nothing would report the difference afterwards.
+would give replicas a different table is refused, since nothing would report the difference afterwards,
+unless `leader_rows` can send them the leader's result.
 
 CREATE TABLE ... LIKE a temporary table can only be caught here. Its logged event lacks the character set, and
 CREATE TABLE ignores an event's `collation_database`. The node cannot detect the case either: the event looks
@@ -12,21 +13,37 @@ client should decide on strictness and row formats.
 
 import itertools
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.errors import RefusedStatement
+from wolfscale.proxy.execution.prepared_requests import ExecuteRequest
+from wolfscale.proxy.rules.alterations import Alteration, parse_alteration
 from wolfscale.proxy.rules.refusals import CASCADES_IN_HISTORY
 from wolfscale.proxy.rules.statement import Effect, Statement
 from wolfscale.proxy.rules.table_changes import order_query
 from wolfscale.proxy.rules.table_definitions import LoggedTables, TableCopy, expression_settings, qualified
 from wolfscale.proxy.rules.versioned_cascades import cascades_query, versioned_query
-from wolfscale.proxy.sql.lexer import LexerMode, TokenKind, decode_sql, encode_sql, tokenize
+from wolfscale.proxy.sql.lexer import (
+    LexerMode,
+    Token,
+    TokenKind,
+    decode_sql,
+    encode_sql,
+    starts_with,
+    tokenize,
+)
+from wolfscale.proxy.sql.splitting import split_statements
 from wolfscale.proxy.state.tracking import SettingsTracker
+
+MAX_ALTERATION_BYTES = 1 << 16
+"""Longer SQL is not taken apart, because the other sessions would wait meanwhile."""
 
 _QUERY = bytes((Command.QUERY,))
 _PLAIN_MODE = LexerMode()
@@ -42,23 +59,107 @@ class TableChecks:
     def __init__(self, settings: SettingsTracker) -> None:
         self._settings = settings
         self._prepared: LoggedTables | None = None
+        self._named: dict[str, Alteration] = {}
+        """These statements, prepared in SQL, depend on the order of rows, which is checked when they run."""
 
     def clear(self) -> None:
         """Forget the DDL that the session has prepared in SQL, when the session is reset."""
         self._prepared = None
+        self._named.clear()
 
-    async def before(self, writer: BackendConnection, statement: Statement) -> None:
+    async def before(
+        self, writer: BackendConnection, statement: Statement, request: Request, sql: bytes
+    ) -> Alteration | None:
         """Check a statement's table DDL, and any DDL prepared in SQL that the statement may execute.
 
         Args:
             writer: the leader connection, with the session's settings applied.
             statement: the statement that is about to be sent.
+            request: the statement's command.
+            sql: the statement's SQL.
+
+        Returns:
+            The ALTER TABLE that the statement runs, if it needs the steps of `leader_rows`.
 
         Raises:
             RefusedStatement: a replica would build a different table.
             ConnectionLost: the connection is lost.
         """
         tables = statement.tables
+        if tables is None and self._prepared is None:
+            return None
+        fills = tables is not None and tables.filled
+        may_run_named = bool(self._named) and bool(statement.effects & _USES_NAMED)
+        differs = fills or (tables is not None and bool(tables.numbered))
+        tokens = self._only_statement(writer, request, sql) if differs or may_run_named else ()
+        verb, name = _named_statement(tokens)
+        alteration = parse_alteration(sql.decode("latin-1"), tokens) if tokens else None
+        if alteration is None and fills:
+            raise not_exact(_NOT_ALONE, fills=True)
+        if alteration is None and differs:
+            alteration = self._dynamic_alteration(tokens)
+        if alteration is not None and tables is not None:
+            tables = replace(tables, numbered=())
+        await self._check_tables(writer, statement, tables)
+        if verb == "EXECUTE":
+            alteration = self._named.get(name)
+        elif verb:
+            self._named.pop(name, None)
+            if alteration is not None:
+                self._named[name] = alteration
+            return None
+        elif statement.effects & Effect.PERHAPS_TEMPORARY_TABLES:
+            for named in self._named.values():
+                await self._check_order(writer, named.schema, named.name, named.numbered)
+        if alteration is None:
+            return None
+        return alteration if await self._needs_rows(writer, alteration, fills=fills) else None
+
+    def _only_statement(self, writer: BackendConnection, request: Request, sql: bytes) -> Sequence[Token]:
+        """Return the tokens of SQL that is one statement and that the proxy can take apart, otherwise ()."""
+        if self._settings.character_set or len(sql) > MAX_ALTERATION_BYTES:
+            return ()
+        if isinstance(request, ExecuteRequest) and not request.is_read_as_prepared(writer):
+            return ()
+        lexed = tokenize(sql.decode("latin-1"), self._settings.mode)
+        parts = split_statements(lexed.tokens)
+        return parts[0] if len(parts) == 1 and lexed.complete else ()
+
+    def _dynamic_alteration(self, tokens: Sequence[Token]) -> Alteration | None:
+        """Return the ALTER TABLE of a PREPARE or EXECUTE IMMEDIATE, with the schema in which it will run."""
+        prepares = _named_statement(tokens)[0] == "PREPARE"
+        if not prepares and not starts_with(tokens, ("EXECUTE", "IMMEDIATE")):
+            return None
+        match tokens[3 if prepares else 2 :]:
+            case [Token(kind=TokenKind.STRING, value=text)]:
+                pass
+            case [Token(word="CONVERT"), _, Token(word="X"), Token(kind=TokenKind.STRING) as digits, _, _, _]:
+                # The proxy has replaced an expression with its value.
+                text = bytes.fromhex(digits.value).decode("latin-1")
+            case _:
+                return None
+        alteration = parse_alteration(text, tokenize(text, self._settings.mode).tokens)
+        if alteration is None:
+            return None
+        schema = alteration.schema or self._settings.journal.schema.decode("latin-1")
+        # Other names may not be in the character set that the session has at the execution.
+        is_ascii = f"{schema}{alteration.name}{alteration.numbered}".isascii()
+        return replace(alteration, schema=schema) if is_ascii else None
+
+    async def _needs_rows(self, writer: BackendConnection, alteration: Alteration, *, fills: bool) -> bool:
+        schema, name = alteration.schema, alteration.name
+        if await self._temporary_definition(writer, qualified(schema, name)) is not None:
+            return False
+        if not self._settings.facts.effects & Effect.TABLE_LOCKS:
+            return fills or await self.is_keyless(writer, schema, name)
+        # Another LOCK TABLES would release the session's locks.
+        if fills or await self.order_matters(writer, schema, name, alteration.numbered):
+            raise not_exact("the session holds table locks; run UNLOCK TABLES first", fills=fills)
+        return False
+
+    async def _check_tables(
+        self, writer: BackendConnection, statement: Statement, tables: LoggedTables | None
+    ) -> None:
         if statement.effects & Effect.NAMED_STATEMENTS and tables is not None:
             # Prepared DDL is checked now, since the same query may execute it, and again at each execution.
             self._prepared = tables if self._prepared is None else self._prepared | tables
@@ -139,36 +240,39 @@ class TableChecks:
     async def _check_order(
         self, writer: BackendConnection, schema: str | None, name: str, column: str | None
     ) -> None:
+        is_temporary = await self._temporary_definition(writer, qualified(schema, name)) is not None
+        if not is_temporary and await self.order_matters(writer, schema, name, column):
+            raise not_exact(_NOT_ALONE, fills=False)
+
+    async def is_keyless(self, writer: BackendConnection, schema: str | None, name: str) -> bool:
+        """Return whether a table has no key that gives its rows the same order on each server."""
+        return bool(await self.ask(writer, order_query(self.literal(schema), self.literal(name))))
+
+    async def order_matters(
+        self, writer: BackendConnection, schema: str | None, name: str, column: str | None
+    ) -> bool:
+        """Return whether servers may number a table's rows differently, in a new or an existing column."""
         table = qualified(schema, name)
-        if await self._temporary_definition(writer, table) is not None:
-            return
-        if not await self._ask(writer, order_query(self._literal(schema), self._literal(name))):
-            return
+        if not await self.is_keyless(writer, schema, name):
+            return False
         try:
-            if len(await self._ask(writer, f"SELECT 1 FROM {table} LIMIT 2")) < 2:
-                return
-            if column is not None:
-                # A value below 1, or a non-numeric value, may count as missing in the new type.
-                unnumbered = f"({qualified(None, column)}>=1) IS NOT TRUE"
-                if not await self._ask(writer, f"SELECT 1 FROM {table} WHERE {unnumbered} LIMIT 1"):
-                    return
+            if len(await self.ask(writer, f"SELECT 1 FROM {table} LIMIT 2")) < 2:
+                return False
+            if column is None:
+                return True
+            # A value below 1, or a non-numeric value, may count as missing in the new type.
+            unnumbered = f"({qualified(None, column)}>=1) IS NOT TRUE"
+            return bool(await self.ask(writer, f"SELECT 1 FROM {table} WHERE {unnumbered} LIMIT 1"))
         except ServerError:
-            pass  # the table cannot be read, so it may have rows
-        raise RefusedStatement(
-            Errno.NOT_SUPPORTED_YET,
-            "42000",
-            f"WolfScale does not allow this: {_shown(schema, name)} has no primary key, so its rows may be "
-            "in another order on each server, which would number them or choose among them differently; make "
-            "a new table with the key, INSERT INTO new SELECT ... FROM old, and RENAME TABLE",
-        )
+            return True  # the table cannot be read, so it may have rows
 
     async def _check_history(
         self, writer: BackendConnection, schema: str | None, name: str, query: Callable[[str, str], str]
     ) -> None:
-        if await self._ask(writer, query(self._literal(schema), self._literal(name))):
+        if await self.ask(writer, query(self.literal(schema), self.literal(name))):
             raise CASCADES_IN_HISTORY.error()
 
-    def _literal(self, name: str | None) -> str:
+    def literal(self, name: str | None) -> str:
         """Return a schema or table name as a SQL literal, or DATABASE() for None."""
         if name is None:
             return "DATABASE()"
@@ -180,7 +284,7 @@ class TableChecks:
     async def _temporary_definition(self, writer: BackendConnection, table: str) -> str | None:
         """Return the output of SHOW CREATE TABLE if the table is temporary, otherwise None."""
         try:
-            rows = await self._ask(writer, f"SHOW CREATE TABLE {table}")
+            rows = await self.ask(writer, f"SHOW CREATE TABLE {table}")
         except ServerError:
             # The table is missing or not accessible, so the client's statement gets its own error.
             return None
@@ -198,7 +302,7 @@ class TableChecks:
         collation = options.get("COLLATE")
         if collation is None:
             # MariaDB before 10.6.11 omits the collation if it is the character set's default.
-            rows = await self._ask(
+            rows = await self.ask(
                 writer,
                 "SELECT CAST(DEFAULT_COLLATE_NAME AS BINARY) FROM information_schema.CHARACTER_SETS "
                 f"WHERE CHARACTER_SET_NAME='{options.get('CHARSET', '')}' LIMIT 1",
@@ -208,14 +312,15 @@ class TableChecks:
 
     async def _default_collation(self, writer: BackendConnection, copy: TableCopy) -> str | None:
         """Return the default collation of the new table's database, or None if that does not exist."""
-        rows = await self._ask(
+        rows = await self.ask(
             writer,
             "SELECT CAST(DEFAULT_COLLATION_NAME AS BINARY) FROM information_schema.SCHEMATA "
-            f"WHERE SCHEMA_NAME={self._literal(copy.schema)} LIMIT 1",
+            f"WHERE SCHEMA_NAME={self.literal(copy.schema)} LIMIT 1",
         )
         return rows[0][0].decode("ascii") if rows and rows[0][0] is not None else None
 
-    async def _ask(self, writer: BackendConnection, sql: str) -> list[tuple[bytes | None, ...]]:
+    async def ask(self, writer: BackendConnection, sql: str) -> list[tuple[bytes | None, ...]]:
+        """Run a query that contains names from the client's SQL, and return its rows."""
         text = encode_sql(_SETTINGS + sql, self._settings.character_set)
         variables = dict(writer.variables)
         try:
@@ -226,6 +331,38 @@ class TableChecks:
 
 
 _BY_ITSELF = "send it as a statement of its own, neither prepared in SQL nor together with others"
+_NOT_ALONE = (
+    "the ALTER TABLE is not a statement of its own, of at most 64 KiB in a character set such as utf8mb4"
+)
+_USES_NAMED = Effect.NAMED_STATEMENTS | Effect.PERHAPS_TEMPORARY_TABLES
+
+
+def not_exact(reason: str, *, fills: bool) -> RefusedStatement:
+    """Return the error for an ALTER TABLE whose result the leader cannot log as rows, for this reason."""
+    if fills:
+        danger = "each server would fill the new column with values of its own"
+        instead = "add the column without this DEFAULT, UPDATE the rows, then ALTER COLUMN ... SET DEFAULT"
+    else:
+        danger = "the table has no primary key, so each server would number or choose rows in its own order"
+        instead = "make a new table with the key, INSERT INTO new SELECT ... FROM old, and RENAME TABLE"
+    return RefusedStatement(
+        Errno.NOT_SUPPORTED_YET,
+        "42000",
+        f"WolfScale does not allow this: {danger}, and the leader cannot send its rows because {reason}. "
+        f"Another way: {instead}",
+    )
+
+
+def _named_statement(tokens: Sequence[Token]) -> tuple[str, str]:
+    """Return the first word and the name of a PREPARE, EXECUTE or DEALLOCATE, otherwise two empty strings."""
+    match tokens:
+        case (
+            [Token(word="PREPARE"), name, Token(word="FROM"), *_]
+            | [Token(word="EXECUTE"), name]
+            | [Token(word="DEALLOCATE" | "DROP"), Token(word="PREPARE"), name]
+        ) if name.value.isascii():
+            return tokens[0].word, name.value.upper()
+    return "", ""
 
 
 def _refused(what: str, instead: str) -> RefusedStatement:

@@ -19,6 +19,7 @@ from wolfscale.proxy.rules.table_changes import (
     counts_transactions,
     exchanges_file,
     has_nondeterministic_default,
+    reads_sequence,
 )
 from wolfscale.proxy.rules.table_engines import keeps_rows_elsewhere
 from wolfscale.proxy.rules.versioned_cascades import cascades_in_history
@@ -53,7 +54,12 @@ _NODE_ACCOUNT = Refusal("that account belongs to the node itself; it is changed 
 _PLUGIN = Refusal("plugins do not replicate; load them in the configuration of every node's MariaDB")
 NESTED_GLOBAL = Refusal(NESTED, Errno.NOT_SUPPORTED_YET)
 _FILLED = Refusal(
-    "each server would fill the new column with values of its own; add it without this DEFAULT, UPDATE the "
+    "each server would fill the new column with values of its own; send the ALTER TABLE by the MySQL "
+    "protocol, as a statement of its own",
+    Errno.NOT_SUPPORTED_YET,
+)
+_FROM_SEQUENCE = Refusal(
+    "each server would fill the new column from its own sequence; add it without this DEFAULT, UPDATE the "
     "rows, then ALTER TABLE ... ALTER COLUMN ... SET DEFAULT",
     Errno.NOT_SUPPORTED_YET,
 )
@@ -237,8 +243,8 @@ def refusal_of(tokens: Sequence[Token], node_account: str = "", *, nested: bool 
         return NESTED_KILL
     if starts_with(tokens, ("SET",)):
         return _set_refusal(tokens[1:], node_account, nested=nested)
-    if has_nondeterministic_default(tokens):
-        return _FILLED
+    if has_nondeterministic_default(tokens) and (nested or reads_sequence(tokens)):
+        return _FROM_SEQUENCE if reads_sequence(tokens) else _FILLED
     if counts_transactions(tokens):
         return _TRANSACTION_NUMBERS
     if cascades_in_history(tokens):
