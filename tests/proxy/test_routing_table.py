@@ -27,6 +27,7 @@ _REFUSED_ROW = re.compile(r"^\| `([^`]+)` \| (.+) \|$", re.MULTILINE)
 _WORDS = {
     Target.LOCAL: "this node",
     Target.LEADER: "leader",
+    Target.FALLBACK: "leader",
     Target.PREVIOUS: "previous",
     Target.EITHER: "both",
 }

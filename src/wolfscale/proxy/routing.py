@@ -76,6 +76,7 @@ _READ = Kind.READ
 _PINNED = int(Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES | Effect.TABLE_LOCKS)
 _TOO_OLD = ", but the data of {here} may be too old (max_staleness_seconds)"
 _TOO_FAR = ", but this node's MariaDB is {lag} transactions behind (max_lag)"
+_COUNTERS = ", but only the leader knows the next AUTO_INCREMENT value"
 _NO_LEADER = "; no leader takes statements now, so it would wait"
 
 
@@ -116,6 +117,9 @@ def route(
     if remark:
         wait = wait_for_leader(statement, facts, view) if view.is_leader and view.writable else Wait.REPLICA
         return Route(FALLBACK, reason, wait, confirms, remark, lags)
+    if statement.shows_counters and view.writable and not facts.local_transaction:
+        # A replica does not learn of the values that were reserved and not used.
+        return Route(FALLBACK, reason, NO_WAIT, confirms, _COUNTERS)
 
     wait = wait_for_replica(consistency, progress.applied_sequence)
     if confirms:

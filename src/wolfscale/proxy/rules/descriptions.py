@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from wolfscale.proxy.rules.queries import classify_query
+from wolfscale.proxy.rules.queries import classify_query, counter_read
 from wolfscale.proxy.rules.replica_safe import REPLICA_SAFE_SHOWS, SYSTEM_SCHEMAS
 from wolfscale.proxy.rules.statement import UNKNOWN, WRITE_WORDS, Kind, Statement, other_statement
 from wolfscale.proxy.sql.lexer import Token, TokenKind, starts_with, words_of
@@ -25,6 +25,8 @@ def classify_show(tokens: Sequence[Token]) -> Statement:
                 return other_statement(
                     "SHOW with a condition that is not plain", may_write=True, evaluates=True
                 )
+        if starts_with(rest, ("TABLE", "STATUS")) or starts_with(rest, ("CREATE", "TABLE")):
+            return counter_read()
         return Statement(kind=Kind.READ, reason="shows what is the same on every node", evaluates=True)
     return other_statement("shows what may be one server's own", evaluates=True)
 

@@ -100,7 +100,25 @@ def classify_query(tokens: Sequence[Token]) -> Statement:
         )
     if about_previous:
         return Statement(kind=Kind.DIAGNOSTICS, reason="asks about the session's previous statement")
+    if _reads_counters(tokens):
+        return counter_read()
     return Statement(kind=Kind.READ, reason="a plain read", evaluates=True)
+
+
+def counter_read() -> Statement:
+    """Return the classification of a read that shows the next AUTO_INCREMENT values of tables."""
+    return Statement(
+        kind=Kind.READ, reason="shows the next AUTO_INCREMENT value", evaluates=True, shows_counters=True
+    )
+
+
+def _reads_counters(tokens: Sequence[Token]) -> bool:
+    """Return whether a query may read the column AUTO_INCREMENT of information_schema.TABLES."""
+    names = {token.name for token in tokens}
+    return {"INFORMATION_SCHEMA", "TABLES"} <= names and (
+        "AUTO_INCREMENT" in names
+        or any(token.word == "*" and after.word in (",", "FROM") for token, after in pairwise(tokens))
+    )
 
 
 def _check_tokens(tokens: Sequence[Token]) -> bool:

@@ -88,6 +88,7 @@ class Statement:
         begins: whether it begins a transaction, and so ends an open one.
         prepares: whether it prepares an XA transaction, which outlives the connection.
         read_only_start: whether it is START TRANSACTION READ ONLY.
+        shows_counters: whether it is a read that shows the next AUTO_INCREMENT values of tables.
         kill: whether it is a KILL, which the proxy executes itself.
         user_variables: the user variables that it may assign; None if the SQL does not show which.
         defines: whether it is DDL that creates, alters, renames or drops a table or an index and logs exactly
@@ -124,6 +125,7 @@ class Statement:
     begins: bool = False
     prepares: bool = False
     read_only_start: bool = False
+    shows_counters: bool = False
     kill: bool = False
     user_variables: frozenset[str] | None = None
     defines: bool = False
