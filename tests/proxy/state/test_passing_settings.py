@@ -149,7 +149,7 @@ async def test_checks_that_a_procedure_switches_hold_on_the_next_leader(servers:
                 connection.ping()  # what a procedure has set is read behind its answer
                 trio.from_thread.run_sync(functools.partial(proxy.change, term=term))
                 for where in ("", " FOR UPDATE"):
-                    assert rows(connection, asked + where) == [(checks, checks, checks, 70 + checks)]
+                    assert rows(connection, asked + where) == [(checks, 1, checks, 70 + checks)]
 
     async with cluster(servers) as proxy:
         await proxy.run(client, proxy)

@@ -12,7 +12,7 @@ Both were observed on MariaDB 10.11.
 
 import itertools
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, tokenize, words_of
 from wolfscale.proxy.sql.set_statement import split_list
@@ -49,12 +49,17 @@ def loggable(sql: bytes, mode: LexerMode) -> bytes:
     EXECUTE IMMEDIATE are rewritten in the same way.
     """
     text = sql.decode("latin-1")
+    changed = _loggable(text, mode)
+    return sql if changed is text else changed.encode("latin-1")
+
+
+def _loggable(text: str, mode: LexerMode) -> str:
     lexed = tokenize(text, mode)
     tokens = lexed.tokens
     grants = [] if lexed.executable_comment else list(one_by_one(text, tokens))
-    edits = list(_in_literals(tokens, mode))
+    edits = list(in_literals(tokens, mode, lambda inner: _loggable(inner, mode)))
     if not _defines_program(tokens):
-        return _edited(text, edits + grants) if edits or grants else sql
+        return edited(text, edits + grants) if edits or grants else text
     edits += grants or [
         (right.start, right.start, " ")
         for left, right in itertools.pairwise(tokens)
@@ -63,30 +68,32 @@ def loggable(sql: bytes, mode: LexerMode) -> bytes:
     schema = _schema_after_end(tokens)
     if schema is not None:
         edits.append((*schema, ""))
-    return _edited(text, edits)
+    return edited(text, edits)
 
 
-def _in_literals(tokens: Sequence[Token], mode: LexerMode) -> Iterator[Edit]:
-    """Yield the edits for each PREPARE or EXECUTE IMMEDIATE whose statement is a single literal."""
+def in_literals(tokens: Sequence[Token], mode: LexerMode, rewrite: Callable[[str], str]) -> Iterator[Edit]:
+    """Yield the edits that rewrite each PREPARE or EXECUTE IMMEDIATE whose statement is a single literal."""
     for number, token in enumerate(tokens):
         if token.kind is not TokenKind.STRING:
             continue
         before = [other.word for other in tokens[max(0, number - 3) : number]]
         after = tokens[number + 1].word if number + 1 < len(tokens) else ";"
-        if after == ";" and (before[-2:] == ["EXECUTE", "IMMEDIATE"] or before[::2] == ["PREPARE", "FROM"]):
-            inner = loggable(token.value.encode("latin-1"), mode).decode("latin-1")
+        is_dynamic = before[-2:] == ["EXECUTE", "IMMEDIATE"] or before[::2] == ["PREPARE", "FROM"]
+        if is_dynamic and after in (";", "USING"):
+            inner = rewrite(token.value)
             if inner != token.value:
                 inner = inner.replace("\\", "\\\\") if mode.backslash_escapes else inner
                 yield token.start, token.end, "'" + inner.replace("'", "''") + "'"
 
 
-def _edited(text: str, edits: Sequence[Edit]) -> bytes:
+def edited(text: str, edits: Sequence[Edit]) -> str:
+    """Return the SQL with the edits, which must not overlap."""
     parts: list[str] = []
     done = 0
     for start, end, new in sorted(edits):
         parts += text[done:start], new
         done = end
-    return "".join([*parts, text[done:]]).encode("latin-1")
+    return "".join([*parts, text[done:]])
 
 
 def _schema_after_end(tokens: tuple[Token, ...]) -> tuple[int, int] | None:

@@ -29,6 +29,7 @@ from wolfscale.proxy.rewrites.process_tables import (
 )
 from wolfscale.proxy.rewrites.row_counts import mentions_counts
 from wolfscale.proxy.rewrites.stored_programs import loggable, may_be_unloggable
+from wolfscale.proxy.rewrites.unique_checks import mentions_unique_checks, with_unique_checks
 from wolfscale.proxy.rewrites.variable_scopes import may_lack_scope, with_scopes
 from wolfscale.proxy.rules.classification import SOURCE_AMONG_OTHERS, classify_tokens, other_mode_refusal
 from wolfscale.proxy.rules.classifier import Classifier
@@ -136,8 +137,7 @@ class QueryHandler:
         if mentions_ids(short):
             with runner.connections.waits.interruptible("Waiting for ids"):
                 sql = await with_ids(sql, settings.mode, settings.character_set, self._backends)
-        if may_lack_scope(short):
-            sql = with_scopes(sql, settings.mode, settings.character_set)
+        sql = _with_variables(sql, short, settings)
         to_classify = judged(sql, settings.mode) if lists_sessions else sql
         statement = await self._classify(to_classify, short if to_classify is read else None)
         if has_counts and statement.kind is Kind.READ:
@@ -326,6 +326,8 @@ class QueryHandler:
         if refusal is not None:
             self._statistics.refused_statements += 1
             raise refusal.error()
+        if mentions_unique_checks(inner_sql):
+            inner_sql = with_unique_checks(inner_sql, inner_sql, mode, "")
         if may_be_unloggable(inner_sql):
             inner_sql = loggable(inner_sql, mode)
         literal = b" CONVERT(x'" + inner_sql.hex().encode() + b"' USING utf8mb4) "
@@ -365,8 +367,7 @@ class QueryHandler:
         ids = id_template(sql, settings.mode, settings.character_set) if mentions_ids(short) else None
         if ids is not None:
             sql = ids.example()
-        if may_lack_scope(short):
-            sql = with_scopes(sql, settings.mode, settings.character_set)
+        sql = _with_variables(sql, short, settings)
         to_classify = judged(sql, settings.mode) if lists_sessions else sql
         statement = await self._classify(to_classify, short if to_classify is read else None, prepared=True)
         if statement.refusal is not None:
@@ -409,6 +410,13 @@ class QueryHandler:
             sql = (await runner.user_variable_reads.before(sql, short)).rjust(len(sql))
         await self._executor.execute(statement, LongRequest(TextRequest(upload.head[:1] + sql), upload, scan))
         return True
+
+
+def _with_variables(sql: bytes, short: bytes, settings: SettingsTracker) -> bytes:
+    """Rewrite the assignments to system variables that MariaDB must get in other words."""
+    if mentions_unique_checks(short):
+        sql = with_unique_checks(sql, short, settings.mode, settings.character_set)
+    return with_scopes(sql, settings.mode, settings.character_set) if may_lack_scope(short) else sql
 
 
 def _adds_engine(settings: SettingsTracker) -> bool:

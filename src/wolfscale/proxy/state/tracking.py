@@ -280,6 +280,9 @@ class SettingsTracker:
             if name != b"session_track_system_variables" and name not in WATCHED_VARIABLES:
                 self._add_value(name.decode("ascii", "replace").upper(), value)
         connection.applied_settings = self.journal.last_number
+        if variables.get(b"unique_checks") == b"OFF":
+            # This entry is replayed before the next statement; see `rewrites.unique_checks`.
+            self._add_value("UNIQUE_CHECKS", b"ON")
 
     def _add_value(self, name: str, value: bytes | None) -> None:
         assignment = Assignment(scope=Scope.SESSION, name=name, constant=True)

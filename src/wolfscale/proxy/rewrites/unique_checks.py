@@ -1,0 +1,126 @@
+"""The proxy rewrites each assignment to `unique_checks`, so that the variable stays on (pure).
+
+With `unique_checks` and `foreign_key_checks` off, as in every dump, InnoDB fills an empty table in bulk.
+After a duplicate or a bad row it then discards the earlier rows, which the binary log keeps. The variable
+only permits an engine to skip checks, so no statement with valid data depends on it.
+"""
+
+import re
+from bisect import bisect_left
+from collections.abc import Iterator, Sequence
+
+from wolfscale.proxy.rewrites.stored_programs import Edit, edited, in_literals
+from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, decode_sql, encode_sql, tokenize
+from wolfscale.proxy.sql.splitting import is_compound, split_statements
+
+NAME = "UNIQUE_CHECKS"
+
+_MENTION = re.compile(NAME, re.IGNORECASE)
+_OPERATORS = frozenset({"=", ":="})
+_SCOPES = frozenset({"SESSION", "LOCAL", "GLOBAL"})
+_ROW_CHANGES = frozenset({"UPDATE", "INSERT", "REPLACE", "LOAD"})
+_END_OF_LIST = frozenset({";", "FOR"})
+_OFF = frozenset({"0", "OFF", "FALSE", "DEFAULT"})
+_ON = frozenset({"1", "ON", "TRUE"})
+
+
+def mentions_unique_checks(sql: bytes) -> bool:
+    """Return whether the SQL contains the variable's name."""
+    return b"unique_checks" in sql.lower()
+
+
+def with_unique_checks(sql: bytes, short: bytes, mode: LexerMode, character_set: str) -> bytes:
+    """Return the SQL with 1 as the value of each assignment to `unique_checks`.
+
+    Args:
+        sql: the SQL, which may have several statements, stored programs and dynamic SQL in literals.
+        short: the same SQL without its data, which spares tokenizing a dump that is sent as one query.
+        mode: the session's lexer mode.
+        character_set: the session's character_set_client, or "" if the lexer can read it byte by byte.
+    """
+    text, outline = decode_sql(sql, character_set), decode_sql(short, character_set)
+    edits = _edits(outline, mode)
+    if not edits or encode_sql(text, character_set) != sql:
+        return sql
+    return encode_sql(edited(text, _moved(edits, outline, text) or _edits(text, mode)), character_set)
+
+
+def _moved(edits: Sequence[Edit], outline: str, text: str) -> list[Edit]:
+    """Return an outline's edits at their offsets in the whole SQL, or none if these are not certain."""
+    old, new = ([found.start() for found in _MENTION.finditer(each)] for each in (outline, text))
+    if len(old) != len(new):
+        return []
+    moved = []
+    for start, end, replacement in edits:
+        number = max(0, bisect_left(old, end) - 1)
+        first, shift = min(start, old[number]), new[number] - old[number]
+        if outline[first:end] != text[first + shift : end + shift]:
+            return []
+        moved.append((start + shift, end + shift, replacement))
+    return moved
+
+
+def _edits(text: str, mode: LexerMode) -> list[Edit]:
+    if not _MENTION.search(text):
+        return []
+    tokens = tokenize(text, mode).tokens
+    edits = list(in_literals(tokens, mode, lambda inner: edited(inner, _edits(inner, mode))))
+    for statement in split_statements(tokens):
+        shadowed = is_compound(statement) and _declares(statement)
+        for item in _set_items(statement):
+            if not (value := _value(item, shadowed=shadowed)):
+                continue
+            start, end = value[0].start, value[-1].end
+            word = value[0].value.upper() if len(value) == 1 else ""
+            if word in _OFF:
+                edits.append((start, end, "1 " if value[0].kind is TokenKind.STRING else "1"))
+            elif word not in _ON and not (len(value) > 2 and value[0].value + value[1].word == "1OR"):
+                # The expression stays, since it may have parameters.
+                edits += (start, start, "1 OR ("), (end, end, ")")
+    return edits
+
+
+def _declares(tokens: Sequence[Token]) -> bool:
+    """Return whether a stored program may have a parameter or local variable of that name."""
+    return any(
+        token.name == NAME and before.word not in {"@", "@@", "."} and after.word not in _OPERATORS
+        for before, token, after in zip(tokens, tokens[1:], tokens[2:], strict=False)
+    )
+
+
+def _set_items(tokens: Sequence[Token]) -> Iterator[Sequence[Token]]:
+    """Yield the items of each SET statement, but not of the SET clauses that assign to columns."""
+    start, depth, changes_rows = 0, 0, False
+    for number, token in enumerate(tokens):
+        word, before = token.word, tokens[number - 1].word if number else ""
+        depth += (word == "(") - (word == ")")
+        if depth or (before in {".", "@"} and token.kind is TokenKind.WORD):
+            continue
+        if start and (word == "," or word in _END_OF_LIST):
+            yield tokens[start:number]
+            start = number + 1 if word == "," else 0
+        if word == ";":
+            changes_rows = False
+        elif word != "UPDATE" and number + 1 < len(tokens) and tokens[number + 1].word == "(":
+            pass  # This is the type SET, or the function INSERT() or REPLACE().
+        elif word in _ROW_CHANGES and before not in {"OR", "BEFORE", "AFTER"}:
+            changes_rows = True
+        elif word == "SET" and before not in {"CHARACTER", "CHAR"}:
+            start = 0 if changes_rows else number + 1
+    if start:
+        yield tokens[start:]
+
+
+def _value(item: Sequence[Token], *, shadowed: bool) -> Sequence[Token]:
+    """Return the value that an item of a SET assigns to the system variable, or no tokens."""
+    operator = next((number for number, token in enumerate(item) if token.word in _OPERATORS), 0)
+    match [token.name for token in item[:operator]]:
+        case [name] if not shadowed:
+            pass
+        case ["@@" | "STATEMENT", name]:
+            pass
+        case [scope, name] | ["@@", scope, ".", name] if scope in _SCOPES:
+            pass
+        case _:
+            return ()
+    return item[operator + 1 :] if name == NAME else ()
