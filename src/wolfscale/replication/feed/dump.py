@@ -20,6 +20,7 @@ from wolfscale.mysql.results import Eof, build_eof, build_error
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.replication.feed.files import FeedFiles, Files
 from wolfscale.replication.feed.joining import joined
+from wolfscale.replication.feed.preparation import Preparation
 from wolfscale.replication.feed.session import FEED_SERVER_ID, FEED_VERSION, ReplicaGone
 from wolfscale.replication.log.group_reader import GroupSource, LoggedGroup
 from wolfscale.replication.mariadb.replica_threads import ReplicaThreads
@@ -68,6 +69,7 @@ class Gate:
 
     Attributes:
         pending: the GTID and log index of the last group that passed and is not known to be settled.
+        preparation: prepares the replica's tables for the groups that have passed.
         threads: the replica's threads, if they may apply in parallel. Worker threads are never given a
             non-transactional group.
         waits_for_sql_thread: true if a non-transactional group is next and the worker threads have applied
@@ -77,6 +79,7 @@ class Gate:
 
     def __init__(self, before: NotPlainHook | None, after: NotPlainHook | None) -> None:
         self.pending: tuple[Gtid, int] | None = None
+        self.preparation: Preparation | None = None
         self.threads: ReplicaThreads | None = None
         self.waits_for_sql_thread = False
         self.changes = Changes()
@@ -204,6 +207,7 @@ class FeedDump:
         self._joined_bytes = joined_bytes
         self._last_plain: Gtid | None = None
         """This is the newest transactional group that was sent, unless it is known to be applied."""
+        self._last_sent = position[0] if position else None
         self._encoder = DumpEncoder(sequence=packets.next_sequence)
         self._format: BinlogFormat | None = None
         self._out: list[bytes] = []
@@ -216,6 +220,8 @@ class FeedDump:
             ReplicaGone: the replica disconnected.
             InvariantError, FragmentDamaged: the log holds invalid entries.
         """
+        if self._gate.preparation is not None:
+            self._gate.preparation.forget()
         pending = self._gate.pending
         if pending is not None and any(gtid.sequence >= pending[0].sequence for gtid in self._position or ()):
             # An earlier connection sent the replica this group; later groups must wait for it here too.
@@ -266,6 +272,7 @@ class FeedDump:
                 self._on_served(before)
             await self._with_heartbeats(partial(self._gate.enter, last.gtid, last.index, before))
             for group in part:
+                await self._prepare(group)
                 await self._send_group(group)
             await self._flush()
             self._statistics.not_plain += sum(not group.plain for group in part)
@@ -275,7 +282,14 @@ class FeedDump:
         await self._flush()
         self._on_served(groups[-1].gtid)
 
+    async def _prepare(self, group: LoggedGroup) -> None:
+        tables = self._gate.preparation
+        if not (group.plain or tables is None or tables.is_ready(group)):
+            await self._flush()
+            await self._with_heartbeats(partial(tables.prepare, self._reader.bodies(group), self._last_sent))
+
     async def _send_group(self, group: LoggedGroup) -> None:
+        self._last_sent = group.gtid
         if self._format is None and self._position is None:
             # The file that the replica has named comes first, even if this group is in the next one.
             self._begin_file(None, group)

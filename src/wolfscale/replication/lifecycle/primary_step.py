@@ -129,6 +129,7 @@ class PrimaryStep:
         async with ending_obstacles(context.database):
             async with self._replica.running() as tracker:
                 await self._apply_everything(tracker)
+                await self._replica.drop_used_indexes()
                 await self._wait_chosen()
                 # From here on leadership is not transferred, since that would cost a recovery.
                 condition.tenure = role.term

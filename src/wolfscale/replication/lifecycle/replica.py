@@ -17,6 +17,7 @@ from wolfscale.replication.lifecycle.parallel_apply import ParallelApply
 from wolfscale.replication.lifecycle.replica_health import watch_replica, watch_responses
 from wolfscale.replication.lifecycle.row_searches import RowSearches
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
+from wolfscale.replication.lifecycle.table_preparation import TablePreparation
 from wolfscale.replication.log.positions import CommittedSequence
 from wolfscale.replication.mariadb.applied import AppliedTracker
 from wolfscale.replication.mariadb.database import Database
@@ -45,6 +46,15 @@ class Replica:
         self._condition = condition
         self._settings = settings
         self._row_searches = RowSearches(context.database, context.barriers)
+        context.feed.gate.preparation = TablePreparation(context.database, self._row_searches)
+
+    async def drop_used_indexes(self) -> None:
+        """Drop the indexes that only this server has, which a primary must not show to DDL.
+
+        Raises:
+            ServerError, ConnectionLost: the server refused a step, or is gone.
+        """
+        await self._row_searches.drop_used_indexes()
 
     async def attach(self) -> None:
         """Start replication from the feed at the server's own position, and let clients read from it.

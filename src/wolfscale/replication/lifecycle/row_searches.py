@@ -4,6 +4,9 @@ A MariaDB replica finds each changed row of such a table by a table scan. An UPD
 primary runs in a second, takes a replica many minutes, and ten times the rows take 100 times as long. No
 replica can become primary meanwhile. With any index the UPDATE takes seconds.
 
+A transaction gets the index once it has proved slow, and is applied again. Changes of MyISAM, Aria and MEMORY
+tables cannot be rolled back, so they get the index ahead, by an estimate.
+
 The index exists on this server only, and no statement that copies the table's definition may see it. The feed
 therefore sends no DDL while the index exists.
 """
@@ -20,7 +23,9 @@ from wolfscale.mysql.literals import identifier, literal
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.feed.barriers import FeedBarriers
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.lock_waits import lock_holders, used_tables
+from wolfscale.replication.mariadb.local_changes import alter_locally, is_table, query_locally
+from wolfscale.replication.mariadb.lock_waits import used_tables
+from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA
 
 log = logs.logger("wolfscale.replication.row_searches")
 
@@ -28,15 +33,27 @@ POLL_SECONDS = 1.0
 TIMEOUT_SECONDS = 5.0
 """The node adds an index once a transaction has scanned for rows for this long."""
 INDEX: Final = "wolfscale_row_search"
+SCANS_FOR_AN_INDEX: Final = 100
+"""Adding and dropping an index copies a MyISAM table twice, which is taken to cost this many table scans."""
 
+_MIN_SCANNED_ROWS: Final = 2_000_000
+"""A group gets no index ahead if it reads fewer rows than this without one."""
+_WITNESS: Final = (SCHEMA, MARKER_TABLE)
+"""This InnoDB table has the index too while a table of another engine has it.
+
+Only InnoDB can list its indexes quickly, and an index must be found after a restart, in a clone and in a
+restored backup.
+"""
 _INDEXED_ROWS_A_SECOND: Final = 200_000
 """An index is assumed to build at this speed; the node waits that much longer in case the scan finishes."""
-_LOCK_SECONDS: Final = 5
-"""Clients' transactions may block adding or dropping the index for this long before they are killed."""
 _END_SECONDS: Final = 10.0
 _MAX_COLUMNS: Final = 16
-_PREFIX: Final = 40
-"""An index has this many characters of a string, so 16 columns stay below its limit of 3,072 bytes."""
+_INNODB_KEY_BYTES: Final = 3072
+_MYISAM_KEY_BYTES: Final = 1000
+_WHOLE_BYTES: Final = 32
+"""No column of the types in `_WHOLE` takes more of a key than this."""
+_MAX_PREFIX: Final = 40
+"""An index has at most this many characters of a string, of up to four bytes each."""
 _WHOLE: Final = frozenset(
     {"tinyint", "smallint", "mediumint", "int", "bigint", "decimal", "float", "double", "bit"}
     | {"date", "datetime", "timestamp", "time", "year", "enum", "set", "uuid", "inet4", "inet6"}
@@ -61,6 +78,12 @@ class RowSearches:
         self._barriers = barriers
         self._indexed_after: str | None = None
         self._refused: set[tuple[str, str]] = set()
+        self._lock = trio.Lock()
+
+    @property
+    def has_indexes(self) -> bool:
+        """Return whether the node has added an index and not yet dropped it."""
+        return self._indexed_after is not None
 
     async def run(self, is_behind: Callable[[], bool]) -> None:
         """Add temporary indexes for slow row searches, and drop them afterwards, until cancelled.
@@ -73,15 +96,53 @@ class RowSearches:
         """
         # An earlier role may have left an index. While its transaction is still applied, DROP INDEX would
         # wait for the end of that, and no further table of it would get an index.
-        if self._indexed_after != str(await self._database.position()):
-            await self._drop_indexes()
-        try:
-            await self._watch(is_behind)
-        finally:
-            with trio.move_on_after(_END_SECONDS, shield=True), suppress(ServerError, ConnectionLost):
-                # A primary must not expose the index, but a transaction that is still being applied needs it.
-                if self._indexed_after not in {None, str(await self._database.position())}:
-                    await self._drop_indexes()
+        async with self._lock:
+            if self._indexed_after != str(await self._database.position()):
+                await self._drop_indexes()
+        await self._watch(is_behind)
+
+    async def drop_used_indexes(self) -> None:
+        """Drop the indexes if the group for which they were added has been applied.
+
+        Raises:
+            ServerError, ConnectionLost: the server refused a statement, or is gone.
+        """
+        async with self._lock:
+            if self.has_indexes and self._indexed_after != str(await self._database.position()):
+                await self._drop_indexes()
+
+    async def index_ahead(self, table: tuple[str, str], rows: int) -> None:
+        """Add an index to a non-transactional table if that is faster than searching for this many rows.
+
+        The replica must be waiting for the group that changes the rows. No DDL may follow that group before
+        `drop_used_indexes` has returned.
+
+        Raises:
+            ServerError, ConnectionLost: the server refused a statement, or is gone.
+        """
+        if rows < SCANS_FOR_AN_INDEX or not await self._gains_by_index(table, rows):
+            return
+        async with self._lock:
+            self._indexed_after = str(await self._database.position())
+            await alter_locally(self._database, _WITNESS, f"ADD INDEX IF NOT EXISTS {INDEX} (id)")
+            await self._make_index(table, _MYISAM_KEY_BYTES)
+
+    async def _gains_by_index(self, table: tuple[str, str], rows: int) -> bool:
+        condition = is_table(table)
+        # An index of unknown cardinality counts as a good one. Copying the table would compute its stored
+        # generated columns again, under other settings than their writer had.
+        found = await query_locally(
+            self._database,
+            table,
+            f"SELECT 1 FROM information_schema.tables WHERE {condition} AND table_type = 'BASE TABLE' "
+            f"AND engine IN ('MyISAM', 'Aria', 'MEMORY') AND table_rows >= {_MIN_SCANNED_ROWS // rows} "
+            f"AND NOT EXISTS (SELECT 1 FROM information_schema.statistics WHERE {condition} "
+            "AND (non_unique = 0 OR index_type = 'BTREE') "
+            f"AND (cardinality IS NULL OR cardinality > {rows // SCANS_FOR_AN_INDEX})) "
+            f"AND NOT EXISTS (SELECT 1 FROM information_schema.columns WHERE {condition} "
+            "AND extra LIKE 'STORED GENERATED%')",
+        )
+        return bool(found.rows)
 
     async def _watch(self, is_behind: Callable[[], bool]) -> None:
         before, since = "", trio.current_time()
@@ -92,14 +153,15 @@ class RowSearches:
                 continue
             position = str(await self._database.position())
             if self._indexed_after not in {None, position}:
-                await self._drop_indexes()
+                await self.drop_used_indexes()
             if position != before or not await self._database.replica.row_changer_ids():
                 before, since = position, trio.current_time()
                 continue
             impatient = trio.current_time() - since - TIMEOUT_SECONDS
             if impatient >= 0 and impatient >= await self._index_seconds():
                 if tables := await self._tables_without_key():
-                    await self._begin_anew(tables, position)
+                    async with self._lock:
+                        await self._begin_anew(tables, position)
                 since = trio.current_time()
 
     async def _index_seconds(self) -> float:
@@ -139,26 +201,29 @@ class RowSearches:
         self._indexed_after = position
         await self._database.replica.stop()
         try:
-            for schema, name in tables:
-                log.info("making an index: the table has no key to find rows by", table=f"{schema}.{name}")
-                await self._make_index(schema, name)
+            for table in tables:
+                await self._make_index(table, _INNODB_KEY_BYTES)
         finally:
             with trio.move_on_after(_END_SECONDS, shield=True), suppress(ServerError, ConnectionLost):
                 # The relay logs are discarded and filled again from the feed, without DDL.
                 await self._database.replica.restart()
 
-    async def _make_index(self, schema: str, name: str) -> None:
+    async def _make_index(self, table: tuple[str, str], key_bytes: int) -> None:
+        log.info("making an index: the table has no key to find rows by", table=".".join(table))
         columns = await self._database.query(
             "SELECT column_name, data_type, character_maximum_length FROM information_schema.columns "
-            f"WHERE table_schema = {literal(schema)} AND table_name = {literal(name)} "
+            f"WHERE {is_table(table)} "
             "AND is_generated = 'NEVER' AND column_type NOT LIKE '%COMPRESSED%' ORDER BY ordinal_position"
         )
-        parts = [part for row in columns.rows if (part := _index_part(row))]
+        parts = ", ".join(_index_parts(columns.rows, key_bytes))
+        # A replica does not search a MEMORY table's default kind of index, a hash, unless it is unique.
+        in_memory = await self._database.tables(f"{is_table(table)} AND engine = 'MEMORY'")
+        kind = " USING BTREE" if in_memory else ""
         try:
-            await self._alter(schema, name, f"ADD INDEX {INDEX} ({', '.join(parts[:_MAX_COLUMNS])})")
+            await alter_locally(self._database, table, f"ADD INDEX IF NOT EXISTS {INDEX} ({parts}){kind}")
         except ServerError as error:
-            self._refused.add((schema, name))
-            log.warning("the table gets no index", table=f"{schema}.{name}", reason=str(error))
+            self._refused.add(table)
+            log.warning("the table gets no index", table=".".join(table), reason=str(error))
 
     async def _drop_indexes(self) -> None:
         # Check InnoDB's own list first, because information_schema.statistics opens every table.
@@ -166,42 +231,26 @@ class RowSearches:
             f"SELECT 1 FROM information_schema.innodb_sys_indexes WHERE name = '{INDEX}' LIMIT 1"
         )
         if found.rows:
+            self._indexed_after = ""  # no position needs them, should this be cancelled
             tables = await self._database.query(
                 "SELECT DISTINCT table_schema, table_name FROM information_schema.statistics "
                 f"WHERE index_name = '{INDEX}'"
             )
-            for schema, name in tables.rows:
-                await self._alter(schema or "", name or "", f"DROP INDEX IF EXISTS {INDEX}")
+            names = [(schema or "", name or "") for schema, name in tables.rows]
+            for table in sorted(names, key=lambda table: table == _WITNESS):
+                await alter_locally(self._database, table, f"DROP INDEX IF EXISTS {INDEX}")
         self._indexed_after = None
         self._barriers.release_ddl()
 
-    async def _alter(self, schema: str, name: str, change: str) -> None:
-        """Alter a table without writing to the binlog, and kill the client sessions that block it."""
-        failure: ServerError | ConnectionLost | None = None
-        async with await self._database.connect() as connection, trio.open_nursery() as nursery:
-            nursery.start_soon(self._end_readers, connection.connection_id, schema, name)
-            try:
-                await connection.query("SET SESSION sql_log_bin=0")
-                await connection.query(f"ALTER TABLE {identifier(schema)}.{identifier(name)} {change}")
-            except (ServerError, ConnectionLost) as error:
-                failure = error
-            nursery.cancel_scope.cancel()
-        if failure is not None:
-            raise failure
 
-    async def _end_readers(self, connection_id: int, schema: str, name: str) -> None:
-        while True:
-            await trio.sleep(_LOCK_SECONDS)
-            if await self._database.replica.waits_for_table(connection_id):
-                table = (schema, name)
-                for holder in await lock_holders(self._database.query, connection_id, table=table) or ():
-                    if holder.user not in {"system user", self._database.account.user}:
-                        await self._database.sessions.kill(holder.connection_id)
-
-
-def _index_part(column: Sequence[str | None]) -> str:
-    """Return a column's part of an index definition, or "" if the column cannot be indexed."""
-    name, kind, length = identifier(column[0] or ""), column[1] or "", int(column[2] or 0)
-    if kind in _WHOLE:
-        return name
-    return f"{name}({min(length, _PREFIX)})" if kind in _BY_PREFIX and length else ""
+def _index_parts(columns: Sequence[Sequence[str | None]], key_bytes: int) -> list[str]:
+    """Return the parts of an index on the first columns that can be indexed, within a key's length."""
+    lengths = [
+        (identifier(name or ""), 0 if kind in _WHOLE else int(length or 0))
+        for name, kind, length in columns
+        if kind in _WHOLE or (kind in _BY_PREFIX and int(length or 0))
+    ][:_MAX_COLUMNS]
+    strings = sum(length > 0 for _, length in lengths)
+    room = key_bytes - _WHOLE_BYTES * (len(lengths) - strings)
+    prefix = min(_MAX_PREFIX, room // (4 * max(strings, 1)) - 1)
+    return [f"{name}({min(length, prefix)})" if length else name for name, length in lengths]

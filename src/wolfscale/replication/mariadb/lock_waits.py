@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from wolfscale.mysql.client import Result
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.literals import literal
 
 _WAITS_FOR_SESSION = re.compile(r"Waiting for .*(lock|table flush)$")
 """These process list states mean that a session waits for another session's lock (MariaDB sql/mysqld.cc).
@@ -82,7 +83,7 @@ async def lock_holders(
         return await _holders(query, _BACKUP)
     condition = "l.lock_type = 'Table metadata lock'"
     if table is not None:
-        condition += f" AND l.table_schema = '{table[0]}' AND l.table_name = '{table[1]}'"
+        condition += f" AND l.table_schema = {literal(table[0])} AND l.table_name = {literal(table[1])}"
     return await _holders(query, condition)
 
 

@@ -12,6 +12,7 @@ import trio
 from wolfscale.mysql.client import Result
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import literal
+from wolfscale.replication.mariadb.applier_limits import lift_limits
 
 _WAIT_SECONDS = 0.1
 _SET_SECONDS = 10.0
@@ -64,11 +65,13 @@ class ReplicaThreads:
     Attributes:
         parallel: whether worker threads may be running; they must be given only transactional groups.
         switching: whether `switch` has begun and not ended; if it was cancelled, the threads may be stopped.
+        analyzes: whether the SQL thread has the limits for ANALYZE TABLE; None if that is not known.
     """
 
     def __init__(self, query: Callable[[str], Awaitable[Result]]) -> None:
         self.parallel = False
         self.switching = False
+        self.analyzes: bool | None = False
         self._query = query
         self._lock = trio.Lock()
         self._workers_stopped = False
@@ -87,6 +90,7 @@ class ReplicaThreads:
             password: the password for the feed.
         """
         await self.stop()
+        await self.set_limits(analyzes=False)
         await self._query(
             f"CHANGE MASTER TO MASTER_HOST={literal(host)}, MASTER_PORT={port}, MASTER_USER={literal(user)}, "
             f"MASTER_PASSWORD={literal(password)}, MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=1, "
@@ -94,6 +98,19 @@ class ReplicaThreads:
         )
         await self.restart()
         self.switching = False
+
+    async def set_limits(self, *, analyzes: bool) -> None:
+        """Give an idle or stopped SQL thread the limits of `lift_limits`, and leave the I/O thread alone."""
+        async with self._lock:
+            self.analyzes = None
+            await self._query(f"SET GLOBAL init_slave={literal(lift_limits(analyzes=analyzes))}")
+            if (await self._status()).sql_running:
+                # Nothing else starts a thread that has stopped without an error.
+                with trio.move_on_after(_SET_SECONDS, shield=True) as limit:
+                    await self._restart_sql_thread()
+                if limit.cancelled_caught:
+                    await self._restart_sql_thread()
+            self.analyzes = analyzes
 
     async def restart(self) -> None:
         """Start the replica threads that have stopped."""
@@ -135,6 +152,10 @@ class ReplicaThreads:
                 await self._stop()
             await self._restart()
             self.switching = False
+
+    async def _restart_sql_thread(self) -> None:
+        await self._query("STOP SLAVE SQL_THREAD")
+        await self._query("START SLAVE SQL_THREAD")
 
     async def _restart(self) -> None:
         await self._query("START SLAVE")

@@ -1,0 +1,97 @@
+"""The node prepares a replica's tables before the feed sends a non-transactional group that changes them.
+
+Such a group cannot be rolled back and tried again, so what it needs must be there before its first row:
+
+* A MEMORY table needs the applier's size limit. It keeps the limit of the session that created it or first
+  opened it after a restart, which may have been a client's.
+* A table without a key needs an index if many of its rows are searched for; see `row_searches`.
+* ANALYZE TABLE must not have the applier's size limit; see `applier_limits`.
+"""
+
+import trio
+
+from wolfscale import logs
+from wolfscale.mysql.binlog.gtid import Gtid
+from wolfscale.mysql.binlog.row_estimates import RowEstimates
+from wolfscale.mysql.binlog.selection import Slices, split_events
+from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.replication.feed.session import ReplicaGone
+from wolfscale.replication.lifecycle.row_searches import SCANS_FOR_AN_INDEX, RowSearches
+from wolfscale.replication.log.group_reader import LoggedGroup
+from wolfscale.replication.mariadb.applier_limits import is_analyze
+from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.mariadb.local_changes import alter_locally, is_table, query_locally
+
+log = logs.logger("wolfscale.replication.memory_tables")
+
+_MAX_REMEMBERED = 10_000
+
+
+class TablePreparation:
+    """The feed calls this object for each non-transactional group, in the order of the log."""
+
+    def __init__(self, database: Database, row_searches: RowSearches) -> None:
+        self._database = database
+        self._row_searches = row_searches
+        self._with_room: set[tuple[str, str]] = set()
+        self._lifted: dict[tuple[str, str], object] = {}
+        """Each MEMORY table showed this limit after the node had rebuilt it."""
+
+    def forget(self) -> None:
+        """Check all tables again, since the server may have restarted or been a primary."""
+        self._with_room.clear()
+
+    def is_ready(self, group: LoggedGroup) -> bool:
+        """Return whether a group is known to need no preparation, without a query."""
+        if group.bodies is None or self._row_searches.has_indexes:
+            return False
+        found = RowEstimates()
+        for parts in split_events(group.bodies):
+            found.add(parts)
+        if found.defines:
+            self.forget()
+        return self._database.replica.analyzes is is_analyze(found.statement) and all(
+            table in self._with_room and searches.rows < SCANS_FOR_AN_INDEX
+            for table, searches in found.tables.items()
+        )
+
+    async def prepare(self, slices: Slices, previous: Gtid | None) -> None:
+        """Wait until the replica has applied the previous group, and prepare the tables of the next.
+
+        Raises:
+            ReplicaGone: the server refused a statement, or is gone.
+        """
+        found = RowEstimates()
+        for parts in split_events(slices):
+            found.add(parts)
+            await trio.lowlevel.checkpoint()
+        try:
+            if previous is not None:
+                await self._database.replica.wait_applied(previous.sequence)
+            await self._row_searches.drop_used_indexes()
+            if self._database.replica.analyzes is not (analyzes := is_analyze(found.statement)):
+                await self._database.replica.set_limits(analyzes=analyzes)
+            for table, searches in found.tables.items():
+                if table not in self._with_room:
+                    await self._make_room(table)
+                    self._with_room.add(table)
+                await self._row_searches.index_ahead(table, searches.rows)
+        except (ServerError, ConnectionLost) as error:
+            raise ReplicaGone(str(error)) from error
+        if found.defines:
+            self.forget()
+
+    async def _make_room(self, table: tuple[str, str]) -> None:
+        database, condition = self._database, is_table(table)
+        if not await database.tables(f"{condition} AND engine = 'MEMORY'"):
+            return
+        # MariaDB does not show the limit itself, only what the table's indexes and MAX_ROWS leave of it.
+        limit = f"SELECT max_data_length, avg_row_length FROM information_schema.tables WHERE {condition}"
+        try:
+            if (await query_locally(database, table, limit)).rows != self._lifted.get(table):
+                await alter_locally(database, table, "FORCE")
+                if len(self._lifted) >= _MAX_REMEMBERED:
+                    self._lifted.clear()
+                self._lifted[table] = (await query_locally(database, table, limit)).rows
+        except ServerError as error:
+            log.warning("a MEMORY table keeps its size limit", table=".".join(table), reason=str(error))
