@@ -72,21 +72,3 @@ async def test_alter_table_is_refused_while_they_differ(
             assert values[0] == values[1]
 
         await proxy.run(client)
-
-
-async def test_tables_that_replicas_would_not_take_are_refused_by_the_leader_too(servers: Pair) -> None:
-    async with cluster(servers) as proxy:
-
-        def client() -> None:
-            with proxy.connect() as connection:
-                for value in ("OFF", "0", "FALSE", "NOT 1", "@@autocommit - 1"):
-                    with pytest.raises(pymysql.err.MySQLError) as refused:
-                        rows(connection, f"SET innodb_strict_mode = {value}")
-                    assert refused.value.args[0] == 1227
-                for value in ("ON", "1", "TRUE", "DEFAULT"):
-                    rows(connection, f"SET SESSION innodb_strict_mode = {value}")
-                with pytest.raises(pymysql.err.MySQLError) as wrong:
-                    rows(connection, "CREATE OR REPLACE TABLE altered (i INT) KEY_BLOCK_SIZE=32")
-                assert wrong.value.args[0] == 1005
-
-        await proxy.run(client)

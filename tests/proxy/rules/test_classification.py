@@ -496,11 +496,11 @@ def test_a_comment_hides_no_refused_statement(content: str) -> None:
     [
         ("SET old_passwords = 0", "SET old_passwords = 1"),
         ("SET binlog_alter_two_phase = 0", "SET binlog_alter_two_phase = 1"),
-        ("SET innodb_strict_mode = 'ON'", "SET innodb_strict_mode = 'OFF'"),
+        ("SET old_passwords = 'OFF'", "SET old_passwords = 'ON'"),
         ("SELECT 1; SET SESSION old_passwords = 0", "SELECT 1; SET SESSION old_passwords = 1"),
         (
-            "SET STATEMENT innodb_strict_mode = 1 FOR SELECT 1",
-            "SET STATEMENT innodb_strict_mode = 0 FOR SELECT 1",
+            "SET STATEMENT old_passwords = 0 FOR SELECT 1",
+            "SET STATEMENT old_passwords = 1 FOR SELECT 1",
         ),
         (
             "SET sql_mode = 'ANSI'; SELECT 'x'",

@@ -143,10 +143,6 @@ REFUSED_VARIABLES: dict[str, str] = {
         "the other servers would make tables without it; name ENCRYPTION_KEY_ID in CREATE TABLE"
     ),
     "ENFORCE_STORAGE_ENGINE": "the other servers would make tables in the engine that the statement names",
-    "INNODB_STRICT_MODE": (
-        "the other servers would stop at the tables that it lets pass; give --innodb-strict-mode=OFF to "
-        "every node in [database] options"
-    ),
     "MHNSW_DEFAULT_DISTANCE": _VECTORS.format("DISTANCE=cosine"),
     "MHNSW_DEFAULT_M": _VECTORS.format("M=8"),
     "INNODB_FT_ENABLE_STOPWORD": _STOPWORDS,
@@ -158,12 +154,8 @@ REFUSED_VARIABLES: dict[str, str] = {
 """No SET may change these variables in any scope; `_refused_variable` adds two families by prefix."""
 
 _OFF = frozenset({"OFF", "FALSE", "0", "DEFAULT"})
-_PASSING_VALUES = {
-    "BINLOG_ALTER_TWO_PHASE": _OFF,
-    "INNODB_STRICT_MODE": frozenset({"ON", "TRUE", "1", "DEFAULT"}),
-    "OLD_PASSWORDS": _OFF,
-}
-"""These otherwise refused variables may be set to these harmless values."""
+_PASSING_WHEN_OFF = frozenset({"BINLOG_ALTER_TWO_PHASE", "OLD_PASSWORDS"})
+"""These otherwise refused variables may be switched off."""
 
 WATCHED_VARIABLES = frozenset(
     {
@@ -364,13 +356,13 @@ def _assignment_refusal(assignment: Assignment, node_account: str, *, nested: bo
 
 def passes_by_value(tokens: Sequence[Token]) -> bool:
     """Return whether a SET names a variable that is allowed or refused depending on its value."""
-    return any(token.name in _PASSING_VALUES for token in tokens)
+    return any(token.name in _PASSING_WHEN_OFF for token in tokens)
 
 
 def _passes(assignment: Assignment) -> bool:
     """Return whether an otherwise refused variable is set to one of its harmless values."""
     value = assignment.tokens[0].value.upper() if len(assignment.tokens) == 1 else ""
-    return value in _PASSING_VALUES.get(assignment.name, ())
+    return assignment.name in _PASSING_WHEN_OFF and value in _OFF
 
 
 def _names_account(tokens: Sequence[Token], account: str) -> bool:
