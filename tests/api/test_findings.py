@@ -227,6 +227,25 @@ ROWS: list[tuple[str, NodeStatus, Severity, str, str]] = [
         "wait",
     ),
     (
+        "cloning with an estimate",
+        with_member(
+            2,
+            database=database(
+                DatabaseState.CLONING,
+                clone=CloneStatus(
+                    donor="node-1",
+                    phase="receiving",
+                    received_bytes=5 << 20,
+                    total_bytes=GIB,
+                    seconds_left=180,
+                ),
+            ),
+        ),
+        INFO,
+        "(receiving, 5 of 1024 MiB received, 3 minutes left)",
+        "wait",
+    ),
+    (
         "recovering",
         with_member(2, database=database(DatabaseState.RECOVERING, "the log is behind")),
         INFO,
@@ -323,6 +342,13 @@ ROWS: list[tuple[str, NodeStatus, Severity, str, str]] = [
         WARNING,
         "the disk of node-2 is nearly full: 5120 MiB of 102400 MiB",
         "retention_hours",
+    ),
+    (
+        "no room for a clone",
+        with_member(2, host=HostStatus(clone_missing_bytes=GIB - 1)),
+        WARNING,
+        "the disk of node-2 has no room for a clone: it lacks 1024 MiB",
+        "make room",
     ),
     (
         "disk full",

@@ -10,6 +10,7 @@ from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import reads_at, rows, standalone_proxy, status
 from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
 from wolfscale.demo.conditions import has_writable, level, serving
+from wolfscale.demo.plan import Settings
 
 pytestmark = pytest.mark.cluster
 
@@ -17,9 +18,9 @@ WITNESS = 3
 
 
 @asynccontextmanager
-async def two_servers_and_a_witness() -> AsyncIterator[ClusterUnderTest]:
+async def two_servers_and_a_witness(settings: Settings | None = None) -> AsyncIterator[ClusterUnderTest]:
     """Both serve, the first leads, and the third has its vote."""
-    cluster = ClusterUnderTest(node_settings={WITNESS: {"node": {"witness": True}}})
+    cluster = ClusterUnderTest(settings=settings, node_settings={WITNESS: {"node": {"witness": True}}})
     try:
         cluster.plan.write()
         cluster.launch(1, bootstrap=True)

@@ -89,3 +89,30 @@ async def test_rolling_upgrade_loses_nothing_and_copies_nothing(commit, leader_f
     finally:
         await cluster.stop()
     shutil.rmtree(directory)
+
+
+@pytest.mark.parametrize("old", [1, 2], ids=["released donor", "released recipient"])
+@pytest.mark.parametrize("commit", RELEASED)
+async def test_clone_between_versions_is_complete(commit, old, tmp_path, monkeypatch):
+    directory = scratch_directory("ws-upgrade-")
+    plan = ClusterPlan.with_free_ports(directory / "cluster", nodes=2)
+    cluster = DemoCluster(plan, access=admin_connection_info)
+    launch, source = cluster.launch, source_of(commit, tmp_path)
+
+    def launch_its_version(number, **options):
+        with monkeypatch.context() as released:
+            if number == old:
+                released.setenv("PYTHONPATH", str(source))
+            launch(number, **options)
+
+    monkeypatch.setattr(cluster, "launch", launch_its_version)
+    try:
+        await cluster.start()
+        await cluster.wait_for(level(*cluster.numbers), "all nodes to be level")
+        assert (await compare_servers(cluster, cluster.numbers)).differences == ()
+        diagnosis = await fetch_diagnosis(cluster.node(3 - old).endpoint)
+        assert any("different versions of WolfScale" in finding.what for finding in diagnosis.findings)
+        assert "a clone for a peer failed" not in cluster.node(1).log_path.read_text()
+    finally:
+        await cluster.stop()
+    shutil.rmtree(directory)

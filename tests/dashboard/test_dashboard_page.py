@@ -128,7 +128,9 @@ async def test_verdict_says_why_there_are_no_writes(
 
 async def test_members_show_silence_clones_learners_and_witnesses(chromium: Chromium, node: FakeNode) -> None:
     one, two, three = healthy_members()
-    clone = CloneStatus(donor="node-1", phase="receiving", received_bytes=3 << 29)
+    clone = CloneStatus(
+        donor="node-1", phase="receiving", received_bytes=3 << 29, total_bytes=4 << 30, seconds_left=180
+    )
     members = (
         one,
         two.model_copy(update={"alive": False}),
@@ -154,7 +156,7 @@ async def test_members_show_silence_clones_learners_and_witnesses(chromium: Chro
     async with shown(chromium, node) as page:
         rows = [[cell.strip() for cell in row.split("\t")] for row in await page.texts("#members tbody tr")]
         assert rows[1][1:4] == ["not heard from (voter)", "replica, when last heard", "–"]
-        assert rows[2][1:3] == ["learner", "cloning: receiving 1.5 GiB from node-1"]
+        assert rows[2][1:3] == ["learner", "cloning: receiving 1.5 GiB of 4 GiB from node-1, 3 min left"]
         assert rows[3][1:6] == ["witness", "none", "–", "–", "–"]
         # Who holds what of the log is known by the leader only.
         assert {len(row) for row in rows} == {7}

@@ -36,7 +36,8 @@ from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import MemberNotice
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.boot import create_data
-from wolfscale.replication.recovery.clone import serve_clone
+from wolfscale.replication.recovery.clone_donor import Donor
+from wolfscale.replication.recovery.clone_frames import Request, decode
 from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
 from wolfscale.replication.recovery.node_record import RecordStore
 
@@ -225,10 +226,10 @@ class Member:
             self.notice = notice
             self.changes.notify()
 
-    async def open_clone(self, donor: Peer, *, checkpoint: bool = False) -> trio.abc.Stream:
+    async def open_clone(self, donor: Peer, request: bytes) -> trio.abc.Stream:
         giver = self.rig.members[int(donor.id)]
         theirs, ours = trio.testing.memory_stream_pair()
-        self.rig.nursery.start_soon(_give_clone, giver, theirs)
+        self.rig.nursery.start_soon(_give_clone, giver, theirs, decode(request, Request))
         return ours
 
     async def has_whole_log(self) -> bool:
@@ -255,9 +256,9 @@ class Member:
         )
 
 
-async def _give_clone(giver: Member, stream: trio.abc.Stream) -> None:
+async def _give_clone(giver: Member, stream: trio.abc.Stream, request: Request) -> None:
     with contextlib.suppress(WolfScaleError, OSError, trio.BrokenResourceError):
-        await serve_clone(giver.database, stream, tenure=lambda: giver.lifecycle.tenure)
+        await Donor(giver.database, tenure=lambda: giver.lifecycle.tenure).serve(stream, request)
 
 
 class Rig:

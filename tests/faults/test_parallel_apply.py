@@ -242,9 +242,9 @@ async def test_data_that_differs_is_found_and_cloned_from_a_follower_that_applie
         donor, donors = rig.members[3], []
         open_clone = follower.open_clone
 
-        async def note_donor(peer: Peer, *, checkpoint: bool = False) -> trio.abc.Stream:
+        async def note_donor(peer: Peer, request: bytes) -> trio.abc.Stream:
             donors.append((peer.name, donor.database.replica.parallel))
-            return await open_clone(peer, checkpoint=checkpoint)
+            return await open_clone(peer, request)
 
         follower.open_clone = note_donor
         await start_workers(rig, follower)

@@ -44,12 +44,16 @@ class CloneStatus(Shown):
     Attributes:
         donor: the name of the member that the data comes from.
         phase: the current phase, in words.
-        received_bytes: bytes received so far.
+        received_bytes: bytes received so far, after decompression.
+        total_bytes: the estimated size of the clone; 0 when unknown.
+        seconds_left: the estimated time until all of it is received; None when unknown.
     """
 
     donor: str
     phase: str
     received_bytes: int
+    total_bytes: int = 0
+    seconds_left: float | None = None
 
 
 class LockStatus(Shown):
@@ -145,6 +149,7 @@ class HostStatus(Shown):
         disk_total_bytes: the size of the file system that holds the member's data directory, or of the log's
             or MariaDB's own file system if less of that is left; 0 when unknown.
         disk_free_bytes: the free space on that file system.
+        clone_missing_bytes: the space that MariaDB's disk lacks for a clone beside the data; 0 if none.
         log_problem: the reason why the member's log cannot be written at the moment; empty when it can.
         fsync: true if the member syncs its log before it acknowledges anything.
         certificate_ends: the earliest expiry of the member's configured certificates, in seconds since 1970;
@@ -159,6 +164,7 @@ class HostStatus(Shown):
     version: str = ""
     disk_total_bytes: int = 0
     disk_free_bytes: int = 0
+    clone_missing_bytes: int = 0
     log_problem: str = ""
     fsync: bool = True
     certificate_ends: float = 0.0

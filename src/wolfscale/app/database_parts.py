@@ -82,6 +82,7 @@ def build_database_parts(
         application=_application(config),
         probe_seconds=config.cluster.election_timeout_ms / 1000,
         max_lag_seconds=config.cluster.flow_control_lag_ms / 1000 or math.inf,
+        clone_bytes_per_second=config.cluster.clone_mb_per_second << 20,
         founds=lambda: creates_first_data(node),
     )
     return DatabaseParts(database=database, feed=feed, lifecycle=lifecycle)

@@ -210,9 +210,8 @@ class _Member:
                     descriptor_passing=DescriptorPassing(node),
                 )
                 node.handle_stream("watch", self._workers.watch)
-            streams = PeerStreams(node, parts.database, parts.lifecycle)
-            node.handle_stream("clone", streams.serve_clone)
-            node.handle_stream("binlog", streams.serve_binlog)
+            clone_rate = config.cluster.clone_mb_per_second << 20
+            PeerStreams(node, parts.database, parts.lifecycle, clone_rate).register()
             PeerSessions(node.loop, publisher.views).register(node.handle_stream)
 
     async def run(self) -> int:
@@ -269,6 +268,7 @@ class _Member:
         nursery.start_soon(self._ids.run)
         nursery.start_soon(self._partitions.run)
         nursery.start_soon(keep_note, self._node, self._note)
+        nursery.start_soon(keep_log_short, self._node, self._storage, self._notice, self._config.wal)
         if self._parts is None:
             nursery.start_soon(self._be_witness)
             nursery.start_soon(self._announce_witness)
@@ -282,7 +282,7 @@ class _Member:
                 self._parts.database,
                 self._parts.lifecycle.changes,
             )
-            nursery.start_soon(self._keep_log_short, self._parts.lifecycle)
+            nursery.start_soon(self._announcement.watch_clone_room, self._parts.database.data_directory)
             nursery.start_soon(
                 functools.partial(
                     keep_preferred_leader,
@@ -353,15 +353,6 @@ class _Member:
                 await lifecycle.run()
         finally:
             ended.set()
-
-    async def _keep_log_short(self, lifecycle: Lifecycle) -> None:
-        await keep_log_short(
-            self._node,
-            self._storage,
-            NodeCluster(self._node),
-            lifecycle,
-            retention_hours=self._config.wal.retention_hours,
-        )
 
     async def _run_workers(self, workers: Workers, scope: trio.CancelScope) -> None:
         with scope:

@@ -10,7 +10,8 @@ from wolfscale.node.node import Node
 from wolfscale.replication.feed.outside import OutsideReplicas
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.recovery.clone import AFTER_CHECKPOINT, serve_clone
+from wolfscale.replication.recovery.clone_donor import Donor
+from wolfscale.replication.recovery.clone_frames import AFTER_CHECKPOINT, PLAIN, RESUMABLE, Request, decode
 
 log = logs.logger("wolfscale.app.member")
 
@@ -22,24 +23,36 @@ class PeerStreams:
         node: the Raft node whose peers open the streams.
         database: the node's MariaDB.
         lifecycle: the lifecycle of that server.
+        clone_bytes_per_second: the limit on the rate of a clone; 0 for no limit.
     """
 
-    def __init__(self, node: Node, database: Database, lifecycle: Lifecycle) -> None:
+    def __init__(
+        self, node: Node, database: Database, lifecycle: Lifecycle, clone_bytes_per_second: int
+    ) -> None:
         self._node = node
-        self._database = database
+        self._donor = Donor(
+            database, tenure=lambda: lifecycle.tenure, bytes_per_second=clone_bytes_per_second
+        )
         self._lifecycle = lifecycle
         self._outside_replicas = OutsideReplicas(node.log)
 
-    async def serve_clone(self, _kind: str, header: bytes, stream: trio.abc.Stream) -> None:
+    def register(self) -> None:
+        """Make the node accept clone and binlog streams."""
+        self._node.handle_stream(PLAIN, self.serve_clone)
+        self._node.handle_stream(RESUMABLE, self.serve_clone)
+        self._node.handle_stream("binlog", self.serve_binlog)
+
+    async def serve_clone(self, kind: str, header: bytes, stream: trio.abc.Stream) -> None:
         """Send a clone of this node's data to a peer."""
         try:
             started = trio.current_time()
-            size = await serve_clone(
-                self._database,
-                stream,
-                tenure=lambda: self._lifecycle.tenure,
-                checkpoint=header == AFTER_CHECKPOINT,
-            )
+            if kind == RESUMABLE:
+                request = decode(header, Request)
+            else:
+                request = Request(recipient="", checkpoint=header == AFTER_CHECKPOINT)
+            size = await self._donor.serve(stream, request, resumable=kind == RESUMABLE)
+            if size is None:
+                return
             seconds = round(trio.current_time() - started, 3)
             log.info("gave a clone to a peer", bytes=size, seconds=seconds)
             self._lifecycle.statistics.clones_given += 1

@@ -7,7 +7,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from wolfscale.api.findings.wording import duration
+from wolfscale.api.findings.wording import clone_amount, clone_time_left, duration
 from wolfscale.api.health import member_role
 from wolfscale.api.models import AppliedStatus, DatabaseState, DatabaseStatus, MemberStatus, NodeStatus
 
@@ -24,7 +24,6 @@ _STATE_STYLES = {
 }
 _SERVING = frozenset({DatabaseState.REPLICA, DatabaseState.NONE})
 """A member in one of these states is healthy, although it does not accept writes."""
-_MEBIBYTE = 2**20
 _PIPE_WIDTH = 160
 
 
@@ -128,9 +127,8 @@ def database_text(database: DatabaseStatus) -> Text:
     The finding (alert) about a failure has the full text.
     """
     text = Text(database.state.value, style=_STATE_STYLES.get(database.state, ""))
-    if database.clone is not None:
-        received = database.clone.received_bytes / _MEBIBYTE
-        text.append(f" {database.clone.phase}, {received:.0f} MiB from {database.clone.donor}")
+    if (clone := database.clone) is not None:
+        text.append(f" {clone.phase}, {clone_amount(clone)} from {clone.donor}{clone_time_left(clone)}")
     elif database.reason:
         text.append(f": {database.reason.splitlines()[0]}")
     return text

@@ -267,6 +267,13 @@ class ClusterConfig(Section):
         description="The leader slows commits while even its best follower needs longer than this to catch "
         "up, in milliseconds; at least 2000. 0 switches flow control off.",
     )
+    clone_mb_per_second: int = Field(
+        default=0,
+        ge=0,
+        le=1_000_000,
+        description="The highest rate of a clone that this node sends or receives, in MiB per second before "
+        "compression. 0: no limit.",
+    )
     secret: Secret | None = Field(
         default=None,
         description="Proves that a node belongs to the cluster: at least 16 characters, the same on all "
@@ -298,8 +305,15 @@ class WalConfig(Section):
         default=168,
         ge=0,
         le=24 * 3650,
-        description="How long the log is kept at least, in hours; longer while a living node still needs it. "
+        description="How long the log is kept, in hours; longer while a living node still needs it. "
         "A node that was away for longer copies another one's data.",
+    )
+    max_size_mb: int = Field(
+        default=0,
+        ge=0,
+        le=1 << 30,
+        description="The size in MiB beyond which the log's oldest files are removed before "
+        "`retention_hours` is over. Changes that are not yet safe in MariaDB's files stay. 0: no limit.",
     )
     fsync: bool = Field(
         default=True,

@@ -20,8 +20,10 @@ from wolfscale.replication.recovery import boot as recovery
 from wolfscale.replication.recovery import clone as clone_module
 from wolfscale.replication.recovery.backup_programs import RunningServer, send_files
 from wolfscale.replication.recovery.boot import begin_tenure, create_data
-from wolfscale.replication.recovery.clone import CloneState, Phase, receive_clone, serve_clone
+from wolfscale.replication.recovery.clone import CloneState, Phase, receive_clone
+from wolfscale.replication.recovery.clone_donor import Donor
 from wolfscale.replication.recovery.clone_files import CLONE_DIRECTORY
+from wolfscale.replication.recovery.clone_frames import Request
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, Position
 from wolfscale.replication.recovery.node_record import DataState
 from wolfscale.replication.recovery.settler import Settler, replica_position
@@ -49,7 +51,9 @@ async def _serve(
 ) -> None:
     # Its errors reach the recipient, which is what is tested.
     with suppress(CloneFailed, trio.BrokenResourceError, trio.ClosedResourceError):
-        await serve_clone(donor.database, stream, tenure=tenure, checkpoint=checkpoint)
+        await Donor(donor.database, tenure=tenure).serve(
+            stream, Request(recipient="peer", checkpoint=checkpoint)
+        )
 
 
 def _stream(end: socket.socket) -> trio.SocketStream:
@@ -278,9 +282,9 @@ async def test_clone_of_encrypted_tables_can_be_read() -> None:
 async def test_clone_from_a_donor_whose_role_changes_fails_and_leaves_the_old_data() -> None:
     async with fresh_node() as donor, fresh_node() as recipient:
         await donor.boot()
-        tenures = iter([None, 6])
+        tenures = iter([None])
         with pytest.raises(BaseExceptionGroup) as failed:
-            await _clone(donor, recipient, lambda: next(tenures))
+            await _clone(donor, recipient, lambda: next(tenures, 6))
         assert "role changed" in str(failed.value.exceptions[0])
         assert await _still_boots(recipient)
 

@@ -1,7 +1,7 @@
 /** The table of members, and the links to their pages. */
 
 import { element, setAttribute, setText, shape, showList } from "./dom.js";
-import { bytes, lag, whole } from "./format.js";
+import { bytes, duration, lag, whole } from "./format.js";
 import { memberLink } from "./summary.js";
 
 const COLUMNS = ["name", "role", "database", "lag", "behind", "applied", "missing", "address"];
@@ -82,7 +82,12 @@ function showRole(cell, member, role) {
 
 function databaseText(database) {
   const clone = database.clone;
-  if (clone) return `${database.state}: ${clone.phase} ${bytes(clone.received_bytes)} from ${clone.donor}`;
+  if (clone) {
+    const total = clone.total_bytes ? ` of ${bytes(clone.total_bytes)}` : "";
+    const left = clone.seconds_left ? `, ${duration(clone.seconds_left)} left` : "";
+    const amount = `${bytes(clone.received_bytes)}${total}`;
+    return `${database.state}: ${clone.phase} ${amount} from ${clone.donor}${left}`;
+  }
   const [reason] = database.reason.split("\n"); // a finding has all of it
   return reason ? `${database.state}: ${reason}` : database.state;
 }

@@ -26,6 +26,7 @@ CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
     failover.slowed_commits,
     databases.lagging_replicas,
     machines.full_disks,
+    machines.no_room_for_clone,
     machines.unsynced_logs,
     machines.expiring_certificates,
     machines.mixed_versions,

@@ -4,15 +4,13 @@ from collections.abc import Iterator, Sequence
 
 from wolfscale.api.dashboard_models import Event, Finding
 from wolfscale.api.findings.seen import RECENT_SECONDS, Seen
-from wolfscale.api.findings.wording import duration, error, info, warning
+from wolfscale.api.findings.wording import clone_amount, clone_time_left, duration, error, info, warning
 from wolfscale.api.models import DatabaseState, MemberStatus
 from wolfscale.mariadb_versions import series_name
 
 LAG_GROUPS = 1000
 LAG_SECONDS = 10.0
 TREND_SAMPLES = 30
-
-_MEBIBYTE = 1 << 20
 
 
 def not_serving(seen: Seen) -> Iterator[Finding]:
@@ -43,12 +41,13 @@ def _database(member: MemberStatus) -> Finding | None:
         case DatabaseState.CLONE_NEEDED:
             return warning(
                 f"{name} needs a copy of another member's data{because}",
-                "it fetches one by itself from a member whose MariaDB serves; start one if none is up",
+                "it fetches one by itself from a member whose MariaDB serves; start one if none is up, "
+                "and remove the cause of a failed attempt",
             )
         case DatabaseState.CLONING:
             clone = database.clone
             progress = (
-                f" from {clone.donor} ({clone.phase}, {clone.received_bytes // _MEBIBYTE} MiB received)"
+                f" from {clone.donor} ({clone.phase}, {clone_amount(clone)} received{clone_time_left(clone)})"
                 if clone
                 else ""
             )

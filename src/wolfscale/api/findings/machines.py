@@ -42,9 +42,21 @@ def full_disks(seen: Seen) -> Iterator[Finding]:
             severity=severity,
             what=f"the disk of {member.name} is nearly full: {free // _MEBIBYTE} MiB of "
             f"{total // _MEBIBYTE} MiB are left",
-            next_step="make room, enlarge it, or lower retention_hours in [wal]; a full disk stops this "
-            "member",
+            next_step="make room, enlarge it, or lower retention_hours or max_size_mb in [wal]; a full "
+            "disk stops this member",
         )
+
+
+def no_room_for_clone(seen: Seen) -> Iterator[Finding]:
+    """Report each member whose disk could not hold a clone beside its data."""
+    for member in seen.alive:
+        # A running clone already occupies the space that it needs.
+        if (missing := member.host.clone_missing_bytes) and member.database.clone is None:
+            yield warning(
+                f"the disk of {member.name} has no room for a clone: it lacks {missing // _MEBIBYTE + 1} MiB",
+                "make room, enlarge it, or set max_size_mb in [wal]; a member that needs a clone keeps its "
+                "old data until the clone is complete",
+            )
 
 
 def unsynced_logs(seen: Seen) -> Iterator[Finding]:

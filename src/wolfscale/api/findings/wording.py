@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from wolfscale.api.dashboard_models import Finding, Severity
+from wolfscale.api.models import CloneStatus
 
 
 def error(what: str, next_step: str) -> Finding:
@@ -28,6 +29,17 @@ def names(members: Sequence[str]) -> str:
 def listed(values: dict[str, str]) -> str:
     """Format names with their values, sorted by name."""
     return ", ".join(f"{name} {value}" for name, value in sorted(values.items()))
+
+
+def clone_amount(clone: CloneStatus) -> str:
+    """Format how much of a clone has arrived: `5 of 20 MiB`, or `5 MiB` if the total is unknown."""
+    total = f" of {clone.total_bytes >> 20}" if clone.total_bytes else ""
+    return f"{clone.received_bytes >> 20}{total} MiB"
+
+
+def clone_time_left(clone: CloneStatus) -> str:
+    """Format a clone's time left as the end of a sentence, which is empty if the time is unknown."""
+    return "" if clone.seconds_left is None else f", {duration(clone.seconds_left)} left"
 
 
 def duration(seconds: float) -> str:

@@ -149,6 +149,7 @@ def _host(host: HostNotice, age: float | None) -> HostStatus:
         version=host.version,
         disk_total_bytes=host.disk_total_bytes,
         disk_free_bytes=host.disk_free_bytes,
+        clone_missing_bytes=host.clone_missing_bytes,
         log_problem=host.log_problem,
         fsync=host.fsync,
         certificate_ends=host.certificate_ends,
@@ -179,7 +180,13 @@ def _database(notice: MemberNotice) -> DatabaseStatus:
     return DatabaseStatus(
         state=DatabaseState(notice.state.value),
         reason=notice.reason,
-        clone=CloneStatus(donor=clone.donor, phase=clone.phase, received_bytes=clone.received_bytes)
+        clone=CloneStatus(
+            donor=clone.donor,
+            phase=clone.phase,
+            received_bytes=clone.received_bytes,
+            total_bytes=clone.total_bytes,
+            seconds_left=clone.seconds_left,
+        )
         if clone
         else None,
         version=notice.server_version,

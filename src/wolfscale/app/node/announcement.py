@@ -7,16 +7,21 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 
 import msgspec
+import trio
 
 from wolfscale import __version__
 from wolfscale.app.node.identity import given_certificates
 from wolfscale.config import Config
+from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.storage.raft_storage import WAL_NAME
 from wolfscale.replication.members.notice import HostNotice, MemberNotice, Pace
+from wolfscale.replication.recovery.clone_space import measure_data, missing_bytes
 from wolfscale.security.expiry import ExpiryWatch
 
 POLL_SECONDS = 10.0
 """The figures about disk space and certificates are refreshed when they are older than this."""
+MEASURE_SECONDS, MEASURE_SHARE = 4.0, 0.005
+"""The data's size is measured this often, or less often if that would take more than this share of a core."""
 
 
 class Announcement:
@@ -49,6 +54,22 @@ class Announcement:
         self._wants_vote = config.node.voter
         self._polled_at = float("-inf")
         self._host = HostNotice()
+        self._clone_missing_bytes = 0
+
+    async def watch_clone_room(self, data_directory: Path) -> None:
+        """Keep track of whether MariaDB's disk has room for a second copy of its data, until cancelled."""
+
+        def measure() -> tuple[int, float]:
+            started, missing = time.thread_time(), 0
+            with contextlib.suppress(OSError):
+                missing = missing_bytes(data_directory, measure_data(data_directory).disk_bytes)
+            return missing, time.thread_time() - started
+
+        while True:
+            self._clone_missing_bytes, seconds = await trio.to_thread.run_sync(
+                measure, abandon_on_cancel=True
+            )
+            await sleep_aligned(max(MEASURE_SECONDS, seconds // MEASURE_SHARE))
 
     def complete(self, notice: MemberNotice) -> MemberNotice:
         """Return the database's notice with the node's addresses, leader, host state and latency added."""
@@ -60,7 +81,12 @@ class Announcement:
             self._published_address = address
             self._api_url = self._config.api_url(address)
             self._mysql_address = self._config.mysql_address(address)
-        host = msgspec.structs.replace(self._host, clock=time.time(), log_problem=self.log_problem)
+        host = msgspec.structs.replace(
+            self._host,
+            clock=time.time(),
+            log_problem=self.log_problem,
+            clone_missing_bytes=self._clone_missing_bytes,
+        )
         return msgspec.structs.replace(
             notice,
             api_url=self._api_url,

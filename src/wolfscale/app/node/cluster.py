@@ -1,18 +1,21 @@
 """This module adapts a Raft `Node` to the interface `replication.members.cluster.Cluster`."""
 
+import errno
+import os
 from collections.abc import Callable, Sequence
 
 import trio
 
 from wolfscale.changes import Changes
-from wolfscale.node.errors import NodeError
+from wolfscale.node.errors import NodeError, StreamRefused, Unreachable
 from wolfscale.node.node import Node
 from wolfscale.raft.errors import RaftError
 from wolfscale.raft.types import NodeId, Suffrage
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import MemberNotice, decode_notice, encode_notice
-from wolfscale.replication.recovery.clone import AFTER_CHECKPOINT
+from wolfscale.replication.recovery.clone_frames import AFTER_CHECKPOINT, PLAIN, RESUMABLE, Request, decode
+from wolfscale.replication.server_errors import CloneFailed
 
 FRESH_SECONDS = 5.0
 """A member counts as gone when its last notice is older than this; members send a notice every second."""
@@ -156,10 +159,20 @@ class NodeCluster:
         """Send the peers a notice with this member's database status and HTTP address."""
         self._node.publish(encode_notice(self._complete(notice)))
 
-    async def open_clone(self, donor: Peer, *, checkpoint: bool = False) -> trio.abc.Stream:
-        """Open a clone stream to a peer."""
-        header = AFTER_CHECKPOINT if checkpoint else b""
-        return await self._node.dialer.open_stream(donor.address, "clone", header)
+    async def open_clone(self, donor: Peer, request: bytes) -> trio.abc.Stream:
+        """Open a clone stream to a peer, or a plain one if the peer runs an older version."""
+        try:
+            return await self._node.dialer.open_stream(donor.address, RESUMABLE, request)
+        except Unreachable as error:
+            if os.strerror(errno.ECONNREFUSED) in str(error):
+                raise CloneFailed(f"the donor {donor.name} is lost: {error}") from error
+            raise
+        except StreamRefused as error:
+            wanted = decode(request, Request)
+            if wanted.resume:
+                raise CloneFailed(f"the donor {donor.name} cannot resume the clone: {error}") from error
+        header = AFTER_CHECKPOINT if wanted.checkpoint else b""
+        return await self._node.dialer.open_stream(donor.address, PLAIN, header)
 
     async def has_whole_log(self) -> bool:
         """Wait until this node's commit index reaches the leader's; return False if no leader responded."""

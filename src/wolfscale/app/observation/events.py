@@ -26,6 +26,7 @@ KINDS: dict[tuple[str, str], str] = {
     ("replication.lifecycle", "MariaDB recovered"): "recovery",
     ("replication.lifecycle", "nobody's data is beyond doubt: replaying here"): "recovery",
     ("replication.cloning", "cloning"): "clone",
+    ("replication.cloning", "the connection to the donor broke"): "clone",
     ("replication.cloning", "cloned"): "clone",
     ("replication.cloning", "this MariaDB's data must be cloned"): "clone",
     ("replication.lifecycle", "handing over to a member that can take writes sooner"): "leader",

@@ -1,16 +1,24 @@
 """A member whose data is unusable or in doubt records the reason, and clones a peer if it can."""
 
+import functools
+import math
+from collections import deque
+
+import msgspec
 import trio
 
 from wolfscale import logs
+from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.last_resort import LastResort, Worth, judge
 from wolfscale.replication.lifecycle.replica_health import TABLESPACE_MISSING
-from wolfscale.replication.members.candidates import newest_lineage
+from wolfscale.replication.members.candidates import donor, newest_lineage
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import CloneProgress
-from wolfscale.replication.recovery.clone import CloneState, receive_clone
+from wolfscale.replication.recovery.clone import CloneState, Phase, receive_clone
+from wolfscale.replication.recovery.clone_frames import RESUME_SECONDS, Request
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason
+from wolfscale.replication.server_errors import CloneFailed
 
 log = logs.logger("wolfscale.replication.cloning")
 
@@ -19,21 +27,33 @@ TIMEOUT_SECONDS = 10.0
 START_AGAIN_SECONDS = 20.0
 """Without a donor, a server that did not start is retried after this time; its data may not be at fault."""
 SHOW_SECONDS = 0.5
+RATE_SAMPLES = 120
+"""The time left is estimated from this many of the latest samples of the progress."""
+RECONNECT_SECONDS = 0.5
+FIRST_BACKOFF_SECONDS, LAST_BACKOFF_SECONDS = 1.0, 60.0
+"""The pause after a failed clone doubles from the first value to the second."""
 
 
 class Cloning:
     """The member tracks here whether it needs a clone, and runs the clone.
+
+    Args:
+        context: the database's shared context.
+        bytes_per_second: the limit on the rate of a clone; 0 for no limit.
 
     Attributes:
         needed: the reason why a clone is needed; None while the data is good.
         progress: the progress of the running clone.
     """
 
-    def __init__(self, context: DatabaseContext) -> None:
+    def __init__(self, context: DatabaseContext, bytes_per_second: int = 0) -> None:
         self._context = context
         self.needed: CloneNeeded | None = None
         self.progress: CloneProgress | None = None
         self._needed_since = 0.0
+        self._bytes_per_second = bytes_per_second
+        self._backoff_seconds = FIRST_BACKOFF_SECONDS
+        self._retry_at = -math.inf
 
     def need(self, needed: CloneNeeded) -> None:
         """Record and log that the data must be replaced by a clone."""
@@ -48,6 +68,12 @@ class Cloning:
     def end(self) -> None:
         """Record that the data is good again and needs no clone."""
         self.needed = None
+        self._backoff_seconds, self._retry_at = FIRST_BACKOFF_SECONDS, -math.inf
+
+    @property
+    def backs_off(self) -> bool:
+        """Return whether the last clone failed so recently that the next one must wait."""
+        return trio.current_time() < self._retry_at
 
     @property
     def may_start_again(self) -> bool:
@@ -75,13 +101,23 @@ class Cloning:
                 nursery.start_soon(self._show_progress, giver.name, state)
                 # A clone omits an imported tablespace until InnoDB has made a checkpoint.
                 imported = TABLESPACE_MISSING in str(self.needed)
-                stream = await context.cluster.open_clone(giver, checkpoint=imported)
-                await receive_clone(context.database, context.records, stream, state)
+                request = Request(
+                    recipient=context.cluster.name,
+                    checkpoint=imported,
+                    bytes_per_second=self._bytes_per_second,
+                )
+                stream = await context.cluster.open_clone(giver, msgspec.json.encode(request))
+                reconnect = functools.partial(self._reconnect, giver, state, started)
+                await receive_clone(context.database, context.records, stream, state, reconnect)
                 # An old version does not report its lineage, which is then that of its leader.
                 reported = giver.notice.lineage
                 lineage = newest_lineage(context.cluster.peers()) if reported is None else reported
                 await context.records.update(lineage=lineage)
                 nursery.cancel_scope.cancel()
+        except Exception:
+            self._retry_at = trio.current_time() + self._backoff_seconds
+            self._backoff_seconds = min(2 * self._backoff_seconds, LAST_BACKOFF_SECONDS)
+            raise
         finally:
             self.progress = None
         seconds = round(trio.current_time() - started, 3)
@@ -90,10 +126,54 @@ class Cloning:
         context.statistics.clone_seconds += seconds
         log.info("cloned", donor=giver.name, bytes=state.received_bytes, seconds=seconds)
 
-    async def _show_progress(self, donor: str, state: CloneState) -> None:
+    async def _reconnect(
+        self, giver: Peer, state: CloneState, started: float, clone_id: str, received: int
+    ) -> trio.abc.Stream:
+        """Open a stream for the rest of a clone, retrying for as long as the donor is worth waiting for."""
+        cluster = self._context.cluster
+        request = Request(recipient=cluster.name, resume=clone_id, received=received)
+        log.warning("the connection to the donor broke", donor=giver.name, bytes=state.received_bytes)
+        state.phase = Phase.RECONNECTING
+        broke_at, replaceable_since = trio.current_time(), math.inf
         while True:
+            await trio.sleep(RECONNECT_SECONDS)
+            try:
+                stream = await cluster.open_clone(giver, msgspec.json.encode(request))
+            except (CloneFailed, InvariantError):
+                raise
+            except WolfScaleError as error:
+                now, peers = trio.current_time(), cluster.peers()
+                if any(peer.id == giver.id for peer in peers) or not donor(
+                    peers, self._context.database.version
+                ):
+                    replaceable_since = math.inf
+                else:
+                    replaceable_since = min(replaceable_since, now)
+                # With another donor at hand, waiting should not cost more than starting over does.
+                if now > min(broke_at + RESUME_SECONDS, replaceable_since + (broke_at - started)):
+                    raise CloneFailed(f"the donor {giver.name} is lost: {error}") from error
+            else:
+                state.phase = Phase.RECEIVING
+                return stream
+
+    async def _show_progress(self, name: str, state: CloneState) -> None:
+        samples: deque[tuple[float, int]] = deque(maxlen=RATE_SAMPLES)
+        while True:
+            now, received = trio.current_time(), state.received_bytes
+            if state.phase is not Phase.RECEIVING or not received:
+                samples.clear()
+            samples.append((now, received))
+            since, before = samples[0]
+            seconds_left = None
+            if before < received < state.total_bytes:
+                seconds_left = round((state.total_bytes - received) * (now - since) / (received - before), 1)
             self.progress = CloneProgress(
-                donor=donor, phase=state.phase.value, received_bytes=state.received_bytes
+                donor=name,
+                phase=state.phase.value,
+                received_bytes=received,
+                # The estimate lacks what is written during the clone.
+                total_bytes=max(state.total_bytes, received) if state.total_bytes else 0,
+                seconds_left=seconds_left,
             )
             await trio.sleep(SHOW_SECONDS)
 

@@ -68,6 +68,9 @@ class CloneStep:
         if donor is None:
             await self._do_without_donor()
             return
+        if need.backs_off:
+            await self._pause(RETRY_SECONDS)
+            return
         condition.become(DatabaseState.CLONING, str(need.needed or ""))
         try:
             await need.copy(donor)

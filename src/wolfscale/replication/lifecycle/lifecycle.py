@@ -114,6 +114,7 @@ class Lifecycle:
         probe_seconds: float,
         founds: Callable[[], bool],
         max_lag_seconds: float = math.inf,
+        clone_bytes_per_second: int = 0,
     ) -> None:
         self.statistics = LifecycleStatistics()
         """The statistics count recoveries, promotions and clones since the node started."""
@@ -153,7 +154,7 @@ class Lifecycle:
             max_lag_seconds=max_lag_seconds,
         )
         self._versions = versions = VersionRules(cluster, database, feed)
-        clone_need = Cloning(context)
+        clone_need = Cloning(context, clone_bytes_per_second)
         self._condition = condition = Condition(context, versions, clone_need)
         self.changes = condition.changes
         """The notifier fires when the state, writability or applied position changes."""

@@ -93,8 +93,13 @@ class Cluster(Protocol):
     def publish(self, notice: MemberNotice) -> None:
         """Send the status of this member's database to the peers."""
 
-    async def open_clone(self, donor: Peer, *, checkpoint: bool = False) -> trio.abc.Stream:
-        """Request a clone from a donor, optionally after an InnoDB checkpoint, and return its stream."""
+    async def open_clone(self, donor: Peer, request: bytes) -> trio.abc.Stream:
+        """Send a donor an encoded `clone_frames.Request`, and return the clone's stream.
+
+        Raises:
+            CloneFailed: the donor's node is not running.
+            WolfScaleError: the donor cannot be reached at the moment.
+        """
 
     async def has_whole_log(self) -> bool:
         """Wait until this node has reached the leader's commit index; return False if no leader responds."""

@@ -12,13 +12,17 @@ class CloneProgress(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         donor: the name of the member that the data comes from.
-        phase: the current phase, in words ("receiving", "preparing", "swapping").
-        received_bytes: the bytes of the clone's stream received so far.
+        phase: the current phase, in words ("receiving", "reconnecting", "preparing", "swapping").
+        received_bytes: the bytes of the clone's stream received so far, after decompression.
+        total_bytes: the estimated size of the clone; 0 when unknown.
+        seconds_left: the estimated time until all of it is received; None when unknown.
     """
 
     donor: str
     phase: str
     received_bytes: int
+    total_bytes: int = 0
+    seconds_left: float | None = None
 
 
 class Doubt(IntEnum):
@@ -52,6 +56,7 @@ class HostNotice(msgspec.Struct, frozen=True, kw_only=True):
         disk_total_bytes: the size of the file system that holds the data directory, or of the log's or
             MariaDB's own file system if that has less free space; 0 when unknown.
         disk_free_bytes: the free space on that file system.
+        clone_missing_bytes: the space that MariaDB's disk lacks for a clone beside the data; 0 if none.
         log_problem: the reason why the member's log cannot be written now; empty when it can.
         fsync: whether the log is synced before anything is acknowledged.
         certificate_ends: the earliest expiry of the configured certificates, in seconds since 1970; 0 without
@@ -65,6 +70,7 @@ class HostNotice(msgspec.Struct, frozen=True, kw_only=True):
     clock: float = 0.0
     disk_total_bytes: int = 0
     disk_free_bytes: int = 0
+    clone_missing_bytes: int = 0
     log_problem: str = ""
     fsync: bool = True
     certificate_ends: float = 0.0

@@ -87,7 +87,12 @@ class _DdlLog:
             )
 
 
-async def send_files(server: RunningServer, send: Callable[[bytes], Awaitable[None]]) -> str:
+async def send_files(
+    server: RunningServer,
+    send: Callable[[bytes], Awaitable[None]],
+    *,
+    on_locking: Callable[[], None] = lambda: None,
+) -> str:
     """Stream a consistent backup of a running server's files as an xbstream archive.
 
     The server keeps working. Its commits and DDL wait only while mariadb-backup reads the position.
@@ -96,6 +101,7 @@ async def send_files(server: RunningServer, send: Callable[[bytes], Awaitable[No
     Args:
         server: the server to back up.
         send: receives each chunk of the archive; an exception from it ends the backup.
+        on_locking: called from another thread before the backup takes a lock for which writes wait.
 
     Returns:
         The GTID of the last change in the backup as the server reported it, on primaries and replicas alike;
@@ -109,7 +115,7 @@ async def send_files(server: RunningServer, send: Callable[[bytes], Awaitable[No
     program = find_program("mariadb-backup", server.program)
     with (
         private_options_file(server.account, server.owner) as (options, errors, socket),
-        joined_stages(server.socket_path, socket, server.owner),
+        joined_stages(server.socket_path, socket, server.owner, on_locking),
     ):
         with errors.open("wb") as error_file:
             child = spawn(

@@ -9,9 +9,10 @@ response when no non-transactional table can change any more.
 
 import contextlib
 import os
+import re
 import socket
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from selectors import EVENT_READ, DefaultSelector
 
@@ -29,16 +30,20 @@ CHUNK_BYTES = 1 << 16
 _FLUSH, _BLOCK_DDL = (
     packet(b"%cBACKUP STAGE %b" % (Command.QUERY, stage), 0) for stage in (b"FLUSH", b"BLOCK_DDL")
 )
+_LOCKING = re.compile(rb"BACKUP STAGE (FLUSH|BLOCK_)", re.IGNORECASE)
 
 
 @contextlib.contextmanager
-def joined_stages(server: str, path: Path, owner: Owner | None) -> Iterator[None]:
+def joined_stages(
+    server: str, path: Path, owner: Owner | None, on_locking: Callable[[], None]
+) -> Iterator[None]:
     """Relay mariadb-backup's connections from a unix socket to the server while the block runs.
 
     Args:
         server: the path of the server's own socket.
         path: the socket to listen on, in a directory that only mariadb-backup uses.
         owner: the system user that runs mariadb-backup; None for this process's own user.
+        on_locking: called from the relay's thread before each stage that blocks writes.
 
     Raises:
         OSError: the socket cannot be created.
@@ -49,7 +54,9 @@ def joined_stages(server: str, path: Path, owner: Owner | None) -> Iterator[None
         if owner is not None:
             os.chown(path, owner.uid, owner.gid)
         listener.listen()
-        thread = threading.Thread(target=_serve, args=(listener, server), name="backup stages", daemon=True)
+        thread = threading.Thread(
+            target=_serve, args=(listener, server, on_locking), name="backup stages", daemon=True
+        )
         thread.start()
         try:
             yield
@@ -58,16 +65,18 @@ def joined_stages(server: str, path: Path, owner: Owner | None) -> Iterator[None
             thread.join()
 
 
-def _serve(listener: socket.socket, server: str) -> None:
+def _serve(listener: socket.socket, server: str, on_locking: Callable[[], None]) -> None:
     while True:
         try:
             program, _ = listener.accept()
         except OSError:
             return  # the block has ended
-        threading.Thread(target=_relay, args=(program, server), name="backup connection", daemon=True).start()
+        threading.Thread(
+            target=_relay, args=(program, server, on_locking), name="backup connection", daemon=True
+        ).start()
 
 
-def _relay(program: socket.socket, server: str) -> None:
+def _relay(program: socket.socket, server: str, on_locking: Callable[[], None]) -> None:
     """Relay packets between mariadb-backup and the server until either side disconnects."""
     with (
         program,
@@ -86,6 +95,8 @@ def _relay(program: socket.socket, server: str) -> None:
                 data = key.fileobj.recv(CHUNK_BYTES)  # type: ignore[union-attr]
                 if not data:
                     return
+                if key.fileobj is program and _LOCKING.search(data):
+                    on_locking()
                 if key.fileobj is database:
                     program.sendall(data)
                 elif data.upper() == _FLUSH:

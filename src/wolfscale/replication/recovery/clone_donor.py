@@ -1,0 +1,202 @@
+"""A donor streams its running server's data to a peer from `mariadb-backup`.
+
+While the backup copies InnoDB's files it blocks no commit, so it can wait for the throttle or the recipient.
+Once it takes locks, it is no longer throttled and gets a larger buffer, which normally holds the rest of it.
+"""
+
+import secrets
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+
+import lz4.block
+import msgspec
+import trio
+
+from wolfscale.errors import InvariantError, WolfScaleError
+from wolfscale.mysql.errors import ServerError
+from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.recovery.backup_programs import RunningServer, send_files
+from wolfscale.replication.recovery.clone_frames import RESUME_SECONDS, End, Frame, Header, Request, Role
+from wolfscale.replication.recovery.clone_outbox import Outbox
+from wolfscale.replication.recovery.clone_space import measure_data
+from wolfscale.replication.server_errors import CloneFailed
+
+WINDOW_BYTES, LOCKED_WINDOW_BYTES = 8 << 20, 64 << 20
+"""The backup waits while this much is unacknowledged, before and after it takes locks."""
+LOCKED_WAIT_SECONDS = 5.0
+"""A backup that holds locks waits no longer than this for a silent recipient."""
+POLL_SECONDS = 0.1
+CLOSE_SECONDS = 5.0
+"""The recipient has this long to read an error and close the stream."""
+
+
+class Donor:
+    """A donor serves clones of one server, which keeps working meanwhile.
+
+    Args:
+        database: the server to clone.
+        tenure: returns the term in which the server is primary, or None for a replica. If the value changes
+            during the backup, the clone has no known position and fails.
+        bytes_per_second: the limit on the rate of each uncompressed archive; 0 for no limit.
+    """
+
+    def __init__(
+        self, database: Database, *, tenure: Callable[[], int | None], bytes_per_second: int = 0
+    ) -> None:
+        self._database = database
+        self._tenure = tenure
+        self._bytes_per_second = bytes_per_second
+        self._clones: dict[str, _Clone] = {}
+
+    async def serve(self, stream: trio.abc.Stream, request: Request, *, resumable: bool = True) -> int | None:
+        """Serve a request; the call that begins a clone lasts until the clone ends, or is cancelled with it.
+
+        Args:
+            stream: the stream to the recipient; closed on return.
+            request: the recipient's request.
+            resumable: false for a plain stream, which an older version opens.
+
+        Returns:
+            The size of the archive in bytes, or None if the request was to resume a clone.
+
+        Raises:
+            CloneFailed: the clone failed; a connected recipient was sent the reason.
+        """
+        async with stream:
+            earlier = self._clones.get(request.recipient)
+            if request.resume:
+                if earlier is not None and earlier.id == request.resume:
+                    await earlier.outbox.deliver(stream, request.received)
+                else:
+                    refusal = Outbox(resumable=True)
+                    refusal.fail("it has ended the clone meanwhile")
+                    with trio.move_on_after(CLOSE_SECONDS):
+                        await refusal.deliver(stream)
+                return None
+            if earlier is not None:
+                # MariaDB runs one backup at a time, so the new one would wait for the abandoned one.
+                earlier.outbox.fail("the recipient has requested a new clone")
+            rate = min(filter(None, (self._bytes_per_second, request.bytes_per_second)), default=0)
+            clone = _Clone(self._database, self._tenure, Outbox(resumable=resumable), rate)
+            if resumable:
+                self._clones[request.recipient] = clone
+            try:
+                return await clone.run(stream, checkpoint=request.checkpoint)
+            finally:
+                clone.outbox.disconnect()
+                if self._clones.get(request.recipient) is clone:
+                    del self._clones[request.recipient]
+
+
+class _Clone:
+    """A clone runs one backup into an outbox."""
+
+    def __init__(
+        self, database: Database, tenure: Callable[[], int | None], outbox: Outbox, bytes_per_second: int
+    ) -> None:
+        self.id = secrets.token_hex(16) if outbox.resumable else ""
+        self.outbox = outbox
+        self._database = database
+        self._tenure = tenure
+        self._bytes_per_second = bytes_per_second
+        self._term, self._process_id = tenure(), database.process_id
+        self._locking = threading.Event()
+        self._backed_up = False
+        self._archive_bytes = 0
+        self._due = trio.current_time()
+
+    async def run(self, stream: trio.abc.Stream, *, checkpoint: bool) -> int:
+        outbox = self.outbox
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._deliver, stream)
+            nursery.start_soon(self._watch)
+            try:
+                with outbox.changes.move_on_when(lambda: bool(outbox.failure)):
+                    await self._back_up(checkpoint=checkpoint)
+                    await outbox.changes.wait_until(lambda: not outbox.size_bytes)
+            except InvariantError:
+                raise
+            except (WolfScaleError, OSError) as error:
+                outbox.fail(str(error) or type(error).__name__)
+            if outbox.failure:
+                with trio.move_on_after(CLOSE_SECONDS):
+                    await outbox.changes.wait_until(lambda: not outbox.connected)
+            nursery.cancel_scope.cancel()
+        if outbox.size_bytes or not self._backed_up:
+            raise CloneFailed(outbox.failure)
+        return self._archive_bytes
+
+    async def _deliver(self, stream: trio.abc.Stream) -> None:
+        async with stream:
+            await self.outbox.deliver(stream)
+
+    async def _watch(self) -> None:
+        while not self.outbox.failure:
+            # mariadb-backup would copy all of InnoDB's files before it noticed that its server is gone.
+            if not self._backed_up and (change := self._change()):
+                self.outbox.fail(change)
+            if trio.current_time() > self.outbox.heard_at + RESUME_SECONDS:
+                self.outbox.fail(f"the recipient has not responded for {RESUME_SECONDS:.0f} s")
+            await trio.sleep(POLL_SECONDS)
+
+    def _change(self) -> str:
+        if self._database.process_id != self._process_id:
+            return "the donor's MariaDB stopped while its data was copied"
+        if self._tenure() != self._term:
+            return "the donor's role changed while its data was copied: the copy is tried again"
+        return ""
+
+    async def _back_up(self, *, checkpoint: bool) -> None:
+        database, outbox = self._database, self.outbox
+        size = await trio.to_thread.run_sync(measure_data, database.data_directory, abandon_on_cancel=True)
+        header = Header(
+            role=Role.REPLICA if self._term is None else Role.PRIMARY,
+            tenure=self._term or 0,
+            server_version=database.version,
+            id=self.id,
+            total_bytes=size.total_bytes,
+            disk_bytes=size.disk_bytes,
+        )
+        outbox.add(Frame.HEADER, msgspec.json.encode(header))
+        # A recipient without room does not acknowledge the header, and so costs the server nothing.
+        await outbox.changes.wait_until(lambda: not outbox.size_bytes)
+        if checkpoint:
+            with suppress(ServerError):  # early releases have no such variable
+                await database.query("SET GLOBAL innodb_log_checkpoint_now = ON")
+        server = RunningServer(
+            socket_path=database.socket_path,
+            account=database.account,
+            data_directory=database.data_directory,
+            owner=database.server.owner,
+            program=database.server.program,
+        )
+        await send_files(server, self._add, on_locking=self._locking.set)
+        if change := self._change():
+            raise CloneFailed(change)
+        self._backed_up = True
+        outbox.add(Frame.END, msgspec.json.encode(End(role=header.role, tenure=header.tenure)))
+
+    async def _add(self, chunk: bytes) -> None:
+        self._archive_bytes += len(chunk)
+        if self.outbox.resumable:
+            self.outbox.add(Frame.COMPRESSED, lz4.block.compress(chunk, store_size=False))
+        else:
+            self.outbox.add(Frame.DATA, chunk)
+        if self._bytes_per_second and not self._locking.is_set():
+            # Only a short delay is made up for, so that no burst follows a pause.
+            start = max(self._due, trio.current_time() - POLL_SECONDS)
+            self._due = start + len(chunk) / self._bytes_per_second
+            await trio.sleep_until(self._due)
+        await self._wait_for_room()
+
+    async def _wait_for_room(self) -> None:
+        outbox = self.outbox
+        while outbox.size_bytes >= (
+            LOCKED_WINDOW_BYTES if (locks := self._locking.is_set()) else WINDOW_BYTES
+        ):
+            if locks and trio.current_time() > outbox.heard_at + LOCKED_WAIT_SECONDS:
+                raise CloneFailed("the recipient stopped responding while the backup blocked writes")
+            # The backup runs ahead by the size of its pipe, so it may take its locks during this wait.
+            with trio.move_on_after(POLL_SECONDS):
+                await outbox.changes.wait()

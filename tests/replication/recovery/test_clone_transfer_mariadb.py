@@ -1,0 +1,181 @@
+"""A clone between real servers meets broken connections, a lost donor, and a disk without room."""
+
+import shutil
+import socket
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import pytest
+import trio
+
+from tests.replication.recovery.test_clone_mariadb import _checksums, _set_up, _still_boots, _stream
+from tests.support.single_server import Node, Primary, fresh_node, scratch_node, until_true
+from wolfscale.replication.recovery import clone_donor, clone_space
+from wolfscale.replication.recovery.clone import CloneState, receive_clone
+from wolfscale.replication.recovery.clone_donor import Donor
+from wolfscale.replication.recovery.clone_frames import Frame, Request
+from wolfscale.replication.recovery.clone_inbox import Inbox
+from wolfscale.replication.server_errors import CloneFailed
+
+pytestmark = pytest.mark.mariadb
+
+TERM = 5
+
+
+class Counted(trio.abc.Stream):
+    """This stream counts what it receives, and breaks after a number of bytes."""
+
+    def __init__(self, stream: trio.SocketStream, limit: int) -> None:
+        self.stream, self.limit, self.received = stream, limit, 0
+
+    async def receive_some(self, max_bytes: int | None = None) -> bytes:
+        if self.received == self.limit:
+            raise trio.BrokenResourceError
+        data = await self.stream.receive_some(min(max_bytes or 1, self.limit - self.received))
+        self.received += len(data)
+        return bytes(data)
+
+    async def send_all(self, data: bytes | bytearray | memoryview) -> None:
+        await self.stream.send_all(data)
+
+    async def wait_send_all_might_not_block(self) -> None:
+        await self.stream.wait_send_all_might_not_block()
+
+    async def aclose(self) -> None:
+        # The donor does not learn of a break.
+        if self.received < self.limit:
+            await self.stream.aclose()
+
+
+class Source:
+    """A source is a primary that serves clones, with the size or the error of each."""
+
+    def __init__(self, node: Node, primary: Primary, nursery: trio.Nursery) -> None:
+        self.node, self.primary, self._nursery = node, primary, nursery
+        self.streams: list[Counted] = []
+        self.limit = 1 << 40
+        self._donor = Donor(node.database, tenure=lambda: TERM)
+        self._report, self.outcomes = trio.open_memory_channel[int | str](10)
+
+    def open(self, *, resumable: bool = True, **request) -> trio.abc.Stream:
+        ours, theirs = map(_stream, socket.socketpair())
+        self._nursery.start_soon(self._serve, theirs, Request(recipient="peer", **request), resumable)
+        self.streams.append(Counted(ours, self.limit))
+        return self.streams[-1]
+
+    async def reconnect(self, clone_id: str, received: int) -> trio.abc.Stream:
+        return self.open(resume=clone_id, received=received)
+
+    async def _serve(self, stream: trio.abc.Stream, request: Request, resumable: bool) -> None:
+        try:
+            if size := await self._donor.serve(stream, request, resumable=resumable):
+                self._report.send_nowait(size)
+        except CloneFailed as error:
+            self._report.send_nowait(str(error))
+
+    async def backup_statements(self) -> int:
+        return int((await self.node.database.query("SHOW GLOBAL STATUS LIKE 'Com_backup'")).rows[0][1])
+
+
+@asynccontextmanager
+async def serving() -> AsyncIterator[Source]:
+    async with fresh_node() as node:
+        await node.boot()
+        async with node.primary(TERM) as primary, trio.open_nursery() as nursery:
+            await _set_up(primary)
+            source = Source(node, primary, nursery)
+            try:
+                yield source
+            finally:
+                nursery.cancel_scope.cancel()
+                for counted in source.streams:
+                    counted.stream.socket.close()
+
+
+async def read_to_end(inbox: Inbox) -> None:
+    async with inbox:
+        while (await inbox.next())[0] is not Frame.END:
+            pass
+
+
+@pytest.mark.parametrize("resumable", [True, False], ids=["compressed and often broken", "plain"])
+async def test_clone_over_each_kind_of_stream_is_complete(resumable: bool) -> None:
+    async with serving() as source, scratch_node(source.node.log) as recipient:
+        await source.primary.execute("INSERT INTO app.t SELECT seq, SHA2(seq, 512) FROM app.seq_1_to_10000")
+        if resumable:
+            source.limit = 400_001
+        state, stream = CloneState(), source.open(resumable=resumable)
+        await receive_clone(recipient.database, recipient.store, stream, state, source.reconnect)
+        sent = sum(stream.received for stream in source.streams)
+        assert (len(source.streams) > 3) == (sent < state.received_bytes / 2) == resumable
+        assert state.total_bytes == pytest.approx(state.received_bytes, rel=0.5)
+        await recipient.boot()
+        assert await _checksums(recipient) == await _checksums(source.node)
+
+
+@pytest.mark.parametrize("fits", [True, False], ids=["the rest is buffered", "the rest is too large"])
+async def test_recipient_that_stalls_under_the_backups_locks_does_not_block_writes(
+    fits: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(clone_donor, "WINDOW_BYTES", 1)
+    if not fits:
+        monkeypatch.setattr(clone_donor, "LOCKED_WINDOW_BYTES", 1)
+    async with serving() as source:
+        await source.primary.execute(
+            "CREATE TABLE app.locked (v TEXT) ENGINE=MyISAM",
+            "INSERT INTO app.locked SELECT REPEAT('x', 50000) FROM app.seq_1_to_100",
+        )
+        inbox, seen = Inbox(source.open()), b""
+        await inbox.header()
+        while b"app/locked.MYD" not in seen:
+            seen = seen[-20:] + (await inbox.next())[1]
+        monkeypatch.setattr(clone_donor, "LOCKED_WAIT_SECONDS", 0.1)
+        await source.primary.execute("INSERT INTO app.locked VALUES ('')", "INSERT INTO app.t VALUES (1, '')")
+        if fits:
+            await read_to_end(inbox)
+            assert isinstance(await source.outcomes.receive(), int)
+        else:
+            await inbox.aclose()
+            assert "while the backup blocked writes" in await source.outcomes.receive()
+
+
+async def test_throttled_clone_blocks_no_write_and_ends_when_the_donors_server_dies() -> None:
+    async with serving() as source:
+        inbox = Inbox(source.open(bytes_per_second=1))
+        await inbox.header()
+        await inbox.next()
+        await source.primary.execute("INSERT INTO app.t VALUES (1, '')", "CREATE TABLE app.more (id INT)")
+        await source.node.database.kill()
+        with pytest.raises(CloneFailed, match="the donor's MariaDB stopped"):
+            await read_to_end(inbox)
+
+
+async def test_abandoned_clone_yields_to_the_next_and_cannot_be_resumed(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async with serving() as source:
+        abandoned = Inbox(source.open(bytes_per_second=1))
+        header = await abandoned.header()
+        await abandoned.next()
+        await until_true(source.backup_statements)
+        await source.streams[0].aclose()
+        await Inbox(source.open()).header()
+        assert "a new clone" in await source.outcomes.receive()
+        with pytest.raises(CloneFailed, match="has ended the clone"):
+            await read_to_end(Inbox(await source.reconnect(header.id, 1)))
+        await source.streams[1].aclose()
+        monkeypatch.setattr(clone_donor, "RESUME_SECONDS", 0)
+        assert "has not responded" in await source.outcomes.receive()
+
+
+async def test_clone_without_room_starts_no_backup_and_leaves_the_old_data(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async with serving() as source, fresh_node() as recipient:
+        before = await source.backup_statements()
+        monkeypatch.setattr(clone_space, "RESERVE_BYTES", shutil.disk_usage(recipient.directory).total)
+        with pytest.raises(CloneFailed, match=r"no room for a clone: free \d+ MiB more"):
+            await receive_clone(recipient.database, recipient.store, source.open(), CloneState())
+        assert await source.outcomes.receive() == "the recipient ended the clone"
+        assert await source.backup_statements() == before
+        assert await _still_boots(recipient)
