@@ -123,6 +123,9 @@ async def test_rows_without_a_key_are_numbered_and_chosen_as_on_one_server(
         "ADD v TEXT NOT NULL DEFAULT (j), ADD UNIQUE (v)",
         "ADD v TEXT DEFAULT 'word', ADD FULLTEXT (v)",
         "PARTITION BY HASH (j) PARTITIONS 2",
+        "ENGINE=MyISAM",
+        "ENGINE=Aria, ADD PRIMARY KEY (j)",
+        "ENGINE=MEMORY",
     ],
 )
 async def test_rows_are_numbered_alike_with_any_index_or_partitions(servers: Pair, change: str) -> None:
@@ -230,7 +233,6 @@ async def test_triggers_and_foreign_keys_survive_and_do_nothing(servers: Pair) -
     [
         ("CREATE TRIGGER moved_up BEFORE UPDATE ON moved FOR EACH ROW SET NEW.j = 0", BOTH, 1235, "trigger"),
         ("ALTER TABLE moved ADD SYSTEM VERSIONING", BOTH, 1235, "versioning"),
-        ("ALTER TABLE moved ENGINE=MyISAM", BOTH, 1235, "InnoDB"),
         ("ALTER TABLE moved ADD v INT AS (i)", BOTH, 1235, "virtual"),
         ("INSERT INTO moved SELECT 0, 0 FROM seq_1_to_5000", BOTH, 1235, "rows are equal"),
         ("LOCK TABLES moved READ", BOTH, 1235, "UNLOCK"),

@@ -33,6 +33,7 @@ from wolfscale.proxy.execution.outcomes import Outcomes
 from wolfscale.proxy.execution.table_checks import TableChecks, not_exact
 from wolfscale.proxy.rules.alterations import HELPER_PREFIX, Alteration, Helper, NotExact, with_helpers
 from wolfscale.proxy.rules.statement import Statement, other_statement
+from wolfscale.proxy.rules.table_changes import HEAP_ENGINES
 from wolfscale.proxy.rules.table_definitions import qualified
 from wolfscale.proxy.statistics import Statistics
 
@@ -221,9 +222,9 @@ class LeaderRows:
             await self._alter([f"DROP {_HASH}", f"DROP {_NUMBER.name}", f"ORDER BY {_NUMBER.name}"])
 
     async def _check_table(self) -> None:
-        """Check that an UPDATE of the helper columns changes nothing else, and is rolled back on an error."""
-        if not await self._is(f"ENGINE='InnoDB' AND {_UNVERSIONED}"):
-            raise NotExact("the table is not an InnoDB table without system versioning")
+        """Check that an UPDATE of the helper columns changes nothing else."""
+        if not await self._is(f"ENGINE IN ('InnoDB',{HEAP_ENGINES}) AND {_UNVERSIONED}"):
+            raise NotExact("the table has system versioning, or is not in InnoDB, MyISAM, Aria or MEMORY")
         # An account without the TRIGGER privilege may not see the triggers. This statement tests for the
         # privilege, and creates nothing, since no trigger can follow itself.
         name = f"{HELPER_PREFIX}trigger"

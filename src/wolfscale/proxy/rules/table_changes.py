@@ -137,6 +137,10 @@ def numbered_column(tokens: Sequence[Token]) -> str | None:
     return columns[0] if len(columns) == 1 else None
 
 
+HEAP_ENGINES = "'MyISAM','Aria','MEMORY'"
+"""These engines store rows wherever there is room, whatever the keys; a repair changes that order."""
+
+
 def order_query(schema: str, name: str) -> str:
     """Build a query that returns a row if a table's rows may be in a different order on each server.
 
@@ -146,11 +150,12 @@ def order_query(schema: str, name: str) -> str:
     """
     this = f"TABLE_SCHEMA={schema} AND TABLE_NAME={name}"
     return (
-        f"SELECT 1 FROM information_schema.TABLES WHERE {this} AND ENGINE='InnoDB' AND NOT EXISTS "
+        f"SELECT 1 FROM information_schema.TABLES WHERE {this} AND "
+        f"(ENGINE IN ({HEAP_ENGINES}) OR ENGINE='InnoDB' AND NOT EXISTS "
         f"(SELECT 1 FROM information_schema.STATISTICS WHERE {this} AND NON_UNIQUE=0 "
         "GROUP BY INDEX_NAME HAVING INDEX_NAME='PRIMARY' OR "
         # InnoDB does not store rows in the order of a unique key on a prefix or a hash.
-        "MAX(NULLABLE='YES' OR SUB_PART IS NOT NULL OR INDEX_TYPE='HASH')=0) LIMIT 1"
+        "MAX(NULLABLE='YES' OR SUB_PART IS NOT NULL OR INDEX_TYPE='HASH')=0)) LIMIT 1"
     )
 
 
