@@ -10,6 +10,7 @@ PROMISES = {
         "replication/capture/test_capture_mariadb.py",
         "replication/feed/test_feed_mariadb.py",
     ],
+    "A difference is found and repaired": ["cluster/test_verify.py::test_each_kind"],
     "No acknowledged commit is lost": [
         "faults/test_held_commits.py",
         "faults/test_power_cuts.py::test_power_cuts_of_leader_and_follower",

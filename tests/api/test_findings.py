@@ -12,6 +12,7 @@ from wolfscale.api.models import (
     CloneStatus,
     DatabaseState,
     DatabaseStatus,
+    DifferingStatus,
     FailoverStatus,
     HostStatus,
     LockStatus,
@@ -19,6 +20,7 @@ from wolfscale.api.models import (
     MemberStatus,
     NodeStatus,
     RaftRole,
+    VerificationStatus,
 )
 from wolfscale.node.peers.links import LOSES_PACKETS
 
@@ -71,6 +73,26 @@ LED = HEALTHY[0].id
 ERROR, WARNING, INFO = Severity.ERROR, Severity.WARNING, Severity.INFO
 
 ROWS: list[tuple[str, NodeStatus, Severity, str, str]] = [
+    (
+        "data differs",
+        node().model_copy(
+            update={
+                "verification": VerificationStatus(
+                    differing=(DifferingStatus(name="a.b", members=("node-2",)),)
+                )
+            }
+        ),
+        ERROR,
+        "a.b differs on node-2",
+        "--repair",
+    ),
+    (
+        "an error repeats",
+        with_member(2, database=DatabaseStatus(state=DatabaseState.REPLICA, reason="full", apply_retries=3)),
+        ERROR,
+        "MariaDB on node-2 keeps failing to apply a transaction: full",
+        "disk space",
+    ),
     (
         "quorum lost",
         node(leader=None, members=down(2, 3)),

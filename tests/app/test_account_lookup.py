@@ -2,6 +2,7 @@
 
 from typing import cast
 
+import msgspec
 import pytest
 import trio
 
@@ -43,7 +44,7 @@ class _Registry:
 @pytest.mark.autojump
 async def test_look_up_that_hangs_is_given_up_and_few_hang_at_a_time() -> None:
     database = _Hanging()
-    lookup = AccountLookup(cast("Node", _Registry()), cast("Database", database))
+    lookup = AccountLookup(cast("Node", _Registry()), cast("Database", database), lambda: False)
     started = trio.current_time()
 
     async def ask() -> None:
@@ -58,3 +59,11 @@ async def test_look_up_that_hangs_is_given_up_and_few_hang_at_a_time() -> None:
     assert database.sessions == 0
     database.released.set()
     assert await lookup.accounts("u") == [{"user": "u"}]
+
+
+async def test_accounts_in_doubt_are_looked_up_on_the_leader():
+    class Calling(_Registry):
+        async def call(self, *_, **__):
+            return msgspec.msgpack.encode([{"user": "the leader's"}])
+
+    assert await AccountLookup(Calling(), None, lambda: True).accounts("u") == [{"user": "the leader's"}]

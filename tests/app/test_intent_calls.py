@@ -44,7 +44,7 @@ class _Lifecycle:
     async def turn(self) -> None:
         self.while_waiting()
 
-    async def begin(self, connection_id: int) -> None:
+    async def begin(self, connection_id: int, _tables: object) -> None:
         self.open.append(connection_id)
 
     def end(self, connection_id: int, *, finished: bool) -> None:

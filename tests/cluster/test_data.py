@@ -239,7 +239,7 @@ async def test_tables_without_a_key_and_partitions_keep_their_rows(cluster: Clus
     await assert_identical(cluster)
 
 
-async def test_rows_that_a_memory_table_lost_with_a_restart_cost_no_copy_and_are_lost_with_the_leader(
+async def test_rows_that_a_memory_table_lost_with_a_restart_are_fetched_unless_all_have_lost_them(
     cluster: ClusterUnderTest,
 ) -> None:
     leader = await cluster.wait_writable()
@@ -269,7 +269,7 @@ async def test_rows_that_a_memory_table_lost_with_a_restart_cost_no_copy_and_are
         ],
     )
     await cluster.wait_level()
-    assert await cluster.query(restarted, "SELECT id FROM demo.volatile") == ((4,),)
+    assert await cluster.query(restarted, "SELECT id FROM demo.volatile ORDER BY id") == ((1,), (3,), (4,))
     kept = await cluster.query(restarted, "SELECT COUNT(*), @@slave_exec_mode FROM demo.kept")
     assert kept == ((2, "STRICT"),)
 
@@ -279,8 +279,14 @@ async def test_rows_that_a_memory_table_lost_with_a_restart_cost_no_copy_and_are
     )
     assert code == Exit.OK, words
     await assert_identical(cluster)
-    assert await cluster.query(leader, "SELECT id FROM demo.volatile") == ()
+    assert await cluster.query(leader, "SELECT id FROM demo.volatile ORDER BY id") == ((1,), (3,), (4,))
     assert await cluster.query(leader, "SELECT id FROM demo.later") == ((1,),)
+
+    await cluster.terminate_together(cluster.numbers)
+    for number in cluster.numbers:
+        cluster.launch(number)
+    await assert_identical(cluster)
+    assert await cluster.query(leader, "SELECT id FROM demo.volatile") == ()
     await run(cluster, leader, ["DROP TABLE volatile, kept, later"])
 
 

@@ -124,7 +124,7 @@ async def test_founder_beside_sleeping_peers_ends_when_one_of_them_is_back(
     await assert_identical(cluster)
 
 
-async def test_follower_with_a_row_of_its_own_is_cloned_when_it_shows(cluster: ClusterUnderTest) -> None:
+async def test_follower_with_a_row_of_its_own_is_repaired_when_it_shows(cluster: ClusterUnderTest) -> None:
     leader = await cluster.wait_writable()
     follower = cluster.followers(leader)[0]
     await cluster.on_writable(["CREATE OR REPLACE TABLE demo.diverging (number INT PRIMARY KEY, note TEXT)"])
@@ -135,10 +135,11 @@ async def test_follower_with_a_row_of_its_own_is_cloned_when_it_shows(cluster: C
     )
     await cluster.query(leader, "INSERT INTO demo.diverging VALUES (1, 'for all')")
     await assert_identical(cluster)
-    assert not cluster.keeps_its_data(follower)
+    assert cluster.doubts(follower)
+    assert not cluster.was_cloned(follower)
 
 
-async def test_follower_that_wrote_by_itself_is_cloned_at_its_next_start(cluster: ClusterUnderTest) -> None:
+async def test_follower_that_wrote_by_itself_is_repaired_at_its_next_start(cluster: ClusterUnderTest) -> None:
     leader = await cluster.wait_writable()
     follower = cluster.followers(leader)[0]
     await cluster.on_writable(["CREATE OR REPLACE TABLE demo.own (number INT PRIMARY KEY)"])
@@ -148,13 +149,13 @@ async def test_follower_that_wrote_by_itself_is_cloned_at_its_next_start(cluster
     await cluster.kill_server(follower)
     await assert_identical(cluster)
     assert await cluster.query(follower, "SELECT * FROM demo.own") == ()
-    assert not cluster.keeps_its_data(follower)
+    assert not cluster.was_cloned(follower)
 
 
-async def test_table_with_nothing_but_a_spatial_index_heals_by_clones(cluster: ClusterUnderTest) -> None:
+async def test_table_with_nothing_but_a_spatial_index_heals_by_repairs(cluster: ClusterUnderTest) -> None:
     """MariaDB's replica looks for a changed row in the spatial index, where it never finds it (error 1032).
 
-    Any other key cures it. If this fails because nobody had to be cloned, MariaDB has mended it.
+    Any other key cures it. If this fails because nobody had to be repaired, MariaDB has mended it.
     """
     await cluster.on_writable(
         ["CREATE OR REPLACE TABLE demo.placed (number INT, place POINT NOT NULL, SPATIAL INDEX (place))"]
@@ -168,6 +169,7 @@ async def test_table_with_nothing_but_a_spatial_index_heals_by_clones(cluster: C
     )
     await assert_identical(cluster)
     assert [number for number in cluster.numbers if cluster.keeps_its_data(number)] == [leader]
+    assert not any(map(cluster.was_cloned, cluster.numbers))
     await cluster.on_writable(["DROP TABLE IF EXISTS demo.placed"])
 
 
@@ -199,7 +201,7 @@ async def test_follower_behind_the_log_horizon_is_cloned(cluster: ClusterUnderTe
     cluster.launch(follower)
     await cluster.wait_serving()
     await assert_identical(cluster)
-    assert not cluster.keeps_its_data(follower)
+    assert cluster.was_cloned(follower)
 
 
 async def test_new_node_joins_a_cluster_with_data_while_writers_run(cluster: ClusterUnderTest) -> None:

@@ -72,8 +72,8 @@ class OneServer:
 async def _played(cluster: OneServer) -> tuple[bool, str]:
     lines: list[str] = []
     with trio.fail_after(120):
-        # The last step makes another cluster from a node's log.
-        held = await Tour(cast(DemoCluster, cluster), lines.append).play(STEPS[:-1])
+        # The last two steps need real nodes.
+        held = await Tour(cast(DemoCluster, cluster), lines.append).play(STEPS[:-2])
     return held, "\n".join(lines)
 
 

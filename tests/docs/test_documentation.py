@@ -292,7 +292,9 @@ def test_sql_of_examples_runs() -> None:
     statements = [
         statement
         for page in PAGES
-        for statement in re.findall(r"^((?:CREATE|INSERT|SELECT|SET|RENAME)\b[^;]*);", code_of(page), re.M)
+        for statement in re.findall(
+            r"^((?:CREATE|INSERT|SELECT|SET|ALTER TABLE)\b[^;]*);", code_of(page), re.M
+        )
     ]
     assert len(statements) > 5
     with ScratchMariaDB() as server:
@@ -300,7 +302,8 @@ def test_sql_of_examples_runs() -> None:
             "CREATE DATABASE shop",
             "CREATE FUNCTION shop.wolfscale_id() RETURNS BIGINT RETURN UUID_SHORT()",
             "CREATE TABLE shop.orders (id BIGINT PRIMARY KEY, item TEXT)",
-            "CREATE TABLE shop.old (id INT)",
+            "CREATE TABLE shop.logs (at INT)",
+            "CREATE TABLE shop.users (id INT)",
         )
         with pymysql.connect(unix_socket=server.socket_path, user="root", database="shop") as connection:
             for statement in statements:

@@ -95,7 +95,7 @@ class DiskCluster:
             f"{node.name}: {line}"
             for node in self.cluster.plan.nodes
             for line in node.log_path.read_text(errors="replace").splitlines()
-            if "must be cloned" in line and "no data" not in line
+            if ("must be cloned" in line or "data is in doubt" in line) and "no data" not in line
         ]
 
     async def all_serve(self) -> None:

@@ -60,7 +60,7 @@ class Member:
         directory: its data directory.
         after_mark: awaited when a group that is no plain transaction was marked and is about to be sent.
         before_settling: awaited when it was sent, before anything waits for it to be applied.
-        clone_reasons: why its data had to be cloned, over all its lives.
+        clone_reasons: why its data had to be repaired or cloned, over all its lives.
     """
 
     def __init__(self, rig: "Rig", number: int, directory: Path) -> None:
@@ -230,6 +230,14 @@ class Member:
         giver = self.rig.members[int(donor.id)]
         theirs, ours = trio.testing.memory_stream_pair()
         self.rig.nursery.start_soon(_give_clone, giver, theirs, decode(request, Request))
+        return ours
+
+    def names_with_data(self) -> Sequence[str]:
+        return [member.name for member in self.rig.members.values()]
+
+    async def open_comparison(self, peer: Peer, header: bytes) -> trio.abc.Stream:
+        theirs, ours = trio.testing.memory_stream_pair()
+        self.rig.nursery.start_soon(self.rig.members[int(peer.id)].lifecycle.serve_reader, theirs, header)
         return ours
 
     async def has_whole_log(self) -> bool:

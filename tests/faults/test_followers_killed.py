@@ -24,6 +24,7 @@ async def test_follower_killed_while_it_applies_each_kind_rejoins_equal() -> Non
             # What may be half done is never gone on from.
             assert any("which is no plain transaction" in text for text in follower.clone_reasons), kind
             follower.clone_reasons.clear()
+            assert follower.lifecycle.statistics.clones == kind.startswith("XA"), kind
             assert await rig.differences() == [], kind
 
 

@@ -68,7 +68,7 @@ async def test_replica_that_is_promoted_under_a_backup_ends_it_and_goes_on(last_
             await until(lambda: new.lifecycle.writable, rig.describe)
 
 
-async def test_replica_killed_while_its_position_is_set_is_cloned() -> None:
+async def test_replica_killed_while_its_position_is_set_is_in_doubt() -> None:
     async with running_rig(members=2) as rig:
         await rig.on_leader(*SETUP)
         await rig.level()

@@ -14,6 +14,7 @@ from wolfscale.api.routes import (
     metrics,
     query,
     status,
+    verification,
     writes,
 )
 from wolfscale.api.services import Services
@@ -23,6 +24,7 @@ ROUTERS = (
     status.router,
     leader.router,
     members.router,
+    verification.router,
     writes.router,
     query.router,
     ids.router,

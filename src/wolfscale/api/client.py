@@ -26,10 +26,12 @@ from wolfscale.api.errors import (
 from wolfscale.api.models import ClusterStatus, NodeStatus, Shown
 from wolfscale.api.removal import MemberRemoved, RemovalFailed
 from wolfscale.api.switching import ClusterChangeFailed, SwitchedOver, SwitchOverFailed
+from wolfscale.api.verification import VerifyFailed
 
 _MAXIMUM_BODY_BYTES = 4 * 1024 * 1024
 _CHUNK_BYTES = 64 * 1024
 DEFAULT_TIMEOUT_SECONDS = 5.0
+_VERIFIER_SECONDS = 30.0
 _HAS_EXPIRED = 10
 """OpenSSL reports an expired certificate with this verify code (x509_vfy.h)."""
 
@@ -216,6 +218,16 @@ async def remove_member(
         endpoint, "/cluster/remove", access=access, timeout_seconds=timeout_seconds, body={"member": member}
     )
     return _changed(MemberRemoved, RemovalFailed, endpoint, response, access)
+
+
+async def ask_verifier(
+    model: type[_Model], endpoint: str, path: str, *, access: Access, body: BaseModel | None = None
+) -> _Model:
+    """Call a route of `verification`; raise the errors of `ask`, `TokenRefusedError`, or `VerifyFailed`."""
+    response = await ask(
+        endpoint, path, access=access, timeout_seconds=_VERIFIER_SECONDS, body=body and body.model_dump()
+    )
+    return _changed(model, VerifyFailed, endpoint, response, access)
 
 
 def _changed(

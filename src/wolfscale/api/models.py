@@ -86,6 +86,7 @@ class DatabaseStatus(Shown):
         process_id: the server's process id; 0 when it does not run.
         lock: the session whose lock blocks the server's writes (on a follower, the replicated ones); None if
             there is none.
+        apply_retries: the times in a row that the server has failed to apply the same transaction.
     """
 
     state: DatabaseState
@@ -96,6 +97,7 @@ class DatabaseStatus(Shown):
     time_zone: str = ""
     process_id: int = 0
     lock: LockStatus | None = None
+    apply_retries: int = 0
 
 
 class LogStatus(Shown):
@@ -252,6 +254,26 @@ class FailoverStatus(Shown):
     seconds: float | None = None
 
 
+class DifferingStatus(Shown):
+    """A table or database differs on these members from the majority; without one, all are named."""
+
+    name: str
+    members: tuple[str, ...]
+
+
+class VerificationStatus(Shown):
+    """This status shows what the comparisons of the members' data have found.
+
+    Attributes:
+        equal_at: the start of the last comparison that found all data equal, in seconds since 1970; None if
+            there was none.
+        differing: the first objects that differed when they were last compared.
+    """
+
+    equal_at: float | None = None
+    differing: tuple[DifferingStatus, ...] = ()
+
+
 class NodeStatus(Shown):
     """`GET /status` returns this complete status of one node.
 
@@ -263,6 +285,7 @@ class NodeStatus(Shown):
         failover: the estimated cost of losing the leader now; None while no leader is known.
         flow_control_share: the share of the last ten seconds for which the leader kept commits waiting, so
             that its followers catch up; from 0 to 1.
+        verification: what the comparisons of the members' data have found; None if no member compares.
     """
 
     id: str
@@ -282,6 +305,7 @@ class NodeStatus(Shown):
     joining: str = ""
     failover: FailoverStatus | None = None
     flow_control_share: float = 0.0
+    verification: VerificationStatus | None = None
 
 
 class ClusterStatus(Shown):

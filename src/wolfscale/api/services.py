@@ -12,6 +12,7 @@ from wolfscale.api.models import NodeStatus
 from wolfscale.api.removal import MemberRemover
 from wolfscale.api.serving.requests import RequestCounts
 from wolfscale.api.switching import LeaderSwitch
+from wolfscale.api.verification import DataVerifier
 
 
 class StatusSource(Protocol):
@@ -70,6 +71,7 @@ class Services:
         sql: the gateway to this node's and the leader's MariaDB; None if there is no database.
         leader: performs switchovers; None if there is no cluster.
         members: removes members; None if there is no cluster.
+        verifier: compares and repairs the members' data; None if there is no cluster.
     """
 
     status: StatusSource
@@ -81,3 +83,4 @@ class Services:
     sql: SqlGateway | None = None
     leader: LeaderSwitch | None = None
     members: MemberRemover | None = None
+    verifier: DataVerifier | None = None

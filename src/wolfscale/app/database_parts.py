@@ -13,6 +13,7 @@ from wolfscale.config import Config
 from wolfscale.mariadb_versions import is_newer
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.node.node import Node
+from wolfscale.replication.comparison.verifier import Background
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
@@ -83,6 +84,9 @@ def build_database_parts(
         probe_seconds=config.cluster.election_timeout_ms / 1000,
         max_lag_seconds=config.cluster.flow_control_lag_ms / 1000 or math.inf,
         clone_bytes_per_second=config.cluster.clone_mb_per_second << 20,
+        background=Background(
+            share=config.cluster.verify_percent / 100, interval_seconds=config.cluster.verify_interval_seconds
+        ),
         founds=lambda: creates_first_data(node),
     )
     return DatabaseParts(database=database, feed=feed, lifecycle=lifecycle)

@@ -33,6 +33,7 @@ from wolfscale.app.node.removal import Removals, RemovedFromCluster
 from wolfscale.app.node.retention import keep_log_short
 from wolfscale.app.node.stored_programs import watch_programs
 from wolfscale.app.node.switch_over import SwitchOvers
+from wolfscale.app.node.verification import Verifications
 from wolfscale.app.observation.metrics.registry import build_registry
 from wolfscale.app.observation.recorder import Recorder
 from wolfscale.app.peer_streams import PeerStreams
@@ -175,6 +176,7 @@ class _Member:
         intents = IntentCalls(node, parts.lifecycle if parts else None)
         self._switch_overs = SwitchOvers(node, parts.lifecycle if parts else None, publisher.views)
         self._removals = Removals(node, self._switch_overs)
+        self._verifications = Verifications(node, parts.lifecycle if parts else None)
         self._api_account = api_account(secret)
         logs.hide(self._api_account.password)
         self._staleness = Staleness(config.proxy.max_staleness_seconds if parts is not None else 0)
@@ -192,7 +194,7 @@ class _Member:
         )
         if parts is not None:
             node.before_reading = parts.lifecycle.wait_visible
-            accounts = AccountLookup(node, parts.database)
+            accounts = AccountLookup(node, parts.database, parts.lifecycle.is_in_doubt)
             if memory is not None:
                 self._workers = Workers(
                     config=config,
@@ -256,6 +258,7 @@ class _Member:
                 sql=self._gateway,
                 leader=self._switch_overs,
                 members=self._removals,
+                verifier=self._verifications,
             )
             nursery.start_soon(self._gateway.run)
             nursery.start_soon(self._staleness.run, self._gateway.confirmed_sequence)

@@ -7,6 +7,7 @@ from wolfscale import logs
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.log_request import LogRequest
 from wolfscale.node.node import Node
+from wolfscale.replication.comparison.remote import COMPARE_STREAM
 from wolfscale.replication.feed.outside import OutsideReplicas
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.database import Database
@@ -17,7 +18,7 @@ log = logs.logger("wolfscale.app.member")
 
 
 class PeerStreams:
-    """These handlers serve the clone and binlog streams that peers open, each until the stream ends.
+    """These handlers serve the streams that peers open, each until the stream ends.
 
     Args:
         node: the Raft node whose peers open the streams.
@@ -37,10 +38,11 @@ class PeerStreams:
         self._outside_replicas = OutsideReplicas(node.log)
 
     def register(self) -> None:
-        """Make the node accept clone and binlog streams."""
+        """Make the node accept these streams."""
         self._node.handle_stream(PLAIN, self.serve_clone)
         self._node.handle_stream(RESUMABLE, self.serve_clone)
         self._node.handle_stream("binlog", self.serve_binlog)
+        self._node.handle_stream(COMPARE_STREAM, self.serve_reader)
 
     async def serve_clone(self, kind: str, header: bytes, stream: trio.abc.Stream) -> None:
         """Send a clone of this node's data to a peer."""
@@ -58,6 +60,10 @@ class PeerStreams:
             self._lifecycle.statistics.clones_given += 1
         except (WolfScaleError, OSError, trio.BrokenResourceError) as error:
             log.warning("a clone for a peer failed", reason=str(error))
+
+    async def serve_reader(self, _kind: str, header: bytes, stream: trio.abc.Stream) -> None:
+        """Read this node's MariaDB for a peer's comparison or repair."""
+        await self._lifecycle.serve_reader(stream, header)
 
     async def serve_binlog(self, _kind: str, header: bytes, stream: trio.abc.Stream) -> None:
         """Stream the committed log to a replica outside the cluster that has connected to a proxy."""

@@ -20,6 +20,7 @@ from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.replication.mariadb.children import data_owner
 from wolfscale.replication.mariadb.process import Account
 from wolfscale.replication.recovery.backup_programs import RunningServer
+from wolfscale.replication.recovery.node_record import RECORD_FILE, RecordStore
 
 _RESPONSE_SECONDS = 10.0
 
@@ -69,6 +70,17 @@ def find_server(settings: Config, config: Path | None, *, leader: bool) -> Sourc
         )
     is_left = status is not None and _is_left(status)
     role = "which its cluster's majority has left" if is_left else _role(status, leads=response.leads)
+    # The record also shows this on a node without HTTP.
+    record = RecordStore.open(settings.data_dir / RECORD_FILE).current
+    if (
+        record.taken
+        or record.differs
+        or (record.recovering and (record.intent or record.unsettled) and status is None)
+    ):
+        raise CommandError(
+            f"the data of {name} is in doubt",
+            next_step=f"wait for its repair, or run it {_elsewhere(status)}",
+        )
     typer.echo(f"backing up {name}, {role}", err=True)
     server = RunningServer(
         socket_path=socket_path,

@@ -1,5 +1,6 @@
 """`wolfscale status` shows the cluster as one node sees it."""
 
+import time
 from contextlib import nullcontext
 from typing import Annotated
 
@@ -95,7 +96,17 @@ def _summary(status: NodeStatus) -> str:
     result = health(status)
     leader = f"leader {status.leader.name}" if status.leader else "no leader"
     verdict = "can serve clients" if result.healthy else f"cannot serve clients: {result.reason}"
-    return f"{status.name} answers: term {status.term}, {leader}; it {verdict}{_failover(status)}"
+    rest = _failover(status) + _verification(status)
+    return f"{status.name} answers: term {status.term}, {leader}; it {verdict}{rest}"
+
+
+def _verification(status: NodeStatus) -> str:
+    found = status.verification
+    if found is None or len(status.members) < 2:
+        return ""
+    if found.equal_at is None:
+        return "\nthe members' data has not been found equal yet"
+    return f"\nall data was last found equal {duration(max(0.0, time.time() - found.equal_at))} ago"
 
 
 def _failover(status: NodeStatus) -> str:

@@ -274,6 +274,19 @@ class ClusterConfig(Section):
         description="The highest rate of a clone that this node sends or receives, in MiB per second before "
         "compression. 0: no limit.",
     )
+    verify_percent: int = Field(
+        default=2,
+        ge=0,
+        le=100,
+        description="The share of the time in which the leader compares the members' data in the "
+        "background, in percent. 0 switches that off.",
+    )
+    verify_interval_seconds: int = Field(
+        default=86_400,
+        ge=1,
+        le=31_536_000,
+        description="The pause between two background comparisons of all data, in seconds.",
+    )
     secret: Secret | None = Field(
         default=None,
         description="Proves that a node belongs to the cluster: at least 16 characters, the same on all "

@@ -7,6 +7,9 @@ from dataclasses import dataclass
 import pymysql
 import trio
 
+from wolfscale.api.errors import ApiError
+from wolfscale.api.verification import VerifyRequest
+from wolfscale.api.verify_client import VerifyClient, repair_plan
 from wolfscale.demo.accounts import DATABASE
 from wolfscale.demo.cluster import DemoCluster, Part, Reporter
 from wolfscale.demo.comparison import compare_servers, judge, written_keys
@@ -74,7 +77,7 @@ class Tour:
                     self.say(f"{position}/{len(steps)} {step.title}")
                     try:
                         self.say(f"    {await step.play(self)}")
-                    except (DemoError, pymysql.err.MySQLError) as error:
+                    except (DemoError, ApiError, pymysql.err.MySQLError) as error:
                         self.say(f"    FAILED: {error}")
                         return False
             finally:
@@ -183,6 +186,23 @@ async def _bring_back(tour: Tour) -> str:
     return f"{_name(tour, tour.killed)} serves again, while writers run; {_tally(tour)}"
 
 
+async def _damage_and_repair(tour: Tour) -> str:
+    cluster = tour.cluster
+    leader = await cluster.wait_writable()
+    follower = next(number for number in cluster.numbers if number != leader)
+    damage = f"UPDATE {DATABASE}.guests SET name = 'Mallory' WHERE name = 'Grace'"
+    await cluster.run_on(follower, ["SET sql_log_bin = 0", damage])
+    client, request = VerifyClient(cluster.node(leader).endpoint), VerifyRequest(database=DATABASE)
+    report = await client.compare(request)
+    if [found.table for found in report.differences] != ["guests"]:
+        raise StepFailedError(f"the comparison did not find just the damaged table: {report}")
+    tour.say(f"    {report.differences[0]}")
+    await client.repair(repair_plan(report), lambda text: tour.say(f"    {text}"))
+    if not (report := await client.compare(request)).is_equal:
+        raise StepFailedError(f"the repair did not make the members equal: {report}")
+    return f"`wolfscale verify --repair` does this; now {report.rows} rows are equal on all members"
+
+
 async def _settle(tour: Tour) -> str:
     tour.writers.stop()
     await tour.writers.wait_ended()
@@ -235,5 +255,6 @@ STEPS: tuple[Step, ...] = (
     Step(title="Bring the dead node back", play=_bring_back),
     Step(title="Wait until every node has everything", play=_settle),
     Step(title="Compare all servers with each other and with what was acknowledged", play=_compare),
+    Step(title="Damage a row on a follower, find it and repair it", play=_damage_and_repair),
     Step(title="Drop a table by mistake, and restore all from just before", play=restore_dropped_table),
 )

@@ -3,7 +3,7 @@
 import contextlib
 import errno as oserrors
 import functools
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
@@ -49,6 +49,10 @@ DEFAULT_CAPABILITIES = (
 )
 
 ATTRIBUTES = {b"program_name": b"wolfscale"}
+
+Row = tuple[str | None, ...]
+TakeRow = Callable[[Row], Awaitable[None]]
+"""This function receives each row of a result that may be too large to hold in memory."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -218,14 +222,14 @@ class Connection:
             warnings=chosen.warnings,
         )
 
-    async def query_all(self, sql: str | bytes) -> list[Result]:
-        """Run statements and return all their results; see `query`."""
+    async def query_all(self, sql: str | bytes, take: TakeRow | None = None) -> list[Result]:
+        """Run statements and return all their results, without the rows if `take` gets them; see `query`."""
         statement = sql if isinstance(sql, bytes) else sql.encode(errors="surrogateescape")
         async with self.exchange() as exchange:
             await self.packets.command(bytes((Command.QUERY,)) + statement)
             results = []
             while True:
-                outcome = await self.read_result()
+                outcome = await self.read_result(take)
                 if not isinstance(outcome, Result):
                     exchange.over = True
                     raise parse_error(outcome)
@@ -294,7 +298,7 @@ class Connection:
     async def __aexit__(self, *exception: object) -> None:
         await self.aclose()
 
-    async def read_result(self) -> Result | bytes:
+    async def read_result(self, take: TakeRow | None = None) -> Result | bytes:
         """Read one result, or the payload of the ERR packet that came instead, within an `exchange`."""
         first = await read_past_progress(self.packets)
         if not first:
@@ -318,10 +322,12 @@ class Connection:
                 return payload
             if header == EOF_HEADER and (deprecates_eof or len(payload) < 9) and len(payload) < 0xFFFFFF:
                 return _result(tuple(columns), rows, parse_result_end(payload, self.capabilities))
-            row = parse_text_row(payload, count)
-            rows.append(
-                tuple(None if value is None else value.decode(errors="surrogateescape") for value in row)
-            )
+            values = parse_text_row(payload, count)
+            row = tuple(None if value is None else value.decode(errors="surrogateescape") for value in values)
+            if take is None:
+                rows.append(row)
+            else:
+                await take(row)
 
 
 @functools.lru_cache(maxsize=256)

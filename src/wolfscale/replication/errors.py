@@ -78,8 +78,12 @@ class Superseded(ReplicationError):
     def __init__(self) -> None:
         super().__init__(
             "while this member was away nobody's data was beyond doubt, and the cluster went on with another "
-            "member's: this one's is replaced by a copy of it"
+            "member's: this one's is made equal to it"
         )
+
+
+class BeyondRepair(ReplicationError):
+    """Comparing tables cannot make a server's data equal the cluster's, so it needs a clone."""
 
 
 class WritebackLost(ReplicationError):

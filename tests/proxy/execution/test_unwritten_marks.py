@@ -29,7 +29,7 @@ async def test_next_leader_runs_it_or_it_says_what_is_lost(
     """That the leader is gone may be known a moment later than that it has not answered."""
     servers.primary.execute("DROP TABLE IF EXISTS demo.next_ones")
 
-    async def begin(self: Cluster, connection_id: int, *, term: int) -> None:
+    async def begin(self: Cluster, connection_id: int, *, term: int, tables) -> None:
         if term == 1:
             news.start_soon(succeed, self)
             raise ControlLost("the node did not answer")

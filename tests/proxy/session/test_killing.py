@@ -399,7 +399,7 @@ async def test_statement_killed_while_its_intent_mark_is_written_is_not_sent_and
 ) -> None:
     begun, go_on = trio.Event(), trio.Event()
 
-    async def slow(self: Cluster, connection_id: int, *, term: int) -> None:
+    async def slow(self: Cluster, connection_id: int, *, term: int, tables) -> None:
         begun.set()
         await go_on.wait()
         self.intents.append(("begin", connection_id))
@@ -423,7 +423,7 @@ async def test_statement_killed_while_its_intent_mark_is_written_is_not_sent_and
 async def test_mark_that_is_not_known_to_be_written_goes_with_its_connection(
     servers: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def lost(self: Cluster, connection_id: int, *, term: int) -> None:
+    async def lost(self: Cluster, connection_id: int, *, term: int, tables) -> None:
         raise ControlLost("the node did not answer")
 
     monkeypatch.setattr(Cluster, "intent_begin", lost)

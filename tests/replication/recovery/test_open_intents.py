@@ -10,7 +10,7 @@ from wolfscale.replication.recovery.open_intents import OpenIntents
 
 @pytest.mark.autojump
 async def test_session_that_begins_while_the_sessions_are_listed_keeps_its_intent():
-    async def nothing(_reason):
+    async def nothing(_reason, **_named: object):
         pass
 
     async def ids():
@@ -19,7 +19,7 @@ async def test_session_that_begins_while_the_sessions_are_listed_keeps_its_inten
         return set()
 
     database = SimpleNamespace(sessions=SimpleNamespace(ids=ids))
-    intents = OpenIntents(database=database, mark=SimpleNamespace(begin=nothing, end=lambda: None))
+    intents = OpenIntents(database=database, mark=SimpleNamespace(begin=nothing, end=lambda _session: None))
     await intents.begin(1)
     with trio.CancelScope() as scope:
         await intents.sweep()

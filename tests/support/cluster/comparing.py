@@ -6,6 +6,7 @@ from typing import Any
 import trio
 
 from tests.support.cluster.under_test import PATIENCE, ClusterUnderTest
+from wolfscale.mysql.literals import identifier
 
 _SYSTEM = "('information_schema', 'performance_schema', 'mysql', 'sys')"
 _OBJECTS = (
@@ -52,7 +53,7 @@ Contents = dict[str, Any]
 async def contents(cluster: ClusterUnderTest, number: int) -> Contents:
     """Everything that must be the same on all servers, by name."""
     objects = await cluster.query(number, _OBJECTS)
-    names = [f"`{schema}`.`{name}`" for schema, name, _ in objects]
+    names = [f"{identifier(schema)}.{identifier(name)}" for schema, name, _ in objects]
     statements = [f"SHOW CREATE TABLE {name}" for name in names]
     tables = [
         name for name, (_, _, kind) in zip(names, objects, strict=True) if kind in {"BASE TABLE", "SEQUENCE"}

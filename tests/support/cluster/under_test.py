@@ -12,6 +12,7 @@ import pymysql
 import trio
 
 from tests.support.cluster.clients import Clients
+from tests.support.cluster.logs import logged
 from tests.support.forked_nodes import ForkedCluster
 from tests.support.places import roomy_place
 from wolfscale.api.models import NodeStatus
@@ -26,6 +27,7 @@ PATIENCE = 60.0
 
 POLL_SECONDS = 0.02
 _PLANTED = "planted-by-a-test"
+_DOUBT = "this MariaDB's data is in doubt"
 
 
 class ClusterUnderTest(ForkedCluster):
@@ -47,6 +49,7 @@ class ClusterUnderTest(ForkedCluster):
         plan = ClusterPlan.with_free_ports(directory, nodes, settings=settings, node_settings=node_settings)
         super().__init__(plan)
         self.clients = Clients(self)
+        self._earlier_doubts: dict[int, int] = {}
         self.nobody_awaited = threading.Event()
         """Clear during `wait_serving`."""
         self.nobody_awaited.set()
@@ -141,10 +144,19 @@ class ClusterUnderTest(ForkedCluster):
     def plant(self, number: int) -> None:
         """Leave a file in MariaDB's data directory, where it stays until a clone replaces everything."""
         (self.node(number).data_dir / "mysql" / _PLANTED).touch()
+        self._earlier_doubts[number] = len(logged(self, number, _DOUBT))
+
+    def was_cloned(self, number: int) -> bool:
+        """Return whether the data directory was replaced since the file was planted."""
+        return not (self.node(number).data_dir / "mysql" / _PLANTED).exists()
+
+    def doubts(self, number: int) -> list[str]:
+        """Return the reasons for which the node's data was in doubt since the file was planted."""
+        return [line["reason"] for line in logged(self, number, _DOUBT)[self._earlier_doubts[number] :]]
 
     def keeps_its_data(self, number: int) -> bool:
-        """Whether the data directory is still the one where the file was planted."""
-        return (self.node(number).data_dir / "mysql" / _PLANTED).exists()
+        """Return whether the data needed neither a clone nor a repair since the file was planted."""
+        return not (self.was_cloned(number) or self.doubts(number))
 
     # Asking
 

@@ -305,7 +305,7 @@ class Cluster:
             )
         return result.mappings()
 
-    async def intent_begin(self, connection_id: int, *, term: int) -> None:
+    async def intent_begin(self, connection_id: int, *, term: int, tables=None) -> None:
         self.intents.append(("begin", connection_id))
 
     async def intent_end(self, connection_id: int, *, term: int, finished: bool) -> None:

@@ -61,7 +61,7 @@ class OneServer:
         stored = stored_hash(double_sha1(sha1_of_password(PASSWORD)))
         return [Account(user=user, host="%", methods=(Method(NATIVE_PASSWORD, stored),))]
 
-    async def intent_begin(self, connection_id: int, *, term: int) -> None:
+    async def intent_begin(self, connection_id: int, *, term: int, tables=None) -> None:
         pass
 
     async def intent_end(self, connection_id: int, *, term: int, finished: bool) -> None:

@@ -19,8 +19,16 @@ export function showVerdict(data) {
     ["Voters alive", `${cluster.alive_voters} of ${cluster.voters}`],
     ["May still fail", spare > 0 ? counted(spare, "voter") : "none"],
     ["A failover now", failoverText(failover)],
+    ["Data found equal", equalText(data.status.verification)],
     ["Committed log entries", whole(cluster.commit_index)],
   ]);
+}
+
+function equalText(verification) {
+  if (!verification) return "–";
+  if (verification.differing.length) return "no";
+  if (verification.equal_at === null) return "not yet";
+  return `${duration(Math.max(1, Math.round(Date.now() / 1000 - verification.equal_at)))} ago`;
 }
 
 function failoverText(failover) {

@@ -15,6 +15,7 @@ CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
     machines.log_cannot_be_written,
     databases.outdated_servers,
     databases.not_serving,
+    databases.differing_data,
     failover.no_successor,
     cluster.members_cut_apart,
     cluster.members_down,

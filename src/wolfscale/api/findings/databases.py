@@ -4,13 +4,22 @@ from collections.abc import Iterator, Sequence
 
 from wolfscale.api.dashboard_models import Event, Finding
 from wolfscale.api.findings.seen import RECENT_SECONDS, Seen
-from wolfscale.api.findings.wording import clone_amount, clone_time_left, duration, error, info, warning
+from wolfscale.api.findings.wording import (
+    clone_amount,
+    clone_time_left,
+    duration,
+    error,
+    info,
+    names,
+    warning,
+)
 from wolfscale.api.models import DatabaseState, MemberStatus
 from wolfscale.mariadb_versions import series_name
 
 LAG_GROUPS = 1000
 LAG_SECONDS = 10.0
 TREND_SAMPLES = 30
+STUCK_RETRIES = 3
 
 
 def not_serving(seen: Seen) -> Iterator[Finding]:
@@ -41,8 +50,8 @@ def _database(member: MemberStatus) -> Finding | None:
         case DatabaseState.CLONE_NEEDED:
             return warning(
                 f"{name} needs a copy of another member's data{because}",
-                "it fetches one by itself from a member whose MariaDB serves; start one if none is up, "
-                "and remove the cause of a failed attempt",
+                "it fetches the tables in doubt, or a clone, by itself from a member whose MariaDB serves; "
+                "start one if none is up, and remove the cause of a failed attempt",
             )
         case DatabaseState.CLONING:
             clone = database.clone
@@ -57,6 +66,12 @@ def _database(member: MemberStatus) -> Finding | None:
                 f"MariaDB on {name} is recovering{because}",
                 "wait, or do what the reason says. What it lacks of the log it gets when a majority is up",
             )
+        case DatabaseState.REPLICA if database.apply_retries >= STUCK_RETRIES:
+            return error(
+                f"MariaDB on {name} keeps failing to apply a transaction{because}",
+                "free the disk space, memory or lock that it lacks; a table that is the cause is repaired "
+                "automatically",
+            )
         case _ if member.suffrage == "learner" and member.wants_vote:
             return info(
                 f"{name} has no vote yet{because}", "wait; it gets its vote when its MariaDB is level"
@@ -67,6 +82,15 @@ def _database(member: MemberStatus) -> Finding | None:
                 "it goes on by itself when that is over; see to it if it lasts",
             )
     return None
+
+
+def differing_data(seen: Seen) -> Iterator[Finding]:
+    """Report each table or database that a comparison has found to differ between members."""
+    for differing in seen.status.verification.differing if seen.status.verification else ():
+        yield error(
+            f"{differing.name} differs on {names(differing.members)}",
+            "`wolfscale verify` shows the rows, and `wolfscale verify --repair` makes them equal",
+        )
 
 
 def outdated_servers(seen: Seen) -> Iterator[Finding]:
@@ -160,8 +184,8 @@ def diverged_by_program(seen: Seen) -> Iterator[Finding]:
     if any(event.kind == "divergence" for event in seen.events):
         yield error(
             "a stored program has set sql_log_bin or the like: the servers' data may differ",
-            "the log names the account and the variables; take the SET out of the program, and make the "
-            "tables that it writes anew from the leader's (docs/refused.md, inside a stored program)",
+            "the log names the account and the variables; take the SET out of the program, and run "
+            "`wolfscale verify` (docs/refused.md, inside a stored program)",
         )
 
 

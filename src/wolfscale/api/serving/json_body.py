@@ -85,4 +85,4 @@ class StrictJsonRoute(APIRoute):
             request.parsed = parse_json(body)
             return await handle(request)
 
-        return strict
+        return strict if self.body_field is not None else handle

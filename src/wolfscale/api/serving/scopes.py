@@ -66,6 +66,9 @@ RULES: Final = (
     *_rules(Scope.READ, "POST", "/query"),
     *_rules(Scope.WRITE, "POST", "/write/insert", "/write/update", "/write/delete", "/write/batch"),
     *_rules(Scope.ADMIN, "POST", "/write/ddl", "/cluster/leader", "/cluster/remove"),
+    *_rules(Scope.ADMIN, "POST", "/cluster/verify", "/cluster/repair"),
+    # A report names accounts and keys.
+    *_rules(Scope.ADMIN, "GET", "/cluster/verify", "/cluster/repair"),
 )
 
 _SAFE_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS"})

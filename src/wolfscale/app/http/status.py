@@ -2,7 +2,7 @@
 
 import os
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 
 from wolfscale import __version__
@@ -11,6 +11,7 @@ from wolfscale.api.models import (
     CloneStatus,
     DatabaseState,
     DatabaseStatus,
+    DifferingStatus,
     FailoverStatus,
     HostStatus,
     LeaderStatus,
@@ -21,6 +22,7 @@ from wolfscale.api.models import (
     ProcessStatus,
     ProxyStatus,
     RaftRole,
+    VerificationStatus,
 )
 from wolfscale.app.node.cluster import FRESH_SECONDS
 from wolfscale.app.node.partitions import Partitions
@@ -123,6 +125,7 @@ class NodeStatusSource:
             joining=node.joining or "",
             failover=failover_status(leader.id, members, notices) if leader else None,
             flow_control_share=leading.pace.flow_control_share,
+            verification=_verification(notices.values()),
         )
 
 
@@ -141,6 +144,17 @@ def failover_status(
         return FailoverStatus(spare_leaders=0)
     seconds = seconds_to_writable(able[0].notice) if 2 * len(left) > len(voters) else None
     return FailoverStatus(spare_leaders=len(able), successor=able[0].name, seconds=_rounded(seconds))
+
+
+def _verification(notices: Iterable[MemberNotice]) -> VerificationStatus | None:
+    known = [notice.verification for notice in notices if notice.verification is not None]
+    if not known:
+        return None
+    newest = max(known, key=lambda verification: verification.version)
+    return VerificationStatus(
+        equal_at=newest.equal_at or None,
+        differing=tuple(DifferingStatus(name=str(one.name), members=one.members) for one in newest.differing),
+    )
 
 
 def _host(host: HostNotice, age: float | None) -> HostStatus:
@@ -193,6 +207,7 @@ def _database(notice: MemberNotice) -> DatabaseStatus:
         needs_version=notice.needs_version,
         time_zone=notice.time_zone,
         process_id=notice.process_id,
+        apply_retries=notice.apply_retries,
         lock=LockStatus(
             connection_id=lock.connection_id, user=lock.user, host=lock.host, seconds=lock.seconds
         )

@@ -11,6 +11,7 @@ from wolfscale.node.errors import NodeError, StreamRefused, Unreachable
 from wolfscale.node.node import Node
 from wolfscale.raft.errors import RaftError
 from wolfscale.raft.types import NodeId, Suffrage
+from wolfscale.replication.comparison.remote import COMPARE_STREAM
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import MemberNotice, decode_notice, encode_notice
@@ -114,6 +115,10 @@ class NodeCluster:
             for member in self._node.membership.members
         )
 
+    def names_with_data(self) -> Sequence[str]:
+        """Return the names of all members but witnesses, connected or not."""
+        return [one.name for one in self._node.membership.members if one.suffrage is not Suffrage.WITNESS]
+
     def peers(self) -> Sequence[Peer]:
         """Return the other members that are connected and have sent a notice recently."""
         now = trio.current_time()
@@ -173,6 +178,10 @@ class NodeCluster:
                 raise CloneFailed(f"the donor {donor.name} cannot resume the clone: {error}") from error
         header = AFTER_CHECKPOINT if wanted.checkpoint else b""
         return await self._node.dialer.open_stream(donor.address, PLAIN, header)
+
+    async def open_comparison(self, peer: Peer, header: bytes) -> trio.abc.Stream:
+        """Open a stream on which a peer reads its MariaDB for this member."""
+        return await self._node.dialer.open_stream(peer.address, COMPARE_STREAM, header)
 
     async def has_whole_log(self) -> bool:
         """Wait until this node's commit index reaches the leader's; return False if no leader responded."""

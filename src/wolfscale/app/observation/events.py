@@ -25,6 +25,8 @@ KINDS: dict[tuple[str, str], str] = {
     ("replication.lifecycle", "MariaDB is primary no longer, by force"): "demotion",
     ("replication.lifecycle", "MariaDB recovered"): "recovery",
     ("replication.lifecycle", "nobody's data is beyond doubt: replaying here"): "recovery",
+    ("replication.cloning", "this MariaDB's data is in doubt"): "recovery",
+    ("replication.repair", "repaired"): "recovery",
     ("replication.cloning", "cloning"): "clone",
     ("replication.cloning", "the connection to the donor broke"): "clone",
     ("replication.cloning", "cloned"): "clone",

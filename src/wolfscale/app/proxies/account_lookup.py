@@ -1,5 +1,8 @@
 """Proxies look up accounts with a timeout, because a waiting account statement blocks the lookups too."""
 
+from collections.abc import Callable
+from contextlib import suppress
+
 import msgspec
 import trio
 
@@ -7,6 +10,7 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.node.node import Node
 from wolfscale.node.peers.leader_calls import AtTermEnd
+from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.mariadb.database import Database
 
 LEADERS = "accounts"
@@ -34,14 +38,15 @@ class AccountsCall(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AccountLookup:
-    """A node looks up accounts in its own MariaDB, or in the leader's while its own is down.
+    """A node looks up accounts in its MariaDB, or in the leader's while its own is down or in doubt.
 
     A MariaDB that is recovering or being cloned can be down for a long time, and the clients of its node's
     proxy use the leader's meanwhile. This object registers the RPC handler, so it must be created before the
     node runs.
     """
 
-    def __init__(self, node: Node, database: Database) -> None:
+    def __init__(self, node: Node, database: Database, in_doubt: Callable[[], bool]) -> None:
+        self._in_doubt = in_doubt
         self._node = node
         self._database = database
         self._limit = trio.CapacityLimiter(MAX_LOOK_UPS)
@@ -55,16 +60,17 @@ class AccountLookup:
             ServerError: MariaDB refused the query.
             RpcError: neither this node's MariaDB nor the leader's is available.
         """
-        try:
+        with suppress(ConnectionLost, DatabaseUnavailable):
             return await self._read(user)
-        except ConnectionLost:
-            call = msgspec.msgpack.encode(AccountsCall(user=user))
-            response = await self._node.call(
-                None, LEADERS, call, timeout=LOOK_UP_SECONDS, at_term_end=AtTermEnd.REPEAT
-            )
-            return msgspec.msgpack.decode(response, type=list[dict[str, str]])
+        call = msgspec.msgpack.encode(AccountsCall(user=user))
+        response = await self._node.call(
+            None, LEADERS, call, timeout=LOOK_UP_SECONDS, at_term_end=AtTermEnd.REPEAT
+        )
+        return msgspec.msgpack.decode(response, type=list[dict[str, str]])
 
     async def _read(self, user: str) -> list[dict[str, str]]:
+        if self._in_doubt():
+            raise DatabaseUnavailable("its accounts are in doubt until it is repaired")
         try:
             with trio.fail_after(LOOK_UP_SECONDS):
                 async with self._limit:

@@ -1,7 +1,10 @@
 """Proxy workers on any node set and clear the leader's intent mark (DDL-in-progress marker) by RPC."""
 
+from collections.abc import Iterable, Sequence
+
 import msgspec
 
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.node.node import Node
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
@@ -19,11 +22,13 @@ class IntentCall(msgspec.Struct, frozen=True, kw_only=True):
         finished: whether the caller saw the statement finish.
         term: the term in which the statement began, since the next leader's MariaDB uses the same connection
             ids; 0 if not given.
+        tables: the tables whose rows the statement may change; None if they are not known.
     """
 
     connection_id: int
     finished: bool = False
     term: int = 0
+    tables: list[TableName] | None = None
 
 
 class IntentCalls:
@@ -43,13 +48,16 @@ class IntentCalls:
             node.handle_rpc(BEGIN, self._on_begin)
             node.handle_rpc(END, self._on_end)
 
-    async def begin(self, connection_id: int, *, term: int) -> None:
+    async def begin(
+        self, connection_id: int, *, term: int, tables: Iterable[Sequence[str]] | None = None
+    ) -> None:
         """Have the leader persist its DDL-in-progress marker; the statement may be sent only afterwards.
 
         Raises:
             RpcUnavailable, RpcUncertain, RpcFailed: the marker may not be on disk.
         """
-        await self._call(BEGIN, IntentCall(connection_id=connection_id, term=term))
+        names = None if tables is None else [TableName(str(schema), str(name)) for schema, name in tables]
+        await self._call(BEGIN, IntentCall(connection_id=connection_id, term=term, tables=names))
 
     async def end(self, connection_id: int, *, term: int, finished: bool) -> None:
         """Report to the leader that a statement under its DDL-in-progress marker has ended.
@@ -69,7 +77,7 @@ class IntentCalls:
         await lifecycle.definitions.turn()
         # The DDL throttle may wait for seconds, which is long enough for a switchover.
         await self._primary_of(call)
-        await lifecycle.open_intents.begin(call.connection_id)
+        await lifecycle.open_intents.begin(call.connection_id, call.tables)
         return b""
 
     async def _primary_of(self, call: IntentCall) -> Lifecycle:

@@ -333,7 +333,11 @@ class Workers:
             case "members":
                 return self._queries.members()
             case "intent_begin":
-                await self._intents.begin(int(arguments["connection_id"]), term=int(arguments.get("term", 0)))
+                await self._intents.begin(
+                    int(arguments["connection_id"]),
+                    term=int(arguments.get("term", 0)),
+                    tables=arguments.get("tables"),
+                )
             case "intent_end":
                 await self._intents.end(
                     int(arguments["connection_id"]),

@@ -15,6 +15,13 @@ _NAMES_AT = HEADER_BYTES + 8
 _MAX_SAMPLE_BYTES = 1 << 16
 
 
+def mapped_table(event: bytes) -> tuple[str, str]:
+    """Return the schema and the name of a Table_map event's table."""
+    names = PacketBuffer(event[_NAMES_AT:])
+    schema, name = (names.take(names.uint8() + 1)[:-1].decode(errors="replace") for _ in range(2))
+    return schema, name
+
+
 @dataclass(slots=True, kw_only=True)
 class Searches:
     """This record sums up the events that update or delete rows of one table.
@@ -86,6 +93,4 @@ class RowEstimates:
 
     def _add_table(self) -> None:
         event, self._table_map = self._table_map, b""
-        names = PacketBuffer(event[_NAMES_AT:])
-        schema, name = (names.take(names.uint8() + 1)[:-1].decode(errors="replace") for _ in range(2))
-        self._by_id[event[_TABLE_ID]] = self.tables.setdefault((schema, name), Searches(table_map=event))
+        self._by_id[event[_TABLE_ID]] = self.tables.setdefault(mapped_table(event), Searches(table_map=event))

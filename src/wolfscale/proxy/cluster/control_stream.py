@@ -15,6 +15,7 @@ import trio
 
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.rows import WrittenGroup
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.net.frames import FrameError
 from wolfscale.net.rpc import CallStream, PendingCalls
 from wolfscale.proxy.cluster.accounts import Account, parse_accounts
@@ -212,14 +213,17 @@ class ControlClient:
         """Return all accounts that a client with this user name may be logged in to."""
         return parse_accounts(await self.request("accounts", user=user))
 
-    async def intent_begin(self, connection_id: int, *, term: int) -> None:
+    async def intent_begin(
+        self, connection_id: int, *, term: int, tables: frozenset[TableName] | None = None
+    ) -> None:
         """Have the leader's node write its intent mark to disk before a statement other than ordinary DML.
 
         Args:
             connection_id: the id of the connection to the leader, by which `intent_end` names the mark.
             term: that leader's term.
+            tables: the tables whose rows the statement may change; None if its text does not show them.
         """
-        await self._marks.begin(connection_id, term)
+        await self._marks.begin(connection_id, term, tables)
 
     async def intent_end(self, connection_id: int, *, term: int, finished: bool) -> None:
         """Report that the statement under an intent mark has ended.

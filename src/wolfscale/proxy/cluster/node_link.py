@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from wolfscale.mysql.binlog.rows import WrittenGroup
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.proxy.cluster.accounts import Account
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.processes import Processes
@@ -24,7 +25,9 @@ class NodeLink(Protocol):
         """
         ...
 
-    async def intent_begin(self, connection_id: int, *, term: int) -> None:
+    async def intent_begin(
+        self, connection_id: int, *, term: int, tables: frozenset[TableName] | None = None
+    ) -> None:
         """Make the intent mark of this term's leader durable before a statement other than ordinary DML."""
         ...
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 import trio
 
 from wolfscale.changes import Changes
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.proxy.errors import ControlLost
 
 STANDING_SECONDS = 0.05
@@ -33,6 +34,7 @@ _Key = tuple[int, int]
 @dataclass(slots=True)
 class _Mark:
     began: float
+    tables: frozenset[TableName] | None
     served: int = 0
     until: float | None = None
     """The mark is ended at this time; None means that a statement is using it."""
@@ -46,19 +48,22 @@ class StandingMarks:
         self._marks: dict[_Key, _Mark] = {}
         self._changes = Changes()
 
-    async def begin(self, connection_id: int, term: int) -> None:
-        """Make sure that the connection's intent mark is on the leader's disk.
+    async def begin(self, connection_id: int, term: int, tables: frozenset[TableName] | None = None) -> None:
+        """Make sure that the connection's intent mark for these tables is on the leader's disk.
 
         Raises:
             ControlLost: the mark is not known to be on disk.
         """
         mark = self._marks.get((term, connection_id))
-        if mark is not None:
+        if mark is not None and mark.tables == tables:
             mark.until = None
             return
+        if self._marks.pop((term, connection_id), None) is not None:
+            await self._end(term, connection_id)
         began = trio.current_time()
-        await self._ask("intent_begin", connection_id=connection_id, term=term)
-        self._marks[term, connection_id] = _Mark(began)
+        named = {} if tables is None else {"tables": sorted(tables)}
+        await self._ask("intent_begin", connection_id=connection_id, term=term, **named)
+        self._marks[term, connection_id] = _Mark(began, tables)
 
     async def end(self, connection_id: int, term: int, *, finished: bool) -> None:
         """End a connection's intent mark soon, or at once if the proxy did not see the statement's end.

@@ -7,6 +7,8 @@ from contextlib import asynccontextmanager
 import trio
 
 from wolfscale.errors import WolfScaleError
+from wolfscale.mysql.changed_tables import MAX_CHARACTERS, TableName, changed_tables
+from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import Request
@@ -44,7 +46,9 @@ class IntentMark:
         self._limits = limits
 
     @asynccontextmanager
-    async def around(self, writer: BackendConnection, request: Request) -> AsyncIterator[None]:
+    async def around(
+        self, writer: BackendConnection, request: Request, payload: bytes
+    ) -> AsyncIterator[None]:
         """Hold the intent mark while the enclosed block sends the request and receives its whole response.
 
         Raises:
@@ -53,7 +57,7 @@ class IntentMark:
         """
         number, waits = writer.connection_id, self._connections.waits
         waits.check()
-        await self._begin(number, writer.term)
+        await self._begin(number, writer.term, None if request.once else self._tables(payload))
         finished = True
         try:
             # If the session was killed meanwhile, the statement is not sent and the mark is removed.
@@ -72,11 +76,18 @@ class IntentMark:
                 ended = finished or request.cut_short
                 await self._backends.node.intent_end(number, term=writer.term, finished=ended)
 
-    async def _begin(self, number: int, term: int) -> None:
+    def _tables(self, payload: bytes) -> frozenset[TableName] | None:
+        """Return the tables that a command's only statement names, or None for any other command."""
+        if payload[0] != Command.QUERY or len(payload) > MAX_CHARACTERS or b";" in payload.rstrip(b"; \n"):
+            return None
+        sql, schema = payload[1:], self._journal.schema
+        return changed_tables(sql.decode(errors="replace"), schema.decode(errors="replace"))
+
+    async def _begin(self, number: int, term: int, tables: frozenset[TableName] | None) -> None:
         try:
             # A KILL has to wait, because a half-written mark could not be removed.
             with self._connections.waits.named("Writing the intent mark"), trio.CancelScope(shield=True):
-                await self._backends.node.intent_begin(number, term=term)
+                await self._backends.node.intent_begin(number, term=term, tables=tables)
         except ControlLost as error:
             pinned = self._facts.is_pinned_by_transaction
             if not (pinned or self._journal.lost_with_leader()):

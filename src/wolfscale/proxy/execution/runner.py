@@ -274,7 +274,9 @@ class Runner:
                 writer.closed = True
                 continue
             try:
-                around = self._intent_mark.around(writer, request) if statement.intent else nullcontext()
+                around = (
+                    self._intent_mark.around(writer, request, payload) if statement.intent else nullcontext()
+                )
                 if runs_again and may_write_twice(statement, self.facts, sql):
                     around = reading_only(writer)
                 steps: AbstractAsyncContextManager[tuple[Request, bytes]] = nullcontext((request, payload))
@@ -289,7 +291,7 @@ class Runner:
                         outcomes=self.outcomes,
                         keepalive=self.keepalive,
                         statistics=self._statistics,
-                        intent_mark=partial(self._intent_mark.around, writer, request),
+                        intent_mark=partial(self._intent_mark.around, writer, request, payload),
                     ).around(statement, request, payload)
                 async with steps as command, around:
                     done = await self._send(

@@ -19,6 +19,7 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.results import Eof, build_eof, build_error
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.replication.feed.files import FeedFiles, Files
+from wolfscale.replication.feed.holds import Holds
 from wolfscale.replication.feed.joining import joined
 from wolfscale.replication.feed.preparation import Preparation
 from wolfscale.replication.feed.session import FEED_SERVER_ID, FEED_VERSION, ReplicaGone
@@ -75,6 +76,7 @@ class Gate:
         waits_for_sql_thread: true if a non-transactional group is next and the worker threads have applied
             everything before it.
         changes: notified when `waits_for_sql_thread` becomes true.
+        holds: the holds that keep groups of any kind back.
     """
 
     def __init__(self, before: NotPlainHook | None, after: NotPlainHook | None) -> None:
@@ -83,6 +85,7 @@ class Gate:
         self.threads: ReplicaThreads | None = None
         self.waits_for_sql_thread = False
         self.changes = Changes()
+        self.holds = Holds()
         self._before = before
         self._after = after
         self._entering = False
@@ -233,7 +236,7 @@ class FeedDump:
             # share one sync.
             is_behind = self._reader.has_more
             if groups:
-                await self._send_groups(groups)
+                await self._send_admitted(groups)
                 if self._statistics.bytes - sent_bytes >= AHEAD_BYTES:
                     await self._with_heartbeats(partial(self._gate.wait_applied, milestone))
                     milestone, sent_bytes = groups[-1].gtid, self._statistics.bytes
@@ -244,6 +247,15 @@ class FeedDump:
                 return
             if not (is_behind or self._non_blocking):
                 await self._wait()
+
+    async def _send_admitted(self, groups: list[LoggedGroup]) -> None:
+        holds = self._gate.holds
+        while groups:
+            if count := holds.admit(groups):
+                await self._send_groups(groups[:count])
+                groups = groups[count:]
+            else:
+                await self._with_heartbeats(partial(holds.wait_for, groups[0]))
 
     async def _wait(self) -> None:
         if not isinf(self._heartbeat_seconds):

@@ -59,7 +59,9 @@ class Cloning:
         """Record and log that the data must be replaced by a clone."""
         self.needed = needed
         self._needed_since = trio.current_time()
-        if needed.reason is CloneReason.NO_DATA:
+        if needed.evidence is not None:
+            log.warning("this MariaDB's data is in doubt", reason=str(needed))
+        elif needed.reason is CloneReason.NO_DATA:
             log.info("this MariaDB's data must be cloned", reason=str(needed))
         else:
             # Existing data is lost or unusable, so an operator should find out what happened to it.

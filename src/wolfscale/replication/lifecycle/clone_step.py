@@ -11,6 +11,7 @@ from wolfscale.replication.lifecycle.clone_need import Cloning
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.last_resort import LastResort, best_placed, replay_tolerantly, standpoint
+from wolfscale.replication.lifecycle.repair_step import RepairStep
 from wolfscale.replication.lifecycle.replica import Replica
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
 from wolfscale.replication.lifecycle.version_rules import VersionRules
@@ -33,6 +34,7 @@ class CloneStep:
         condition: Condition,
         *,
         need: Cloning,
+        repair: RepairStep,
         versions: VersionRules,
         replica: Replica,
         settings: SettingsKeeper,
@@ -44,6 +46,7 @@ class CloneStep:
             context: the database's shared context.
             condition: the database's current state.
             need: the reason for the clone, and the means to run it.
+            repair: repairs the data instead, where that is possible.
             versions: the rules for which donors' data this server can open.
             replica: makes the server apply the groups that its own data lacks.
             settings: the keeper of the server's global variables.
@@ -52,19 +55,24 @@ class CloneStep:
         self._context = context
         self._condition = condition
         self._need = need
+        self._repair = repair
         self._versions = versions
         self._replica = replica
         self._settings = settings
         self._pause = pause
 
     async def run(self) -> None:
-        """Replace the data with a clone from a peer, or wait while there is no donor.
+        """Repair the data, or replace it with a clone from a peer, or wait while there is no donor.
 
         Raises:
             WolfScaleError, OSError: the clone failed, or the server returned an error or is gone.
         """
         condition, need = self._condition, self._need
         donor = self._versions.donor()
+        needed = need.needed
+        if donor is not None and needed is not None and needed.evidence is not None:
+            await self._repair.run_on_recovered(needed, needed.evidence)
+            return
         if donor is None:
             await self._do_without_donor()
             return
@@ -132,13 +140,13 @@ class CloneStep:
         context.settings.on_start()
         context.emptied_tables.on_start()
         # If the server is killed from here on, its data is in doubt again.
-        await records.update(taken=True)
+        await records.update(taken=True, repair=None)
         start = standpoint(latest(needed.position, recovery.replicated), cluster.log)
         await settle_recovery(database, records, start)
         await upgrade_tables(database)
         with context.feed.one_by_one():
             await self._replica.start()
-            async with self._replica.running(watch=False):
+            async with self._replica.running(watch=False, parallel=False):
                 await replay_tolerantly(
                     database,
                     cluster.log,
@@ -148,6 +156,5 @@ class CloneStep:
                 )
         await records.update(taken=False, differs="", lineage=term)
         await self._settings.apply()
-        self._need.end()
         condition.become(DatabaseState.REPLICA)
         log.warning("the cluster goes on with this member's data", position=await database.position())

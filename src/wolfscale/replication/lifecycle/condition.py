@@ -122,6 +122,7 @@ class Condition:
         """Set the database's state, and publish it if the state or the reason has changed."""
         if state in SERVING:
             self.failure = ""
+            self._clone_need.end()
         if (state, reason) != (self.state, self.reason):
             self.state, self.reason = state, reason
             self.publish()
@@ -133,7 +134,7 @@ class Condition:
             self.publish()
 
     def need_clone(self, needed: CloneNeeded) -> None:
-        """Record that the data must be replaced by a clone, and enter the matching state."""
+        """Record that the data must be repaired or cloned, and enter the matching state."""
         self._clone_need.need(needed)
         self.become(DatabaseState.CLONE_NEEDED, str(needed))
 
@@ -209,6 +210,8 @@ class Condition:
             time_zone=database.time_zone,
             process_id=process_id,
             lock=context.held_up.notice(),
+            apply_retries=context.retries.count,
+            verification=context.verifier.verification,
         )
 
     def _explanation(self) -> str:

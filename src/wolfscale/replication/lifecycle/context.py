@@ -2,12 +2,14 @@
 
 from dataclasses import dataclass
 
+from wolfscale.replication.comparison.verifier import Verifier
 from wolfscale.replication.feed.barriers import FeedBarriers
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.lifecycle.ddl_throttle import DdlThrottle
 from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.lost_rows import EmptiedTables
+from wolfscale.replication.lifecycle.replica_health import Retries
 from wolfscale.replication.lifecycle.statistics import LifecycleStatistics
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.demand import Demand
@@ -39,6 +41,8 @@ class DatabaseContext:
         statistics: the lifecycle's counters.
         applied_demand: the demand that tasks renew when they wait for the server to apply a group.
         held_up: the session whose lock keeps the server from writing.
+        retries: restarts the replica threads after transient errors.
+        verifier: compares the members' data while this server is the primary.
         probe_seconds: the idle time after which a primary must show progress, and the timeout for doing so.
         max_lag_seconds: the best follower's backlog above which a primary's commits are slowed.
     """
@@ -58,5 +62,7 @@ class DatabaseContext:
     statistics: LifecycleStatistics
     applied_demand: Demand
     held_up: HeldUp
+    retries: Retries
+    verifier: Verifier
     probe_seconds: float
     max_lag_seconds: float

@@ -20,9 +20,10 @@ from wolfscale.replication.log.gtid_position import parse_position
 from wolfscale.replication.mariadb.database import DAMAGE_ERRNOS
 from wolfscale.replication.mariadb.filesystem import describe_fault
 from wolfscale.replication.members.candidates import are_stranded
-from wolfscale.replication.members.steps import Step
+from wolfscale.replication.members.steps import DatabaseState, Step
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, has_gap
 from wolfscale.replication.recovery.log_evidence import CommittedLog
+from wolfscale.replication.recovery.node_record import Repairing
 from wolfscale.replication.server_errors import ServerStartFailed
 
 log = logs.logger("wolfscale.replication.lifecycle")
@@ -80,7 +81,7 @@ def _leaves(group: BaseExceptionGroup[BaseException]) -> Iterator[BaseException]
 
 
 class FailureHandler:
-    """After a failed step, the handler kills the server, and requests a clone if its data has diverged."""
+    """After a failed step, the handler kills the server, and records if its data has diverged."""
 
     def __init__(self, context: DatabaseContext, condition: Condition, versions: VersionRules) -> None:
         self._context = context
@@ -103,15 +104,17 @@ class FailureHandler:
                 "MariaDB starts over after a failure", step=step.value, reason=failure.reason, times=times
             )
         context.statistics.failures += 1
-        context.statistics.clones_failed += step is Step.CLONE
+        context.statistics.clones_failed += (
+            step is Step.CLONE and condition.state is DatabaseState.CLONE_NEEDED
+        )
         await fence(context, condition, failure.reason)
         if failure.writeback_lost is not None:
             # This makes recovery request a clone. If the record cannot be written now, its next update writes
             # it.
             with contextlib.suppress(OSError):
-                await context.records.update(intent=str(failure.writeback_lost))
+                await context.records.update(intent=str(failure.writeback_lost), intent_scope=None)
         if failure.replica_broken is not None:
-            await self._give_up_data(str(failure.replica_broken))
+            await self._doubt_data(failure.replica_broken)
         condition.failed_starts += failure.start_failed or (failure.damaged and step is Step.RECOVER)
         condition.failed_recoveries += step is Step.RECOVER
         if self._is_useless():
@@ -124,16 +127,17 @@ class FailureHandler:
             condition.failure = failure.reason
         return repeated
 
-    async def _give_up_data(self, difference: str) -> None:
-        """Record that the data differs from the cluster's, and request a clone."""
-        records = self._context.records
-        # Without the record, the server would serve again after a failed clone, and could become a donor
-        # itself.
-        with contextlib.suppress(OSError):
-            await records.update(differs=difference)
-        # This approximate position lets peers compare their data; the server reports the exact one when
-        # started.
+    async def _doubt_data(self, error: ReplicaBroken | Superseded) -> None:
+        """Record that the data differs from the cluster's, so that the next recovery ends in a repair."""
+        records, difference = self._context.records, str(error)
         position = parse_position(records.current.settled.gtid)
+        # The repair meets the failing group again, and takes its scope from there.
+        is_scoped = isinstance(error, ReplicaBroken) and not records.current.taken
+        repair = Repairing(since=position.sequence if position else 0) if is_scoped else None
+        with contextlib.suppress(OSError):
+            await records.update(differs=difference, repair=repair)
+            return
+        # Without the record, a recovery would let the server serve again.
         self._condition.need_clone(
             CloneNeeded(
                 reason=CloneReason.DIVERGED,

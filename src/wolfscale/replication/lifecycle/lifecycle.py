@@ -13,6 +13,8 @@ import trio
 from wolfscale import logs
 from wolfscale.changes import Changes
 from wolfscale.errors import InvariantError, WolfScaleError
+from wolfscale.replication.comparison.remote import serve_reader
+from wolfscale.replication.comparison.verifier import Background, Verifier
 from wolfscale.replication.feed.barriers import FeedBarriers
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.lifecycle.clone_need import Cloning
@@ -30,7 +32,9 @@ from wolfscale.replication.lifecycle.lost_rows import EmptiedTables
 from wolfscale.replication.lifecycle.primary_step import PrimaryStep
 from wolfscale.replication.lifecycle.promotion import no_uploads
 from wolfscale.replication.lifecycle.recovery_step import RecoveryStep
+from wolfscale.replication.lifecycle.repair_step import RepairStep
 from wolfscale.replication.lifecycle.replica import Replica
+from wolfscale.replication.lifecycle.replica_health import Retries
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
 from wolfscale.replication.lifecycle.statistics import LifecycleStatistics
 from wolfscale.replication.lifecycle.version_rules import VersionRules
@@ -55,12 +59,18 @@ class StepChoice:
     """The lifecycle collects the current state here, so that `next_step` can choose its next step."""
 
     def __init__(
-        self, cluster: Cluster, condition: Condition, versions: VersionRules, hand_over: LeadershipTransfer
+        self,
+        cluster: Cluster,
+        condition: Condition,
+        versions: VersionRules,
+        hand_over: LeadershipTransfer,
+        repair: RepairStep,
     ) -> None:
         self._cluster = cluster
         self._condition = condition
         self._versions = versions
         self._transfer = hand_over
+        self._repair = repair
 
     def next(self) -> Step:
         """Return the lifecycle's step for the current state."""
@@ -92,6 +102,7 @@ class StepChoice:
             tenure=condition.tenure,
             stepping_down=self._transfer.planned,
             outdated=condition.state is DatabaseState.REPLICA and self._versions.outdated,
+            repair_due=self._repair.is_due,
         )
 
 
@@ -115,6 +126,7 @@ class Lifecycle:
         founds: Callable[[], bool],
         max_lag_seconds: float = math.inf,
         clone_bytes_per_second: int = 0,
+        background: Background | None = None,
     ) -> None:
         self.statistics = LifecycleStatistics()
         """The statistics count recoveries, promotions and clones since the node started."""
@@ -132,6 +144,15 @@ class Lifecycle:
         """Tasks renew this demand while a client may notice how far this MariaDB lags."""
         self.applied_demand = feed.applied_demand
         """Tasks that wait for the replica renew this demand; only then is its position polled at once."""
+        self.verifier = Verifier(
+            cluster,
+            database,
+            feed,
+            is_primary=lambda: self.writable,
+            directory=records.directory,
+            background=background or Background(),
+        )
+        """The verifier compares the members' data while this server is the primary."""
         self._cluster = cluster
         self._database = database
         self._context = context = DatabaseContext(
@@ -150,6 +171,8 @@ class Lifecycle:
             statistics=self.statistics,
             applied_demand=self.applied_demand,
             held_up=HeldUp(),
+            retries=Retries(database),
+            verifier=self.verifier,
             probe_seconds=probe_seconds,
             max_lag_seconds=max_lag_seconds,
         )
@@ -160,17 +183,20 @@ class Lifecycle:
         """The notifier fires when the state, writability or applied position changes."""
         self._settings_keeper = settings = SettingsKeeper(self.settings, versions, condition)
         self._transfer = LeadershipTransfer(cluster, condition.changes)
-        self._choice = StepChoice(cluster, condition, versions, self._transfer)
         self._leader_choice = LeaderChoice(context, condition, versions, self._transfer)
         self._failures = FailureHandler(context, condition, versions)
         self._replica = Replica(context, condition, settings)
         self.applied_changes = self._replica.applied_changes
         """The notifier fires when this MariaDB has applied more groups."""
+        self.repair = RepairStep(context, condition, self._replica, settings)
+        """The repair step takes requests to make tables equal to the leader's."""
+        self._choice = StepChoice(cluster, condition, versions, self._transfer, self.repair)
         self._recovery = RecoveryStep(context, condition, self._replica, founds)
         self._clone = CloneStep(
             context,
             condition,
             need=clone_need,
+            repair=self.repair,
             versions=versions,
             replica=self._replica,
             settings=settings,
@@ -215,6 +241,10 @@ class Lifecycle:
     def serving(self) -> bool:
         """Return whether clients may use this MariaDB, if only for reads."""
         return self._condition.serving
+
+    def is_in_doubt(self) -> bool:
+        """Return whether the data awaits a repair or a clone, although its server may be running."""
+        return self.state is DatabaseState.CLONE_NEEDED or self._context.records.current.taken
 
     @property
     def committed_sequence(self) -> int:
@@ -282,6 +312,17 @@ class Lifecycle:
         """Return whether a session's lock blocks the applier; see `ReplicaThreads.is_blocked`."""
         return await self._database.replica.is_blocked()
 
+    async def serve_reader(self, stream: trio.abc.Stream, header: bytes) -> None:
+        """Read this server for a peer's comparison or repair, until the stream ends."""
+        await serve_reader(
+            stream,
+            header,
+            cluster=self._cluster,
+            database=self._database,
+            feed=self._context.feed,
+            state=lambda: self.state,
+        )
+
     async def _count_uploads(self) -> int:
         # The callback is looked up late, because the proxies start after this object is created.
         return await self.count_uploads()
@@ -297,6 +338,7 @@ class Lifecycle:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._leader_choice.run)
             nursery.start_soon(self._settings_keeper.run)
+            nursery.start_soon(self.verifier.run)
             nursery.start_soon(self._versions.watch, self._condition.publish)
             while True:
                 step = self._choice.next()
@@ -314,6 +356,8 @@ class Lifecycle:
                 await self._recovery.run()
             case Step.CLONE:
                 await self._clone.run()
+            case Step.REPAIR:
+                await self.repair.run()
             case Step.PROMOTE:
                 await self._primary.run()
             case Step.FENCE:

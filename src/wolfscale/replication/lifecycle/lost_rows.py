@@ -1,6 +1,6 @@
 """A restarted server has lost the rows of its MEMORY tables, while the log goes on changing them.
 
-A clone would not bring the rows back, since it does not include them either. A replica therefore continues
+A repair fetches them from the leader. While there is no leader to fetch them from, a replica continues
 without them, and a new primary that lacks them empties the tables everywhere. MariaDB logs such a deletion
 itself when a table is first opened after the start, but a replica opens the tables before it is promoted.
 """
@@ -11,6 +11,7 @@ from typing import Final
 import trio
 
 from wolfscale import logs
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Result
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
@@ -48,8 +49,23 @@ class EmptiedTables:
         """Note that the server has restarted, so that its MEMORY tables must be listed again."""
         self._names = None
 
+    @property
+    def are_empty(self) -> bool:
+        """Return whether the server is known to have MEMORY tables that lack their rows."""
+        return bool(self._names)
+
+    async def current(self) -> list[TableName]:
+        """Return the tables that may lack rows, under their present names."""
+        await self.find()
+        names = await self._database.tables(_MEMORY_TABLES) if self._names else []
+        return [TableName(*name) for name in names]
+
+    def on_refilled(self) -> None:
+        """Note that the MEMORY tables equal the leader's."""
+        self._names = ()
+
     async def find(self) -> None:
-        """List the server's MEMORY tables; call this early, since it is slow with many tables.
+        """List the server's MEMORY tables, once after each start.
 
         Raises:
             ServerError, ConnectionLost: the server returned an error or is gone.

@@ -14,6 +14,7 @@ from wolfscale.replication.lifecycle.replica_health import watch_responses
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.boot import create_data, recover, settle_recovery
 from wolfscale.replication.recovery.decision import CloneNeeded, LogBehind, Position, Recovery, decide
+from wolfscale.replication.recovery.doubt import may_be_repaired
 from wolfscale.replication.recovery.log_evidence import CommittedLog
 from wolfscale.replication.recovery.node_record import DataState
 from wolfscale.replication.recovery.system_tables import tables_version, upgrade_tables, used_by_newer
@@ -45,7 +46,7 @@ class RecoveryStep:
         self._inherited_tenure = context.records.current.tenure
 
     async def run(self) -> None:
-        """Recover the server and start it as a replica, or record that it needs a clone.
+        """Recover the server and start it as a replica, or record that it needs a repair or a clone.
 
         Raises:
             WolfScaleError, OSError: the server does not start, returns an error or is gone.
@@ -66,11 +67,15 @@ class RecoveryStep:
         own_tenure = records.current.tenure != self._inherited_tenure
         outcome = await self._decide(replace(recovery, own_tenure=own_tenure))
         if isinstance(outcome, CloneNeeded):
-            await database.kill()
+            if may_be_repaired(outcome, recovery, records.current, context.cluster.log):
+                outcome = replace(outcome, evidence=recovery)
+            else:
+                await database.kill()
             condition.need_clone(outcome)
             return
         await settle_recovery(database, records, outcome)
         await upgrade_tables(database)
+        await context.emptied_tables.find()
         condition.failed_starts = condition.failed_recoveries = 0
         seconds = round(trio.current_time() - started, 3)
         context.statistics.recoveries += 1

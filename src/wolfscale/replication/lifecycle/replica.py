@@ -85,7 +85,7 @@ class Replica:
         await context.database.replica.start(host=host, port=port, user=login.user, password=login.password)
 
     @asynccontextmanager
-    async def running(self, *, watch: bool = True) -> AsyncIterator[AppliedTracker]:
+    async def running(self, *, watch: bool = True, parallel: bool = True) -> AsyncIterator[AppliedTracker]:
         """Keep a replica's tasks running inside the context; see `ReplicaRole.running`."""
         context, condition = self._context, self._condition
         assert condition.tracker is not None, "`start` comes first"
@@ -93,7 +93,7 @@ class Replica:
         context.barriers.settle_by(role.settler)
         condition.changes.notify()
         try:
-            async with role.running(self.applied_changes, watch=watch):
+            async with role.running(self.applied_changes, watch=watch, parallel=parallel):
                 yield role.tracker
         finally:
             context.barriers.settle_by(None)
@@ -123,17 +123,18 @@ class ReplicaRole:
         self._database = database
         self._committed = committed
         self._held_up = context.held_up
-        self._emptied_tables = context.emptied_tables
+        self._retries = context.retries
         self._row_searches = row_searches
         self._parallel_apply = ParallelApply(database, context.feed, self.tracker)
 
     @asynccontextmanager
-    async def running(self, applied: Changes, *, watch: bool) -> AsyncIterator[None]:
+    async def running(self, applied: Changes, *, watch: bool, parallel: bool) -> AsyncIterator[None]:
         """Keep the replica's background tasks running inside the context.
 
         Args:
             applied: notified when the replica has applied more groups.
             watch: whether an error that stops the replica's threads ends the role.
+            parallel: whether a backlog may be applied in parallel.
 
         Raises:
             ReplicaBroken, Superseded, DatabaseUnavailable, ServerError, ConnectionLost, OSError: a task
@@ -142,16 +143,16 @@ class ReplicaRole:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.tracker.run)
             nursery.start_soon(self.settler.run)
-            nursery.start_soon(self._ask_for_vote)
             nursery.start_soon(self._forward, applied)
             nursery.start_soon(self._watch_locks)
-            nursery.start_soon(self._emptied_tables.find)
             nursery.start_soon(self._row_searches.run, self.tracker.is_behind)
             nursery.start_soon(watch_process, self._database)
             nursery.start_soon(watch_responses, self._database)
             if watch:
-                nursery.start_soon(watch_replica, self._database, self.tracker)
+                nursery.start_soon(self._ask_for_vote)
+                nursery.start_soon(watch_replica, self._database, self.tracker, self._retries)
                 nursery.start_soon(self._watch_lineage)
+            if parallel:
                 nursery.start_soon(self._parallel_apply.run)
             yield
             nursery.cancel_scope.cancel()

@@ -1,8 +1,9 @@
 """The node checks that a replica's server responds and that its replica threads run.
 
-The error that stopped a thread decides between waiting, retrying and a clone.
+The error that stopped a thread decides between waiting, retrying and a repair.
 """
 
+import shutil
 from contextlib import suppress
 
 import trio
@@ -23,6 +24,9 @@ log = logs.logger("wolfscale.replication.replica")
 CHECK_SECONDS = 1.0
 SOON_SECONDS = 0.02
 RETRY_SECONDS = 2.0
+MAX_RETRIES = 10
+"""A row change that has failed this often in a row leads to a repair."""
+_FULL_BYTES = 1 << 30
 ASK_SECONDS = 2.0
 MISSES = 5
 """A server that has not responded after this many periods of `ASK_SECONDS` is considered hung."""
@@ -60,20 +64,70 @@ class ReplicaBroken(WolfScaleError):
 
     def __init__(self, errno: int, message: str) -> None:
         self.errno = errno
+        self.message = message
         super().__init__(
             f"MariaDB could not apply the log (error {errno}: {message}). Its data differs from the "
-            "cluster's and is replaced by a clone of a peer's; nothing is to be done."
+            "cluster's and is repaired from the leader's; nothing is to be done."
         )
 
 
-async def watch_replica(database: Database, tracker: AppliedTracker) -> None:
+class Retries:
+    """This object restarts the replica threads after transient errors, until one proves not to be transient.
+
+    Attributes:
+        count: the times in a row that the same group has failed.
+    """
+
+    def __init__(self, database: Database) -> None:
+        self.count = 0
+        self._database = database
+        self._failed_after = 0
+        self._lasting: set[int] = set()
+
+    def on_progress(self, position: int) -> None:
+        """Note the GTID sequence number that the replica has applied."""
+        if position != self._failed_after:
+            self._failed_after, self.count = position, 0
+
+    def on_repaired(self) -> None:
+        """Forget the errors that a repair has dealt with."""
+        self.count = 0
+        self._lasting.clear()
+
+    async def retry(self, status: ReplicaStatus, position: int) -> bool:
+        """Restart the stopped threads after a pause; return False instead if that cannot help."""
+        self.on_progress(position)
+        errno, message = failure(status)
+        if not passes(status):
+            return False
+        if (self.count >= MAX_RETRIES or errno in self._lasting) and self._may_be_the_table(errno, message):
+            self._lasting.add(errno)
+            return False
+        if not self.count:
+            log.warning("replica stopped, trying again", errno=errno, reason=message)
+        self.count += 1
+        await trio.sleep(RETRY_SECONDS)
+        # With both threads stopped, the relay logs are discarded and filled again from the feed.
+        await self._database.replica.stop()
+        await self._database.replica.restart()
+        return True
+
+    def _may_be_the_table(self, errno: int, message: str) -> bool:
+        """Return whether a repair may end an error; it frees no lock, and needs disk space itself."""
+        return (
+            errno in {Errno.GET_ERRNO, Errno.RECORD_FILE_FULL}
+            and " event on table " in message
+            and shutil.disk_usage(self._database.data_directory).free > _FULL_BYTES
+        )
+
+
+async def watch_replica(database: Database, tracker: AppliedTracker, retries: Retries) -> None:
     """Watch the replica threads, and restart them after transient errors.
 
     Raises:
-        ReplicaBroken: a thread stopped on an error that only a clone can repair.
+        ReplicaBroken: a thread stopped on an error that only a repair or a clone ends.
         DatabaseUnavailable: the server does not respond.
     """
-    reported = 0
     pause = CHECK_SECONDS
     lost_rows = logs.Repetition()
     with database.waits.on() as wait:
@@ -81,17 +135,12 @@ async def watch_replica(database: Database, tracker: AppliedTracker) -> None:
             status = await database.replica.status()
             errno, message = failure(status)
             if errno == 0:
-                reported = 0
+                retries.on_progress(tracker.applied_sequence)
                 wait.say("")
             elif passes(status):
-                if errno != reported:
-                    log.warning("replica stopped, trying again", errno=errno, reason=message)
-                    reported = errno
                 wait.say(f"its replica threads stopped and are tried again (error {errno}: {message})")
-                await trio.sleep(RETRY_SECONDS)
-                # With both threads stopped, the relay logs are discarded and filled again from the feed.
-                await database.replica.stop()
-                await database.replica.restart()
+                if not await retries.retry(status, tracker.applied_sequence):
+                    raise ReplicaBroken(errno, message)
             elif await pass_lost_rows(database.query, database.replica, status):
                 if times := lost_rows.times(""):
                     log.warning(
@@ -108,6 +157,7 @@ async def watch_replica(database: Database, tracker: AppliedTracker) -> None:
             # A replica that keeps applying is healthy, so its status need not be polled.
             while not errno and applied < tracker.applied_sequence:
                 applied = tracker.applied_sequence
+                retries.on_progress(applied)
                 await sleep_aligned(CHECK_SECONDS)
             pause = min(2 * pause, CHECK_SECONDS)
 

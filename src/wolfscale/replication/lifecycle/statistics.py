@@ -21,6 +21,9 @@ class LifecycleStatistics:
         clone_seconds: the total duration of the clones.
         clones_failed: the failed attempts to clone a peer.
         clones_given: the complete clones sent to peers.
+        repairs: the times that tables were compared with the leader's, and made equal.
+        repair_bytes: the bytes received for the repairs.
+        repair_seconds: the total duration of the repairs.
         failures: the times that the server's role ended with an error.
         capture: the capture's counters, over all terms as primary.
     """
@@ -36,5 +39,8 @@ class LifecycleStatistics:
     clone_seconds: float = 0.0
     clones_failed: int = 0
     clones_given: int = 0
+    repairs: int = 0
+    repair_bytes: int = 0
+    repair_seconds: float = 0.0
     failures: int = 0
     capture: CaptureStatistics = field(default_factory=CaptureStatistics)

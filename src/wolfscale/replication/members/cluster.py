@@ -81,6 +81,9 @@ class Cluster(Protocol):
     def votes_elsewhere(self) -> int:
         """Return the number of other voters in the membership, connected or not."""
 
+    def names_with_data(self) -> Sequence[str]:
+        """Return the names of all members but witnesses, connected or not."""
+
     def peers(self) -> Sequence[Peer]:
         """Return the other members whose status was received recently."""
 
@@ -100,6 +103,9 @@ class Cluster(Protocol):
             CloneFailed: the donor's node is not running.
             WolfScaleError: the donor cannot be reached at the moment.
         """
+
+    async def open_comparison(self, peer: Peer, header: bytes) -> trio.abc.Stream:
+        """Open a stream on which a peer reads its MariaDB for this member."""
 
     async def has_whole_log(self) -> bool:
         """Wait until this node has reached the leader's commit index; return False if no leader responds."""

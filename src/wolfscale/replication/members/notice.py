@@ -4,6 +4,7 @@ from enum import IntEnum
 
 import msgspec
 
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.members.steps import DatabaseState
 
 
@@ -108,6 +109,35 @@ class LockNotice(msgspec.Struct, frozen=True, kw_only=True):
     seconds: float = 0.0
 
 
+class Differing(msgspec.Struct, frozen=True, kw_only=True):
+    """An object differs on these members from the majority; without a majority, all members are named."""
+
+    name: TableName
+    members: tuple[str, ...]
+
+
+class Verification(msgspec.Struct, frozen=True, kw_only=True):
+    """The members pass on what the comparisons of their data have found; times are Unix times, or 0.
+
+    Attributes:
+        version: the term and the number of the last change; the greatest version is the valid one.
+        equal_at: the start of the last pass that found all data equal.
+        ended_at: the end of the last pass over all data.
+        began_at: the start of the background pass that is under way.
+        done: the last object that this pass has compared.
+        flawed: whether this pass has found a difference or left something out.
+        differing: the objects that differed when they were last compared.
+    """
+
+    version: tuple[int, int] = (0, 0)
+    equal_at: float = 0.0
+    ended_at: float = 0.0
+    began_at: float = 0.0
+    done: TableName | None = None
+    flawed: bool = False
+    differing: tuple[Differing, ...] = ()
+
+
 class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     """A notice is the status of one member's database, as its peers see it.
 
@@ -144,6 +174,9 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         process_id: MariaDB's process id; 0 when it does not run.
         lock: the session whose lock blocks the server's writes, or on a replica its applier; None if no
             session does.
+        apply_retries: the times in a row that the replica has failed to apply the same group.
+        verification: the findings of the comparisons; None for a witness, and for an old version, which
+            cannot be compared.
         api_url: the URL of the member's HTTP API; empty when it has none.
         leader: the id of the leader; empty when the member knows none; None if an old version does not report
             it.
@@ -176,6 +209,8 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     time_zone: str = ""
     process_id: int = 0
     lock: LockNotice | None = None
+    apply_retries: int = 0
+    verification: Verification | None = None
     api_url: str = ""
     leader: str | None = None
     mysql_address: str = ""

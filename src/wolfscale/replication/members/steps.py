@@ -34,7 +34,9 @@ class Step(Enum):
     RECOVER = "recover"
     """The lifecycle makes sure that no server runs, recovers the data, and boots the server as a replica."""
     CLONE = "clone"
-    """The lifecycle replaces the data with a clone from a peer."""
+    """The lifecycle repairs data that is in doubt, or replaces it with a clone from a peer."""
+    REPAIR = "repair"
+    """The lifecycle makes some tables of a serving replica equal to the leader's."""
     PROMOTE = "promote"
     """The lifecycle promotes the replica to primary of the current term."""
     FENCE = "fence"
@@ -53,6 +55,7 @@ class Situation:
         tenure: the term in which the server became primary; None when it is not primary.
         stepping_down: whether a planned leadership transfer is under way.
         outdated: whether a newer MariaDB wrote the next group in the log, which this replica must not apply.
+        repair_due: whether the replica has tables to repair, and a leader to compare them with.
     """
 
     state: DatabaseState
@@ -62,6 +65,7 @@ class Situation:
     tenure: int | None
     stepping_down: bool = False
     outdated: bool = False
+    repair_due: bool = False
 
 
 def next_step(situation: Situation) -> Step:
@@ -80,5 +84,7 @@ def next_step(situation: Situation) -> Step:
             return Step.CLONE
         case DatabaseState.REPLICA if s.term_start_committed and s.is_leader:
             return Step.WAIT if s.outdated or s.stepping_down else Step.PROMOTE
+        case DatabaseState.REPLICA if s.repair_due:
+            return Step.REPAIR
         case _:
             return Step.WAIT

@@ -26,6 +26,7 @@ from wolfscale import logs
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.replication.log.file_names import first_file
 from wolfscale.replication.log.file_positions import newest_position
+from wolfscale.replication.log.gtid_position import parse_position
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.mariadb.binlog_files import (
     BINLOG_FILES,
@@ -51,6 +52,7 @@ from wolfscale.replication.recovery.node_record import (
     Tenure,
 )
 from wolfscale.replication.recovery.old_binlog import scan_tail
+from wolfscale.replication.recovery.scope import Traces, find_traces
 
 log = logs.logger("wolfscale.replication.recovery")
 
@@ -144,12 +146,20 @@ async def _recover_unclean(database: Database, store: RecordStore, number: int) 
     await trio.to_thread.run_sync(delete_files, directory, BINLOG_FILES)
     await _boot(database, number)
     await remove_orphans(database)
+    if (boot_group := await database.binlog_position()) is not None:
+        await store.update(tail=msgspec.structs.replace(store.current.tail, boot_group=str(boot_group)))
+    traces = Traces()
+    if store.current.tenure is not None:
+        # The boot has redone what a power cut took from the files.
+        traces = await trio.to_thread.run_sync(find_traces, directory, store.current.settled_at)
     recovery = Recovery(
         last_binlog=store.current.last_binlog,
         replicated=await database.position(),
         tail=store.current.tail,
-        boot_group=await database.binlog_position(),
+        boot_group=parse_position(store.current.tail.boot_group),
         marker_term=await database.marker_term(),
+        traces=traces,
+        prepared_xa=bool((await database.query("XA RECOVER")).rows),
     )
     log.info("found where InnoDB stands", last_binlog=recovery.last_binlog, replicated=recovery.replicated)
     return recovery
@@ -178,8 +188,7 @@ async def settle_recovery(database: Database, store: RecordStore, position: Posi
     await place(database, store, position.gtid)
     if not store.current.own_names:
         await overwrite_names(database)
-    await database.flush_engine_logs()
-    await sync_file_system(database.data_directory)
+    await make_durable(database)
     await store.update(
         tenure=None,
         last_binlog=None,
@@ -187,10 +196,17 @@ async def settle_recovery(database: Database, store: RecordStore, position: Posi
         tail=TailEvidence(),
         unsettled=None,
         intent="",
+        intent_scope=None,
         settled=Settled(gtid=str(position.gtid) if position.gtid else "", index=position.index),
         placed=None,
         own_names=True,
     )
+
+
+async def make_durable(database: Database) -> None:
+    """Make all that the server has committed survive a power cut."""
+    await database.flush_engine_logs()
+    await sync_file_system(database.data_directory)
 
 
 async def place(database: Database, store: RecordStore, position: Gtid | None) -> None:
@@ -203,8 +219,7 @@ async def place(database: Database, store: RecordStore, position: Gtid | None) -
         OSError: the node record cannot be written.
     """
     # The data must be durable before the node record claims this position.
-    await database.flush_engine_logs()
-    await sync_file_system(database.data_directory)
+    await make_durable(database)
     # The binlog is no longer evidence: from here on it holds only this node's own statements.
     await store.update(placed=Placed(gtid=str(position) if position else ""), recovering=True)
     await database.restore_position_table()
@@ -304,6 +319,7 @@ async def stop_in_order(database: Database, store: RecordStore, position: Positi
         tail=TailEvidence(),
         unsettled=None,
         intent="",
+        intent_scope=None,
         placed=None,
     )
     return True

@@ -1,7 +1,7 @@
 """This module decides from a recovery's evidence where a server's data stands, or that it needs a clone.
 
 The rules follow `replication/DESIGN.md`. A wrong position means silent data loss, so every doubt ends in a
-clone. The module does no I/O.
+repair or a clone; `doubt` decides between them. The module does no I/O.
 """
 
 from collections.abc import Sequence
@@ -12,6 +12,7 @@ from typing import Protocol
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition, order
 from wolfscale.replication.recovery.node_record import CleanStop, DataState, NodeRecord, TailEvidence
+from wolfscale.replication.recovery.scope import Traces
 
 
 class CloneReason(StrEnum):
@@ -44,7 +45,7 @@ class Position:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CloneNeeded:
-    """The server's data cannot be used and must be replaced by a clone.
+    """The server's data cannot be used until it is repaired, or replaced by a clone.
 
     Attributes:
         reason: the rule that rejects the data.
@@ -52,6 +53,8 @@ class CloneNeeded:
         position: the best guess of the data's position; used only if no member has better data.
         gap: true if the log no longer holds all groups after that position.
         conflicts: true if a group of the log could not be applied to the data.
+        exact: true if the position is certain, so that only what the evidence names is in doubt.
+        evidence: the recovery's result, if the data may be repaired; the server is then still running.
     """
 
     reason: CloneReason
@@ -59,6 +62,8 @@ class CloneNeeded:
     position: Gtid | None = None
     gap: bool = False
     conflicts: bool = False
+    exact: bool = False
+    evidence: "Recovery | None" = None
 
     def __str__(self) -> str:
         return f"{self.reason}: {self.detail}"
@@ -94,6 +99,8 @@ class Recovery:
             row was not read.
         own_tenure: true if the server was primary under this same node process, so that there has been no
             power cut since.
+        traces: what the files of a former primary show to have changed after the settled position.
+        prepared_xa: true if the server has a prepared XA transaction.
     """
 
     data: DataState = DataState.PRESENT
@@ -104,6 +111,8 @@ class Recovery:
     clean_stop: CleanStop | None = None
     marker_term: int | None = None
     own_tenure: bool = False
+    traces: Traces = field(default_factory=Traces)
+    prepared_xa: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -166,7 +175,9 @@ def decide(recovery: Recovery, record: NodeRecord, log: LogEvidence) -> Outcome:
     """
     outcome = _decide(recovery, record, log)
     if isinstance(outcome, CloneNeeded):
-        return replace(outcome, gap=has_gap(outcome.position, log))
+        # Data that lacks the rows of a table is of no more use as a last resort than data without its log.
+        half_done = record.repair is not None and record.repair.half_done
+        return replace(outcome, gap=half_done or has_gap(outcome.position, log))
     return outcome
 
 
@@ -184,11 +195,13 @@ def _decide(recovery: Recovery, record: NodeRecord, log: LogEvidence) -> Outcome
     if record.differs or record.taken:
         taken = "it was given the log although it was in doubt, and ended before it had all of it"
         placed = _parse(record.placed.gtid) if record.placed else None
+        is_known = record.placed is not None or recovery.replicated is not None
         return CloneNeeded(
             reason=CloneReason.DIVERGED if record.differs else CloneReason.UNSETTLED,
             detail=record.differs or taken,
             position=placed or latest(recovery.replicated, _parse(record.settled.gtid)),
             conflicts=bool(record.differs),
+            exact=record.repair is not None and is_known and not recovery.tail.own_change,
         )
     if record.placed is not None:
         return _locate(_parse(record.placed.gtid), log)
@@ -204,7 +217,9 @@ def _decide(recovery: Recovery, record: NodeRecord, log: LogEvidence) -> Outcome
     )
     doubt = _doubt(recovery, record, groups, exact=isinstance(committed, Gtid))
     if doubt is not None:
-        return CloneNeeded(reason=CloneReason.UNSETTLED, detail=doubt, position=guess)
+        uncertain = isinstance(committed, CloneNeeded | LogBehind) or recovery.tail.own_change
+        exact = not (uncertain or _lost_position(recovery, record, exact=isinstance(committed, Gtid)))
+        return CloneNeeded(reason=CloneReason.UNSETTLED, detail=doubt, position=guess, exact=exact)
     if recovery.tail.own_change:
         return CloneNeeded(
             reason=CloneReason.DIVERGED,
@@ -230,7 +245,7 @@ def _decide(recovery: Recovery, record: NodeRecord, log: LogEvidence) -> Outcome
 def _doubt(recovery: Recovery, record: NodeRecord, groups: Sequence[LogGroup], *, exact: bool) -> str | None:
     if record.unsettled is not None:
         return f"it was executing {record.unsettled.gtid}, which is no plain transaction"
-    if record.intent:
+    if record.intent and not _left_no_trace(recovery, record):
         return f"the intent mark stands: {record.intent}"
     for group in groups:
         if not group.plain:
@@ -241,12 +256,24 @@ def _doubt(recovery: Recovery, record: NodeRecord, groups: Sequence[LogGroup], *
         return (
             f"a statement may have changed a part of {recovery.tail.half_changed}, which has no transactions"
         )
-    # An exact position from InnoDB is enough: nothing before a primary's last commit can be missing.
-    if recovery.replicated is None and _had_position(record) and not exact:
+    if _lost_position(recovery, record, exact=exact):
         return "its replication position is gone: it ended while that was being set"
     if recovery.boot_group is not None:
         return f"it finished something by itself while it booted ({recovery.boot_group})"
     return None
+
+
+def _left_no_trace(recovery: Recovery, record: NodeRecord) -> bool:
+    """Return whether the statements under the intent mark, such as CALL, have changed InnoDB rows at most."""
+    intent = record.intent_scope
+    if intent is None or intent.named.definitions or record.tenure is None:
+        return False
+    return recovery.traces == Traces() and not (recovery.tail.has_ddl or recovery.prepared_xa)
+
+
+def _lost_position(recovery: Recovery, record: NodeRecord, *, exact: bool) -> bool:
+    # An exact position from InnoDB is enough: nothing before a primary's last commit can be missing.
+    return recovery.replicated is None and _had_position(record) and not exact
 
 
 def _had_position(record: NodeRecord) -> bool:

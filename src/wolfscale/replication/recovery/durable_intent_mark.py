@@ -1,16 +1,40 @@
 """The intent mark is a DDL-in-progress marker: a non-transactional statement may be running on the primary.
 
 A primary that is killed during DDL can have changes that neither the log nor its binlog shows. So the mark is
-written to the node record before such a statement is sent, and a recovery that finds the mark clones.
+written to the node record before such a statement is sent, with the tables that the statement names. A
+recovery that finds the mark compares these with the next leader's.
 """
+
+import time
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
 
 import trio
 
-from wolfscale.replication.recovery.node_record import RecordStore
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.replication.recovery.node_record import IntentScope, RecordStore
+from wolfscale.replication.recovery.scope import Scope
+
+
+@dataclass(eq=False, slots=True, kw_only=True)
+class Intent:
+    """An intent is one statement that the mark covers until the statement is settled.
+
+    Attributes:
+        session: the connection id of the statement's session.
+        tables: the tables whose rows the statement may change; None if its text does not show them.
+        began: the Unix time before the statement was sent.
+        running: whether the statement may still be running.
+    """
+
+    session: int
+    tables: Collection[TableName] | None
+    began: float
+    running: bool = True
 
 
 class DurableIntentMark:
-    """This class counts running non-transactional statements, and keeps the intent mark on disk for them.
+    """This class tracks running non-transactional statements, and keeps the intent mark on disk for them.
 
     The mark is set before the first statement and stays until the last is settled. Any number of tasks of one
     event loop may use the class.
@@ -18,56 +42,77 @@ class DurableIntentMark:
 
     def __init__(self, store: RecordStore) -> None:
         self._store = store
-        self._active = 0
-        self._begun = 0
+        self._intents: list[Intent] = []
         self._lock = trio.Lock()
 
     @property
     def active(self) -> int:
         """Return the number of non-transactional statements that are running."""
-        return self._active
+        return sum(intent.running for intent in self._intents)
 
-    async def begin(self, reason: str) -> None:
+    def quiet_until(self) -> float:
+        """Return the Unix time before which no statement that is still running can have changed anything."""
+        return min([time.time(), *(intent.began for intent in self._intents if intent.running)])
+
+    async def begin(
+        self, reason: str, *, session: int = 0, tables: Collection[TableName] | None = ()
+    ) -> None:
         """Make the intent mark durable before a non-transactional statement is sent.
 
         Each call that returns must be followed by one `end`. A cancelled call must not.
 
         Args:
             reason: a description of the work for a recovery's report; never the statement's SQL.
+            session: the connection id of the statement's session.
+            tables: the tables whose rows the statement may change; None if its text does not show them.
 
         Raises:
             OSError: the mark cannot be written; the statement must not be sent.
         """
-        self._active += 1
-        self._begun += 1
+        intent = Intent(session=session, tables=tables, began=time.time())
+        self._intents.append(intent)
         try:
             # The lock waits for a `lift` in progress, after which the mark must be set again.
             async with self._lock:
-                if not self._store.current.intent:
-                    await self._store.update(intent=reason or "a statement that is no plain transaction")
+                await self._write(reason or "a statement that is no plain transaction")
         except BaseException:
-            self._active -= 1
+            self._intents.remove(intent)
             raise
 
-    def end(self) -> None:
+    def end(self, session: int = 0) -> None:
         """Record that a statement has ended: its response has arrived, or its session has left the server.
 
         The mark stays until a settled position covers the statement.
         """
-        self._active -= 1
+        for intent in self._intents:
+            if intent.running and intent.session == session:
+                intent.running = False
+                return
 
-    def liftable(self) -> int | None:
-        """Return a ticket for `lift` if the intent mark is set and no statement is running, else None."""
-        return self._begun if self._store.current.intent and self._active == 0 else None
+    def liftable(self) -> Sequence[Intent] | None:
+        """Return the statements that have ended, as a ticket for `lift`; None if it would change nothing."""
+        ended = [intent for intent in self._intents if not intent.running]
+        return ended if ended or (self._store.current.intent and not self._intents) else None
 
-    async def lift(self, ticket: int) -> None:
-        """Clear the intent mark if no statement has begun since the ticket was issued.
-
-        Call this once every statement that had ended by then is settled.
+    async def lift(self, ticket: Sequence[Intent]) -> None:
+        """Take statements out of the intent mark, and clear it if none is left; they must be settled.
 
         Raises:
             OSError: the node record cannot be written.
         """
         async with self._lock:
-            if self._begun == ticket and self._active == 0:
-                await self._store.update(intent="")
+            settled = set(ticket)
+            self._intents = [intent for intent in self._intents if intent not in settled]
+            if self._intents:
+                await self._write("a statement that is no plain transaction")
+            else:
+                await self._store.update(intent="", intent_scope=None)
+
+    async def _write(self, reason: str) -> None:
+        """Write the mark for the present statements, unless the node record has it already."""
+        known = [intent.tables for intent in self._intents if intent.tables is not None]
+        named = Scope.of((table for tables in known for table in tables), definitions=bool(known))
+        scope = IntentScope(named=named, opaque=len(known) < len(self._intents))
+        record = self._store.current
+        if not record.intent or record.intent_scope != scope:
+            await self._store.update(intent=record.intent or reason, intent_scope=scope)

@@ -15,6 +15,7 @@ import trio
 
 from wolfscale.host.durability import replace_file
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
+from wolfscale.replication.recovery.scope import Scope
 from wolfscale.replication.server_errors import RecordDamaged
 
 RECORD_FILE = "database-record"
@@ -94,6 +95,32 @@ class Unsettled(msgspec.Struct, frozen=True, kw_only=True):
     index: int
 
 
+class IntentScope(msgspec.Struct, frozen=True, kw_only=True):
+    """The intent mark records what its statements may change.
+
+    Attributes:
+        named: the scope of the statements whose text shows it.
+        opaque: true if there is any other statement, such as CALL; the server's files show what it changed.
+    """
+
+    named: Scope = Scope()
+    opaque: bool = False
+
+
+class Repairing(msgspec.Struct, frozen=True, kw_only=True):
+    """A replica is being repaired, and all of its data outside a scope is known to be right.
+
+    Attributes:
+        scope: what is in doubt; DDL in the log after `since` may have spread the doubt further.
+        since: the GTID sequence number at which the repair began.
+        half_done: true if a table may lack rows, because it was being replaced.
+    """
+
+    scope: Scope = Scope()
+    since: int = 0
+    half_done: bool = False
+
+
 class TailEvidence(msgspec.Struct, frozen=True, kw_only=True):
     """The tail evidence is what the server's own binlog held after the settled position, before deletion.
 
@@ -104,6 +131,10 @@ class TailEvidence(msgspec.Struct, frozen=True, kw_only=True):
         half_changed: a non-transactional table that a statement may have been changing, or empty.
         last_sequence: the GTID sequence of the last complete group; 0 if there is none, or if an old release
             scanned the binlog.
+        scope: what the statements among the groups may have changed.
+        has_xa: true if a group prepares or ends an XA transaction.
+        has_ddl: true if the server's own DDL log was written after the settled position.
+        boot_group: the GTID of a group that the server wrote by itself while it booted, or empty.
     """
 
     groups: int = 0
@@ -111,6 +142,10 @@ class TailEvidence(msgspec.Struct, frozen=True, kw_only=True):
     own_change: str = ""
     half_changed: str = ""
     last_sequence: int = 0
+    scope: Scope = Scope()
+    has_xa: bool = False
+    has_ddl: bool = False
+    boot_group: str = ""
 
 
 class NodeRecord(msgspec.Struct, frozen=True, kw_only=True):
@@ -126,15 +161,17 @@ class NodeRecord(msgspec.Struct, frozen=True, kw_only=True):
         tail: the evidence from the server's own binlog.
         settled: the newest position that survives a power cut.
         settled_at: the Unix time at which `settled` was read, or a later term as primary began. All earlier
-            changes to non-transactional tables are in the log.
+            changes, by any statement, are in the log.
         unsettled: the group that a replica may have half executed.
         intent: the reason why a non-transactional statement may be running on this primary, or empty.
+        intent_scope: what such statements may change; None if the intent mark asks for a clone.
         clean_stop: the position of a clean shutdown; cleared before the next start.
         placed: the server's position while it is being set, since a crash then makes the server forget it.
         own_names: true if every binlog position in InnoDB's data is this server's own; see
             `boot.overwrite_names`.
         differs: a description of how a replica's data differs from the cluster's; empty if it does not.
-        taken: true while the log is applied to doubtful data that the cluster has chosen to continue with.
+        taken: true while the log is applied to doubtful data, in a repair or as a last resort.
+        repair: the scope of `differs` and `taken`; None if it is unknown.
         swap: the progress of swapping in a clone; the data is `UNFINISHED` meanwhile.
         lineage: the term of the last choice of doubtful data from which this data descends; 0 if none.
     """
@@ -148,11 +185,13 @@ class NodeRecord(msgspec.Struct, frozen=True, kw_only=True):
     settled_at: float = 0.0
     unsettled: Unsettled | None = None
     intent: str = ""
+    intent_scope: IntentScope | None = None
     clean_stop: CleanStop | None = None
     placed: Placed | None = None
     own_names: bool = False
     differs: str = ""
     taken: bool = False
+    repair: Repairing | None = None
     swap: Swap | None = None
     lineage: int = 0
 
@@ -215,6 +254,11 @@ class RecordStore:
             return cls(path, decode_record(data))
         except ValueError as error:
             raise RecordDamaged(path, str(error)) from error
+
+    @property
+    def directory(self) -> Path:
+        """Return the directory that holds the node record."""
+        return self._path.parent
 
     @property
     def current(self) -> NodeRecord:

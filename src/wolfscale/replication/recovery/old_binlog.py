@@ -9,11 +9,15 @@ import re
 from pathlib import Path
 
 from wolfscale.mysql.binlog.errors import BinlogError
+from wolfscale.mysql.binlog.events import GroupFlag
 from wolfscale.mysql.binlog.files import ScannedGroup, scan_file
+from wolfscale.mysql.changed_tables import changed_tables
 from wolfscale.replication.log.file_names import BINLOG_PREFIX
+from wolfscale.replication.log.group_tables import XA_FLAGS
 from wolfscale.replication.mariadb.binlog_files import order
 from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID
 from wolfscale.replication.recovery.node_record import NodeRecord, TailEvidence
+from wolfscale.replication.recovery.scope import CLOCK_SECONDS, EVERYTHING, SYSTEM_SCHEMA, Scope
 
 _BINLOG_FILE = re.compile(re.escape(BINLOG_PREFIX) + r"\w+\.\d+")
 
@@ -26,8 +30,8 @@ _HARMLESS = re.compile(
 
 _CHANGED_AT_ONCE = (".MYD", ".CSV", ".ARZ")
 """MyISAM, CSV and ARCHIVE write changed rows straight into files with these suffixes."""
-_SYSTEM_SCHEMA = "mysql"
-"""Tables in this schema are ignored, because its CSV tables are each server's own logs."""
+_DDL_LOG = "ddl_recovery.log"
+"""MariaDB notes DDL in this file before it runs it, also DROP DATABASE, which leaves no other file behind."""
 
 
 def scan_tail(directory: Path, record: NodeRecord) -> TailEvidence:
@@ -45,7 +49,8 @@ def scan_tail(directory: Path, record: NodeRecord) -> TailEvidence:
     settled = record.settled.binlog
     settled_sequence = int(record.settled.gtid.rpartition("-")[2]) if record.settled.gtid else 0
     groups = last_sequence = 0
-    first_not_plain = own_change = ""
+    own_change = ""
+    not_plain: list[ScannedGroup] = []
     for path in files:
         start = 0
         if settled is not None:
@@ -66,15 +71,30 @@ def scan_tail(directory: Path, record: NodeRecord) -> TailEvidence:
             groups += 1
             if group is not scan.incomplete:
                 last_sequence = group.gtid.sequence
-            if not group.plain and not first_not_plain:
-                first_not_plain = str(group.gtid)
+            if not group.plain:
+                not_plain.append(group)
+    ddl_log = directory / _DDL_LOG
     return TailEvidence(
         groups=groups,
-        first_not_plain=first_not_plain,
+        first_not_plain=str(not_plain[0].gtid) if not_plain else "",
         own_change=own_change,
         half_changed=_half_changed(directory, record),
         last_sequence=last_sequence,
+        scope=_statements_scope(not_plain),
+        has_xa=any(group.flags2 & XA_FLAGS for group in not_plain),
+        has_ddl=ddl_log.exists() and ddl_log.stat().st_mtime >= record.settled_at - CLOCK_SECONDS,
     )
+
+
+def _statements_scope(groups: list[ScannedGroup]) -> Scope:
+    """Return what the statements of these groups may have changed; row events leave traces in files."""
+    scope = Scope()
+    for group in groups:
+        if group.statement is not None:
+            scope |= Scope.of(changed_tables(group.statement.sql, group.statement.database), definitions=True)
+        elif group.flags2 & GroupFlag.DDL:  # the binlog ends before the statement does
+            scope |= EVERYTHING
+    return scope
 
 
 def _half_changed(directory: Path, record: NodeRecord) -> str:
@@ -88,7 +108,7 @@ def _half_changed(directory: Path, record: NodeRecord) -> str:
     for path in directory.glob("*/*"):
         if (
             path.suffix in _CHANGED_AT_ONCE
-            and path.parent.name != _SYSTEM_SCHEMA
+            and path.parent.name != SYSTEM_SCHEMA  # its CSV tables are each server's own logs
             and path.stat().st_mtime >= record.settled_at
         ):
             return f"{path.parent.name}.{path.stem}"

@@ -4,6 +4,9 @@ A proxy reports when such a statement begins and ends. A proxy that dies reports
 in MariaDB may still be executing. So an intent stays open until the server no longer knows the session.
 """
 
+from collections.abc import Collection
+
+from wolfscale.mysql.changed_tables import TableName, changed_tables
 from wolfscale.mysql.errors import ServerError
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.mariadb.database import Database
@@ -28,16 +31,18 @@ class OpenIntents:
         """Return the number of sessions that are running a non-transactional statement."""
         return len(self._open)
 
-    async def begin(self, connection_id: int) -> None:
+    async def begin(self, connection_id: int, tables: Collection[TableName] | None = None) -> None:
         """Make the intent mark durable before a session's non-transactional statement is sent.
 
         Args:
             connection_id: the session's connection id in this MariaDB.
+            tables: the tables whose rows the statement may change; None if its text does not show them.
 
         Raises:
             OSError: the mark cannot be written; the statement must not be sent.
         """
-        await self._mark.begin(f"session {connection_id} runs a statement that is no plain transaction")
+        reason = f"session {connection_id} runs a statement that is no plain transaction"
+        await self._mark.begin(reason, session=connection_id, tables=tables)
         self._open[connection_id] = self._open.get(connection_id, 0) + 1
 
     def end(self, connection_id: int, *, finished: bool) -> None:
@@ -53,7 +58,7 @@ class OpenIntents:
             OSError: the mark cannot be written.
         """
         async with await self._database.connect() as connection:
-            await self.begin(connection.connection_id)
+            await self.begin(connection.connection_id, changed_tables(statement, ""))
             finished = False
             try:
                 await connection.query(statement)
@@ -94,4 +99,4 @@ class OpenIntents:
             del self._open[connection_id]
         else:
             self._open[connection_id] = count - 1
-        self._mark.end()
+        self._mark.end(connection_id)

@@ -11,7 +11,6 @@ statement is sent, and the first round that begins after the statement has ended
 """
 
 import errno
-import time
 from collections.abc import Awaitable, Callable
 
 import trio
@@ -126,7 +125,7 @@ class Settler:
         """Settle the previous round's position, the current one (`at_once`), or a given group (`alone`)."""
         async with self._lock:
             liftable = self._intent_mark.liftable()
-            at = time.time()
+            at = self._intent_mark.quiet_until()
             position = await self._read()
             settled, settled_at = (position, at) if at_once else (self._previous, self._previous_at)
             if settled is not None and _sequence(settled) <= _sequence(self._store.current.settled):

@@ -1,5 +1,6 @@
 """These metrics describe a node's MariaDB: its state and position, and its role changes and their cost."""
 
+from wolfscale.api.models import VerificationStatus
 from wolfscale.app.observation.metrics.metric import Sample, Samples, counter, gauge, info, states
 from wolfscale.replication.lifecycle.statistics import LifecycleStatistics
 from wolfscale.replication.members.notice import MemberNotice
@@ -33,6 +34,11 @@ CLONE_BYTES = counter("clone_bytes", "Bytes received in copies of a peer's data.
 CLONE_SECONDS = counter("clone_seconds", "Seconds that all copies of a peer's data took.")
 CLONES_FAILED = counter("clones_failed", "Copies of a peer's data that failed.")
 CLONES_GIVEN = counter("clones_given", "Copies of this node's data that were sent to peers.")
+REPAIRS = counter("repairs", "Times that tables were compared with the leader's, and made equal.")
+REPAIR_BYTES = counter("repair_bytes", "Bytes received from the leader in repairs.")
+REPAIR_SECONDS = counter("repair_seconds", "Seconds that all repairs took.")
+EQUAL_AT = gauge("verify_equal_timestamp_seconds", "When all members' data was last found equal; 0 if never.")
+DIFFERING = gauge("verify_differing_tables", "Tables and databases that differ between members, up to 20.")
 FAILURES = counter(
     "mariadb_role_failures", "Recoveries, clones, promotions and other database tasks that failed."
 )
@@ -41,6 +47,7 @@ METRICS = (
     *(UP, STATE, VERSION, WRITABLE, APPLIED, APPLIED_INDEX, COMMITTED, LAG, LAG_SECONDS, SETTLED),
     *(PROMOTIONS, PROMOTION_SECONDS, DEMOTIONS, RECOVERIES, RECOVERY_SECONDS),
     *(CLONES, CLONE_BYTES, CLONE_SECONDS, CLONES_FAILED, CLONES_GIVEN, FAILURES),
+    *(REPAIRS, REPAIR_BYTES, REPAIR_SECONDS, EQUAL_AT, DIFFERING),
 )
 
 
@@ -74,3 +81,12 @@ def lifecycle_samples(counted: LifecycleStatistics) -> Samples:
     yield Sample(CLONES_FAILED, counted.clones_failed)
     yield Sample(CLONES_GIVEN, counted.clones_given)
     yield Sample(FAILURES, counted.failures)
+    yield Sample(REPAIRS, counted.repairs)
+    yield Sample(REPAIR_BYTES, counted.repair_bytes)
+    yield Sample(REPAIR_SECONDS, counted.repair_seconds)
+
+
+def verification_samples(found: VerificationStatus) -> Samples:
+    """Yield the metric samples for the comparisons of the members' data."""
+    yield Sample(EQUAL_AT, found.equal_at or 0)
+    yield Sample(DIFFERING, len(found.differing))

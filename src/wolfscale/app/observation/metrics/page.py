@@ -75,6 +75,12 @@ ALERTS = (
         meaning="A replica applies more slowly than the leader commits, or is busy with one long statement.",
     ),
     Alert(
+        name="WolfScaleDataDiffers",
+        expression="max(wolfscale_verify_differing_tables) > 0",
+        minutes=0,
+        meaning="The members' data differs: wolfscale verify shows where, and repairs it.",
+    ),
+    Alert(
         name="WolfScaleDatabaseNotServing",
         expression=(
             "sum by (instance) "

@@ -12,7 +12,11 @@ from prometheus_client.utils import floatToGoString
 from wolfscale.api.health import cluster_summary, spare_voters
 from wolfscale.api.services import StatusSource
 from wolfscale.api.serving.requests import RequestCounts
-from wolfscale.app.observation.metrics.database import database_samples, lifecycle_samples
+from wolfscale.app.observation.metrics.database import (
+    database_samples,
+    lifecycle_samples,
+    verification_samples,
+)
 from wolfscale.app.observation.metrics.metric import Kind, Metric, Sample
 from wolfscale.app.observation.metrics.process import IDS, process_samples, request_samples
 from wolfscale.app.observation.metrics.proxy import proxy_samples
@@ -119,6 +123,8 @@ def build_registry(
         yield from raft_samples(seen, node.statistics, spare_voters(cluster_summary(shown)))
         if shown.failover is not None:
             yield from failover_samples(shown.failover)
+        if shown.verification is not None:
+            yield from verification_samples(shown.verification)
         yield from peer_samples(seen)
         yield from wal_samples(storage, seen.disk_problem)
         yield from database_samples(own_notice, shown.applied.lag_seconds)

@@ -1,0 +1,68 @@
+"""`/cluster/verify` compares the members' data, and `/cluster/repair` makes a follower's equal."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Annotated
+
+from fastapi import APIRouter, Query
+
+from wolfscale.api.problems import Problem, ProblemBody, change_problem
+from wolfscale.api.services import Services
+from wolfscale.api.serving.json_body import StrictJsonRoute
+from wolfscale.api.verification import (
+    DataVerifier,
+    RepairReport,
+    RepairRequest,
+    VerifyFailed,
+    VerifyReport,
+    VerifyRequest,
+)
+
+_RESPONSES: dict[int | str, dict[str, object]] = {
+    400: {"model": ProblemBody, "description": "No JSON."},
+    404: {"model": ProblemBody, "description": "No member has this name."},
+    409: {"model": ProblemBody, "description": "Not possible now; the message says why."},
+    503: {"model": ProblemBody, "description": "The leader or the member cannot be asked."},
+    504: {"model": ProblemBody, "description": "No response in time."},
+}
+_Word = Annotated[str, Query(min_length=1, max_length=255)]
+
+
+def router(services: Services) -> APIRouter:
+    """Return the routes that compare and repair the members' data."""
+    routes = APIRouter(tags=["cluster"], route_class=StrictJsonRoute, responses=_RESPONSES)
+
+    @contextmanager
+    def asking() -> Iterator[DataVerifier]:
+        if services.verifier is None:
+            raise Problem(503, "starting", "this node is starting, ask again")
+        try:
+            yield services.verifier
+        except VerifyFailed as error:
+            raise change_problem(error, "member") from error
+
+    @routes.post("/cluster/verify")
+    async def start_comparison(body: VerifyRequest) -> VerifyReport:
+        """Begin to compare the members' data. The comparison ends if nobody asks for its report for 15 s."""
+        with asking() as verifier:
+            return await verifier.start(body)
+
+    @routes.get("/cluster/verify")
+    async def comparison_report(id: _Word) -> VerifyReport:
+        """Return a comparison's progress and findings."""
+        with asking() as verifier:
+            return await verifier.report(id)
+
+    @routes.post("/cluster/repair")
+    async def start_repair(body: RepairRequest) -> RepairReport:
+        """Begin to make tables of a follower equal to the leader's; it serves no reads meanwhile."""
+        with asking() as verifier:
+            return await verifier.repair(body)
+
+    @routes.get("/cluster/repair")
+    async def repair_report(member: _Word) -> RepairReport:
+        """Return what a member's newest repair did."""
+        with asking() as verifier:
+            return await verifier.repair_report(member)
+
+    return routes

@@ -1,0 +1,126 @@
+"""The HTTP API has the members' data compared and repaired through this interface to its node."""
+
+from typing import Annotated, Protocol
+
+from pydantic import BaseModel, ConfigDict, Field
+
+from wolfscale.api.models import Shown
+from wolfscale.api.switching import ClusterChangeFailed
+
+MAX_TABLES = 1000
+
+_Name = Annotated[str, Field(max_length=64, pattern=r"^[\x01-\uffff]*$")]
+
+
+class VerifyFailed(ClusterChangeFailed):
+    """A comparison or a repair could not begin, or did not end."""
+
+
+class Named(BaseModel):
+    """This request names a table, or a database if `table` is empty."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    database: _Name = ""
+    table: _Name = ""
+
+
+class VerifyRequest(Named):
+    """This request names what to compare; without a name, everything.
+
+    Attributes:
+        percent: the share of the time in which the servers may be read.
+    """
+
+    percent: Annotated[int, Field(ge=1, le=100, strict=True)] = 50
+
+
+class RepairRequest(BaseModel):
+    """This request names the objects that a follower is to make equal to the leader's.
+
+    Attributes:
+        member: the follower's name or id.
+        source: the leader's name; the request is refused if another member leads.
+        tables: the objects.
+    """
+
+    model_config = ConfigDict(extra="forbid")
+
+    member: Annotated[str, Field(min_length=1, max_length=255)]
+    source: Annotated[str, Field(min_length=1, max_length=255)]
+    tables: Annotated[list[Named], Field(min_length=1, max_length=MAX_TABLES)]
+
+
+class DataDifference(Shown):
+    """The members disagree about the rows or the definition (`kind`) of a table, or about a database.
+
+    `groups` has the names of the members that agree with each other, the largest group first. With a key,
+    `rows` rows differ between `first_key` and `last_key`.
+    """
+
+    database: str
+    table: str
+    kind: str
+    groups: tuple[tuple[str, ...], ...]
+    first_key: str
+    last_key: str
+    rows: int
+
+    def __str__(self) -> str:
+        what = "the definition differs" if self.kind == "definition" else "rows differ"
+        if self.rows == 1:
+            what = f"the row with the key {self.first_key} differs"
+        elif self.rows:
+            what = f"{self.rows} rows with keys from {self.first_key} to {self.last_key} differ"
+        name = f"{self.database}.{self.table}" if self.table else self.database
+        return f"{name}: {what}: {' against '.join(', '.join(group) for group in reversed(self.groups))}"
+
+
+class VerifyReport(Shown):
+    """A report shows a comparison's progress and findings; ask for it by its `id` while it is `running`.
+
+    `error` says why the comparison ended early. `left_out` names each member or object that was not compared.
+    """
+
+    id: str
+    running: bool
+    error: str
+    members: tuple[str, ...]
+    total_members: int
+    current: str
+    objects: int
+    total_objects: int
+    rows: int
+    estimated_rows: int
+    differences: tuple[DataDifference, ...]
+    left_out: tuple[str, ...]
+
+    @property
+    def is_equal(self) -> bool:
+        """Return whether everything that was asked for has been compared on all members, and is equal."""
+        return not (self.running or self.error or self.differences or self.left_out)
+
+
+class RepairReport(Shown):
+    """This report shows a member's newest repair; `saved_in` is its file with the rows that were replaced."""
+
+    running: bool
+    fetched_rows: int
+    saved_in: str
+    error: str
+
+
+class DataVerifier(Protocol):
+    """A data verifier works from any node; each method raises `VerifyFailed` if it is refused."""
+
+    async def start(self, request: VerifyRequest) -> VerifyReport:
+        """Have the leader begin a comparison, which lasts while its report is asked for."""
+
+    async def report(self, job: str) -> VerifyReport:
+        """Return the report of the comparison with this id."""
+
+    async def repair(self, request: RepairRequest) -> RepairReport:
+        """Have a follower begin a repair."""
+
+    async def repair_report(self, member: str) -> RepairReport:
+        """Return the report of a member's newest repair."""

@@ -1,0 +1,113 @@
+"""Any node passes a request for a comparison to the leader, and one for a repair to the member it names."""
+
+from typing import TypeVar
+
+import msgspec
+
+from wolfscale.api.verification import RepairReport, RepairRequest, VerifyFailed, VerifyReport, VerifyRequest
+from wolfscale.app.node.leader_change import ask_leader, named_member
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.node.errors import RpcFailed, RpcUnavailable, RpcUncertain
+from wolfscale.node.node import Node
+from wolfscale.replication.errors import DatabaseUnavailable, ReplicationError
+from wolfscale.replication.lifecycle.lifecycle import Lifecycle
+
+VERIFY = "data.verify"
+CALL_SECONDS = 15.0
+
+_Report = TypeVar("_Report", VerifyReport, RepairReport)
+
+
+class _Start(msgspec.Struct, frozen=True, tag="start"):
+    only: TableName | None
+    share: float
+
+
+class _Ask(msgspec.Struct, frozen=True, tag="ask"):
+    job: str
+
+
+class _Repair(msgspec.Struct, frozen=True, tag="repair"):
+    """This call asks for the outcome of the newest repair; with tables, it begins one."""
+
+    source: str = ""
+    tables: tuple[TableName, ...] = ()
+
+
+class Verifications:
+    """This class is both client and server of the RPC, and must be created before the node runs.
+
+    The response is a report, or a string that says why the call was refused. See `DataVerifier`.
+    """
+
+    def __init__(self, node: Node, lifecycle: Lifecycle | None) -> None:
+        self._node = node
+        self._lifecycle = lifecycle
+        node.handle_rpc(VERIFY, self._on_call)
+
+    async def start(self, request: VerifyRequest) -> VerifyReport:
+        """Have the leader begin a comparison."""
+        name = TableName(request.database, request.table)
+        return await self._ask_leader(_Start(name if any(name) else None, request.percent / 100))
+
+    async def report(self, job: str) -> VerifyReport:
+        """Return the report of the comparison with this id."""
+        return await self._ask_leader(_Ask(job))
+
+    async def repair(self, request: RepairRequest) -> RepairReport:
+        """Have a follower begin a repair."""
+        tables = tuple(TableName(each.database, each.table) for each in request.tables)
+        return await self._ask_member(request.member, _Repair(request.source, tables))
+
+    async def repair_report(self, member: str) -> RepairReport:
+        """Return the report of a member's newest repair."""
+        return await self._ask_member(member, _Repair())
+
+    async def _ask_leader(self, call: _Start | _Ask) -> VerifyReport:
+        response = await ask_leader(
+            self._node,
+            VERIFY,
+            call,
+            timeout=CALL_SECONDS,
+            failure=VerifyFailed,
+            uncertain="the leader did not respond, begin again",
+        )
+        return _decoded(VerifyReport, response)
+
+    async def _ask_member(self, name: str, call: _Repair) -> RepairReport:
+        member = named_member(self._node, name, VerifyFailed)
+        try:
+            response = await self._node.call(
+                member.address, VERIFY, msgspec.msgpack.encode(call), timeout=CALL_SECONDS
+            )
+        except (RpcUnavailable, RpcUncertain, RpcFailed) as error:
+            raise VerifyFailed("unreachable", 503, f"{name} cannot be asked: {error}") from error
+        return _decoded(RepairReport, response)
+
+    async def _on_call(self, payload: bytes) -> bytes:
+        try:
+            response = await self._respond(msgspec.msgpack.decode(payload, type=_Start | _Ask | _Repair))
+        except ReplicationError as error:
+            return msgspec.msgpack.encode(f"{self._node.name}: {error}")
+        return msgspec.msgpack.encode(response)
+
+    async def _respond(self, call: _Start | _Ask | _Repair) -> msgspec.Struct:
+        lifecycle = self._lifecycle
+        if lifecycle is None:
+            raise DatabaseUnavailable("a witness has none")
+        match call:
+            case _Start():
+                return lifecycle.verifier.start(call.only, call.share)
+            case _Ask():
+                return lifecycle.verifier.report(call.job)
+            case _Repair():
+                if call.tables:
+                    await lifecycle.repair.request(call.tables, call.source)
+                return lifecycle.repair.outcome
+
+
+def _decoded(model: type[_Report], response: bytes) -> _Report:
+    value = msgspec.msgpack.decode(response)
+    if isinstance(value, str):
+        raise VerifyFailed("refused", 409, value)
+    return model.model_validate(value)

@@ -1,0 +1,310 @@
+"""The leader compares objects on all members, chunk by chunk, each chunk at one position of the log.
+
+Equal results need no further proof. A difference is reported only if it is found at two positions, with no
+DDL under way that could explain it.
+"""
+
+from collections.abc import Awaitable, Callable, Hashable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Generic, TypeVar
+
+import trio
+
+from wolfscale.mariadb_versions import series_of
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.client import Row
+from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.literals import literal
+from wolfscale.replication.comparison.definitions import (
+    PROGRAM_TABLES,
+    comparable,
+    list_objects,
+    read_definition,
+)
+from wolfscale.replication.comparison.reader import Reader, ReaderLost, on_each, rows_of
+from wolfscale.replication.comparison.report import Difference, Report
+from wolfscale.replication.comparison.rows import Column, Table, describe
+from wolfscale.replication.errors import ReplicationError
+from wolfscale.replication.log.group_tables import GroupTables, visit_groups
+from wolfscale.replication.log.interface import ReplicatedLog
+from wolfscale.replication.recovery.scope import Scope
+
+ATTEMPTS = 10
+"""An object is left out after this many attempts in a row that locks or DDL have disturbed."""
+RETRY_SECONDS = 0.2
+
+PASSING_ERRNOS = frozenset(
+    {Errno.LOCK_WAIT_TIMEOUT, Errno.LOCK_DEADLOCK, Errno.TABLE_DEF_CHANGED, Errno.QUERY_INTERRUPTED}
+)
+"""These errors come from other sessions' locks and DDL, and say nothing about the data."""
+
+_COUNTED = "table_schema NOT IN ('information_schema', 'performance_schema', 'sys', 'mysql')"
+"""The estimate of all rows leaves out these schemas, of which little or nothing is compared."""
+
+Bookmarks = dict[tuple[TableName, tuple[Column, ...]], str]
+"""A comparison that was interrupted in a table with this key goes on with the rows that meet a condition."""
+
+_Result = TypeVar("_Result", bound=Hashable)
+_Any = TypeVar("_Any")
+
+
+class MemberLost(ReplicationError):
+    """A member has dropped out of a comparison.
+
+    Attributes:
+        member: the member's name.
+    """
+
+    def __init__(self, member: str, why: ReaderLost) -> None:
+        super().__init__(f"{member}: {why}")
+        self.member = member
+
+
+class _Disturbed(ReplicationError):
+    """Locks or DDL have kept an object from being compared."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Member:
+    """A member takes part in a comparison with its name, its MariaDB's version and a reader."""
+
+    name: str
+    version: str
+    reader: Reader
+
+
+@dataclass(frozen=True, slots=True)
+class _Round(Generic[_Result]):
+    """A round has each member's result at one position, or the number of the error that it got instead."""
+
+    results: Sequence[_Result | int]
+
+    @property
+    def is_equal(self) -> bool:
+        return len(set(self.results)) == 1
+
+
+async def is_redefined(log: ReplicatedLog, after: int, until: int, names: Sequence[TableName] | None) -> bool:
+    """Return whether the log has a statement between two positions: one that names these tables, or any."""
+    await log.changes.wait_until(
+        lambda: 0 < (log.find_sequence(until) or 0) <= log.commit_index or until <= after
+    )
+    scope, found = Scope.of(names), False
+
+    def visit(group: GroupTables) -> None:
+        nonlocal found
+        unknown = names is None or group.tables is None
+        found |= group.is_statement and (unknown or any(map(scope.covers, group.tables or ())))
+
+    await visit_groups(log, after, until, visit)
+    return found
+
+
+class Comparison:
+    """A comparison adds what it finds to a report. Its methods raise `MemberLost` when a member is gone.
+
+    Args:
+        members: the members, the primary first.
+        log: the primary's log.
+        report: receives the progress and the findings.
+        node_user: the name of the node's account.
+        share: the share of the time in which the servers may be read, from 0 to 1.
+    """
+
+    def __init__(
+        self, members: Sequence[Member], log: ReplicatedLog, report: Report, *, node_user: str, share: float
+    ) -> None:
+        self.members = list(members)
+        self.bookmarks: Bookmarks = {}
+        self._log = log
+        self._report = report
+        self._node_user = node_user
+        self._share = share
+        self._busy_since = trio.current_time()
+
+    async def objects(self, only: TableName | None) -> list[TableName]:
+        """Return the objects that any member has, in order; those of a schema include its stored programs."""
+        listed = await self._on_all(self.members, lambda reader: list_objects(reader, only))
+        found = set().union(*listed)
+        if found and only is not None and not only.name:
+            found.update(PROGRAM_TABLES)
+        where = _COUNTED if only is None else f"table_schema = {literal(only.schema)}"
+        if only is not None and only.name:
+            where += f" AND table_name = {literal(only.name)}"
+        sql = f"SELECT SUM(table_rows) FROM information_schema.tables WHERE {where}"
+        [[(rows,)]] = await self._on_all(self.members[:1], lambda reader: rows_of(reader, sql))
+        self._report.estimated_rows, self._report.total_objects = int(rows or 0), len(found)
+        return sorted(found)
+
+    async def compare(self, name: TableName, *, programs_of: str = "") -> None:
+        """Compare one object's definition and rows.
+
+        Args:
+            name: the object.
+            programs_of: the only schema whose stored programs are compared; empty for all.
+        """
+        where = f"db = {literal(programs_of)}" if programs_of and name in PROGRAM_TABLES else "TRUE"
+        self._report.current = str(name)
+        try:
+            for _ in range(ATTEMPTS):
+                try:
+                    await self._compare(name, where)
+                    return
+                except ServerError as error:  # the table was dropped or altered, or the leader's is damaged
+                    reason = error.message
+                    await trio.sleep(RETRY_SECONDS)
+            raise _Disturbed(reason)
+        except _Disturbed as error:
+            self._report.leave_out(f"{name}: {error}")
+        finally:
+            self._report.objects += 1
+
+    async def _compare(self, name: TableName, where: str) -> None:
+        async def definition(reader: Reader) -> Hashable:
+            return comparable(await read_definition(reader, name))
+
+        # SHOW CREATE words a definition differently from one version to the next.
+        if len({member.version for member in self.members}) > 1:
+            self._report.leave_out("definitions: the members run different versions of MariaDB")
+        elif not (found := await self._confirmed(None, (), definition)).is_equal:
+            self._report.add(self._difference(name, "definition", found))
+            return
+        if not name.name:
+            return
+        primary = self.members[0]
+        try:
+            table = await describe(primary.reader, name, self._node_user)
+            if table is None:
+                return
+            if not table.is_portable and len({series_of(member.version) for member in self.members}) > 1:
+                self._report.leave_out("accounts, stored programs, sequences and history: the series differ")
+                return
+            bookmark, all_equal = (name, table.key), True
+            async for chunk, rest in table.chunks(primary.reader, self.bookmarks.get(bookmark, "TRUE")):
+                all_equal &= await self._compare_chunk(table, f"{where} AND {chunk}")
+                if all_equal:
+                    self.bookmarks[bookmark] = rest
+            self.bookmarks.clear()
+        except ReaderLost as error:
+            raise MemberLost(primary.name, error) from error
+
+    async def _compare_chunk(self, table: Table, chunk: str) -> bool:
+        """Return whether a chunk is equal on all members, and report it otherwise."""
+
+        async def rows(sql: str) -> _Round[tuple[Row, ...]]:
+            async def read(reader: Reader) -> tuple[Row, ...]:
+                return tuple(await rows_of(reader, sql))
+
+            return await self._confirmed([table.name], table.locked, read)
+
+        found = await rows(table.checksums(chunk))
+        own = found.results[0]
+        if not isinstance(own, int):
+            self._report.rows += int(own[0][0] or 0)
+        elif found.is_equal:
+            raise ServerError(own, "HY000", f"no member can read it (error {own})")
+        if found.is_equal:
+            return True
+        difference = self._difference(table.name, "rows", found)
+        if table.key:
+            lists = [each for each in (await rows(table.keys(chunk))).results if not isinstance(each, int)]
+            common = set.intersection(*map(set, lists)) if lists else set()
+            # Only a server knows the order of keys, so the range is taken from the longest list.
+            differing = [[_shown(row[0]) for row in each if row not in common] for each in lists]
+            if keys := max(differing, key=len, default=[]):
+                difference.first_key, difference.last_key = keys[0], keys[-1]
+                difference.rows = len({key for each in differing for key in each})
+        self._report.add(difference)
+        return False
+
+    def _difference(self, name: TableName, kind: str, found: _Round[_Result]) -> Difference:
+        groups: dict[Hashable, list[str]] = {}
+        for member, result in zip(self.members, found.results, strict=True):
+            groups.setdefault(result, []).append(member.name)
+        ordered = sorted((sorted(group) for group in groups.values()), key=lambda group: (-len(group), group))
+        return Difference(database=name.schema, table=name.name, kind=kind, groups=ordered)
+
+    async def _confirmed(
+        self,
+        depends_on: Sequence[TableName] | None,
+        locked: Sequence[TableName],
+        read: Callable[[Reader], Awaitable[_Result]],
+    ) -> _Round[_Result]:
+        """Read the same on all members until they agree, or have disagreed twice with no DDL in the way.
+
+        Args:
+            depends_on: the tables whose DDL may explain a difference; None if any statement may.
+            locked: the tables to lock, if they have no snapshots.
+            read: reads one member.
+        """
+        disagreed, reason = False, "it is changed by DDL all the time"
+        for attempt in range(ATTEMPTS):
+            await self._pause((attempt - disagreed) * RETRY_SECONDS)
+            try:
+                sequence, found = await self._at_one_position(locked, read)
+            except ServerError as error:
+                if error.errno not in PASSING_ERRNOS:
+                    raise
+                reason = "other sessions keep it locked, or wait for it"
+                continue
+            if found.is_equal:
+                return found
+            [newest] = await self._on_all(self.members[:1], lambda reader: reader.newest())
+            if not await is_redefined(self._log, sequence, newest, depends_on):
+                if disagreed:
+                    return found
+                disagreed = True
+        raise _Disturbed(reason)
+
+    async def _at_one_position(
+        self, locked: Sequence[TableName], read: Callable[[Reader], Awaitable[_Result]]
+    ) -> tuple[int, _Round[_Result]]:
+        primary, *replicas = self.members
+
+        async def read_frozen(reader: Reader) -> _Result | int:
+            try:
+                if reader is not primary.reader:
+                    await reader.freeze(sequence, locked)
+                result: _Result | int = await read(reader)
+            except ServerError as error:
+                if error.errno in PASSING_ERRNOS:
+                    raise
+                result = error.errno
+            await reader.release()
+            return result
+
+        try:
+            floors = await self._on_all(replicas, lambda reader: reader.hold())
+            [sequence] = await self._on_all([primary], lambda reader: reader.freeze(max(floors), locked))
+            return sequence, _Round(await self._on_all(self.members, read_frozen))
+        except (ServerError, MemberLost):
+            await on_each(self.members, _release)
+            raise
+
+    async def _on_all(
+        self, members: Sequence[Member], work: Callable[[Reader], Awaitable[_Any]]
+    ) -> list[_Any]:
+        async def named(member: Member) -> _Any:
+            try:
+                return await work(member.reader)
+            except ReaderLost as error:
+                raise MemberLost(member.name, error) from error
+
+        return await on_each(members, named)
+
+    async def _pause(self, at_least: float) -> None:
+        """Rest for so long that the work since the last pause took no more than its share of the time."""
+        busy = trio.current_time() - self._busy_since
+        await trio.sleep(max(at_least, busy * (1 / self._share - 1)))
+        self._busy_since = trio.current_time()
+
+
+async def _release(member: Member) -> None:
+    with suppress(ReaderLost, ServerError):
+        await member.reader.release()
+
+
+def _shown(key: str | None) -> str:
+    return (key or "").encode(errors="surrogateescape").decode(errors="backslashreplace")

@@ -1,0 +1,237 @@
+"""A member reads a peer's MariaDB over a stream of the kind `compare`, on which the peer serves a reader.
+
+The stream's header is an `Opening`. Then each request gets one response; the rows of a scan come before it,
+in responses of their own. All are frames (`net.frames`) of MessagePack, compressed with LZ4.
+"""
+
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager
+from typing import TypeVar
+
+import lz4.frame
+import msgspec
+import trio
+
+from wolfscale.errors import WolfScaleError
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.client import Row, TakeRow
+from wolfscale.mysql.errors import ServerError
+from wolfscale.net.frames import FrameError, build_frame, read_frame
+from wolfscale.replication.comparison.reader import LocalReader, Reader, ReaderLost
+from wolfscale.replication.feed.feed import Feed
+from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.members.cluster import Cluster, Peer
+from wolfscale.replication.members.steps import DatabaseState
+
+COMPARE_STREAM = "compare"
+BATCH_BYTES = 1 << 18
+_MAX_FRAME_BYTES = (1 << 30) + (1 << 24)
+"""A frame has room for the largest row that MariaDB sends."""
+_POLL_SECONDS = 0.25
+
+
+class Opening(msgspec.Struct, frozen=True, kw_only=True):
+    """A member that opens the stream says who it is and what it expects of the peer.
+
+    Attributes:
+        member: the member's id; the stream ends when the peer no longer hears from it.
+        term: the term in which the stream was opened, and with which it ends.
+        primary: whether the peer must be the primary; otherwise it must be a replica.
+        yields: whether a long statement is interrupted when another session waits for a table.
+    """
+
+    member: str
+    term: int
+    primary: bool
+    yields: bool
+
+
+class _Request(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    method: str
+    sequence: int = 0
+    locked: Sequence[TableName] = ()
+    sql: bytes = b""
+
+
+class _Response(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    rows: list[list[bytes | None]] = []
+    sequence: int = 0
+    errno: int = 0
+    error: str = ""
+
+
+_Message = TypeVar("_Message", _Request, _Response)
+
+
+async def _send(stream: trio.abc.Stream, message: _Request | _Response) -> None:
+    await stream.send_all(build_frame(lz4.frame.compress(msgspec.msgpack.encode(message))))
+
+
+def _decode(frame: bytes, kind: type[_Message]) -> _Message:
+    try:
+        return msgspec.msgpack.decode(lz4.frame.decompress(frame), type=kind)
+    except (RuntimeError, msgspec.MsgspecError) as error:
+        raise FrameError(f"a message cannot be read: {error}") from error
+
+
+class RemoteReader:
+    """This reader sends its work to a peer; see `Reader`.
+
+    Attributes:
+        received_bytes: the bytes that the peer has sent.
+    """
+
+    def __init__(self, stream: trio.abc.Stream, is_present: Callable[[], bool], cluster: Cluster) -> None:
+        self.received_bytes = 0
+        self._stream = stream
+        self._is_present = is_present
+        self._cluster = cluster
+
+    @classmethod
+    @asynccontextmanager
+    async def open(
+        cls, cluster: Cluster, peer: Peer, *, yields: bool = False
+    ) -> AsyncIterator["RemoteReader"]:
+        """Yield a reader of a peer, which lasts while the peer is heard from and keeps its role."""
+        term = cluster.term
+        opening = Opening(member=cluster.own.id, term=term, primary=peer.notice.writable, yields=yields)
+        try:
+            stream = await cluster.open_comparison(peer, msgspec.msgpack.encode(opening))
+        except (WolfScaleError, OSError) as error:
+            raise ReaderLost(f"it cannot be reached: {error}") from error
+        try:
+            yield cls(stream, lambda: _hears(cluster, peer.id, term), cluster)
+        finally:
+            await trio.aclose_forcefully(stream)
+
+    async def hold(self) -> int:
+        """Hold the replica; see `Reader.hold`."""
+        return await self._call(_Request(method="hold"))
+
+    async def freeze(self, sequence: int, locked: Sequence[TableName]) -> int:
+        """Open a snapshot or lock tables; see `Reader.freeze`."""
+        return await self._call(_Request(method="freeze", sequence=sequence, locked=locked))
+
+    async def scan(self, sql: str, take: TakeRow) -> None:
+        """Run a statement; see `Reader.scan`."""
+        await self._call(_Request(method="scan", sql=sql.encode(errors="surrogateescape")), take)
+
+    async def newest(self) -> int:
+        """Return the peer's newest committed sequence number; see `Reader.newest`."""
+        return await self._call(_Request(method="newest"))
+
+    async def release(self) -> None:
+        """End the hold, the snapshot and the locks; see `Reader.release`."""
+        await self._call(_Request(method="release"))
+
+    async def _call(self, request: _Request, take: TakeRow | None = None) -> int:
+        with self._while_present():
+            await _send(self._stream, request)
+        while True:
+            with self._while_present():
+                frame = await read_frame(self._stream, _MAX_FRAME_BYTES)
+                response = _decode(frame, _Response)
+            self.received_bytes += len(frame)
+            if response.errno:
+                raise ServerError(response.errno, "HY000", response.error)
+            if response.error:
+                raise ReaderLost(response.error)
+            if not response.rows or take is None:
+                return response.sequence
+            for row in response.rows:
+                await take(
+                    tuple(None if value is None else value.decode(errors="surrogateescape") for value in row)
+                )
+
+    @contextmanager
+    def _while_present(self) -> Iterator[None]:
+        try:
+            with self._cluster.changes.move_on_when(lambda: not self._is_present()) as scope:
+                yield
+        except (trio.BrokenResourceError, trio.ClosedResourceError, FrameError) as error:
+            raise ReaderLost("the connection to it broke, or its role changed") from error
+        if scope.cancelled_caught:
+            raise ReaderLost("it is no longer heard from, or the leader changed")
+
+
+def _hears(cluster: Cluster, member: str, term: int) -> bool:
+    return cluster.term == term and any(peer.id == member for peer in cluster.peers())
+
+
+async def serve_reader(
+    stream: trio.abc.Stream,
+    header: bytes,
+    *,
+    cluster: Cluster,
+    database: Database,
+    feed: Feed,
+    state: Callable[[], DatabaseState],
+) -> None:
+    """Serve a peer's requests until it closes the stream, falls silent, or this server's role changes.
+
+    A hold or a lock must not outlast its owner: it would keep this member from leading, or stop writers.
+    """
+    opening = msgspec.msgpack.decode(header, type=Opening)
+    role = DatabaseState.PRIMARY if opening.primary else DatabaseState.REPLICA
+
+    async def end_when_invalid(scope: trio.CancelScope) -> None:
+        with cluster.changes.move_on_when(lambda: cluster.term != opening.term):
+            while state() is role and _hears(cluster, opening.member, opening.term):
+                await trio.sleep(_POLL_SECONDS)
+        scope.cancel()
+
+    try:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(end_when_invalid, nursery.cancel_scope)
+            async with LocalReader.open(database, cluster.log, feed, yields=opening.yields) as reader:
+                while True:
+                    request = _decode(await read_frame(stream, _MAX_FRAME_BYTES), _Request)
+                    response = await _respond(reader, request, stream)
+                    if state() is not role:
+                        break
+                    await _send(stream, response)
+            nursery.cancel_scope.cancel()
+    except* (trio.BrokenResourceError, trio.ClosedResourceError, FrameError, ReaderLost, ServerError):
+        pass  # the peer has closed the stream, or sees it end
+    finally:
+        await trio.aclose_forcefully(stream)
+
+
+async def _respond(reader: Reader, request: _Request, stream: trio.abc.Stream) -> _Response:
+    try:
+        match request.method:
+            case "hold":
+                return _Response(sequence=await reader.hold())
+            case "freeze":
+                return _Response(sequence=await reader.freeze(request.sequence, request.locked))
+            case "newest":
+                return _Response(sequence=await reader.newest())
+            case "release":
+                await reader.release()
+            case "scan":
+                await _send_rows(reader, request.sql.decode(errors="surrogateescape"), stream)
+            case _:
+                return _Response(error=f"its WolfScale does not know the request {request.method}")
+    except ServerError as error:
+        return _Response(errno=error.errno, error=error.message.encode(errors="replace").decode())
+    except ReaderLost as error:
+        return _Response(error=str(error))
+    return _Response()
+
+
+async def _send_rows(reader: Reader, sql: str, stream: trio.abc.Stream) -> None:
+    batch: list[list[bytes | None]] = []
+    size = 0
+
+    async def take(row: Row) -> None:
+        nonlocal size
+        batch.append([None if value is None else value.encode(errors="surrogateescape") for value in row])
+        size += sum(1 + len(value or "") for value in row)
+        if size >= BATCH_BYTES:
+            await _send(stream, _Response(rows=batch))
+            batch.clear()
+            size = 0
+
+    await reader.scan(sql, take)
+    if batch:
+        await _send(stream, _Response(rows=batch))

@@ -1,0 +1,82 @@
+"""A report holds the progress and the findings of one comparison of the members' data."""
+
+import msgspec
+
+MAX_FINDINGS = 1000
+"""A report lists no more differences than this, and no more omissions."""
+
+
+class Difference(msgspec.Struct, kw_only=True):
+    """The members disagree about one object.
+
+    Attributes:
+        database: the object's schema.
+        table: the object's name; empty for the schema itself.
+        kind: "rows" or "definition".
+        groups: the names of the members that agree with each other, the largest group first.
+        first_key: the key of the first row that differs; empty without a key.
+        last_key: the key of the last row that differs.
+        rows: the number of keys that differ; 0 without a key.
+    """
+
+    database: str
+    table: str
+    kind: str
+    groups: list[list[str]]
+    first_key: str = ""
+    last_key: str = ""
+    rows: int = 0
+
+
+class Report(msgspec.Struct, kw_only=True):
+    """The leader fills in a report while it compares.
+
+    Attributes:
+        id: the comparison's id, by which its report is requested.
+        running: whether the comparison is still under way.
+        error: the reason why the comparison ended early; empty if it did not.
+        members: the names of the members that are compared.
+        total_members: the number of members that have data, compared or not.
+        current: the object that is being compared.
+        objects: the number of objects compared so far.
+        total_objects: the number of objects to compare.
+        rows: the number of the leader's rows compared so far.
+        estimated_rows: the leader's estimate of all rows to compare.
+        differences: the differences found so far.
+        left_out: each member or object that was not compared, with the reason.
+    """
+
+    id: str = ""
+    running: bool = True
+    error: str = ""
+    members: list[str] = []
+    total_members: int = 0
+    current: str = ""
+    objects: int = 0
+    total_objects: int = 0
+    rows: int = 0
+    estimated_rows: int = 0
+    differences: list[Difference] = []
+    left_out: list[str] = []
+
+    def add(self, found: Difference) -> None:
+        """Add a difference; one between the same members in an earlier chunk of the table is extended."""
+        for known in reversed(self.differences):
+            if (known.database, known.table) != (found.database, found.table):
+                break
+            if (known.kind, known.groups) == (found.kind, found.groups):
+                known.first_key, known.last_key = (
+                    known.first_key or found.first_key,
+                    found.last_key or known.last_key,
+                )
+                known.rows += found.rows
+                return
+        if len(self.differences) < MAX_FINDINGS:
+            self.differences.append(found)
+        else:
+            self.leave_out(f"further differences: only {MAX_FINDINGS} are listed")
+
+    def leave_out(self, what: str) -> None:
+        """Note that something was not compared."""
+        if what not in self.left_out and len(self.left_out) < MAX_FINDINGS:
+            self.left_out.append(what)

@@ -1,0 +1,229 @@
+"""This module builds the statements that cut a table into chunks, and checksum or list the rows of a chunk.
+
+The server turns each row into the text of an SQL tuple. That text is what is hashed, what is saved and what
+another server inserts, so equal checksums mean equal rows to the byte.
+"""
+
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass
+
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.client import Row
+from wolfscale.mysql.literals import identifier, literal
+from wolfscale.replication.comparison.reader import Reader, quoted, rows_of
+from wolfscale.replication.recovery.scope import SYSTEM_SCHEMA
+
+CHUNK_BYTES = 4 << 20
+MAX_CHUNK_ROWS, MIN_CHUNK_ROWS = 20_000, 16
+
+_WITHOUT_OWN_ROWS = frozenset({"", "MRG_MyISAM", "BLACKHOLE", "FEDERATED", "SPIDER", "CONNECT", "S3"})
+_NUMBERS = frozenset({"tinyint", "smallint", "mediumint", "int", "bigint", "decimal"})
+_NUMBERED = frozenset({"enum", "set", "bit"})
+_LONG = ("blob", "text", "geometry", "point", "linestring", "polygon", "collection")
+_PERIOD = ("ROW START", "ROW END")
+
+_GRANT_LOG = {"Timestamp": "", "Grantor": ""}
+_COMPARED_AS = {
+    "proc": {"created": "", "modified": ""},
+    "event": {"created": "", "modified": "", "last_executed": "", "status": "", "originator": ""},
+    "global_priv": {"Priv": "JSON_REMOVE(Priv, '$.version_id', '$.password_last_changed')"},
+    **dict.fromkeys(("tables_priv", "columns_priv", "procs_priv", "proxies_priv"), _GRANT_LOG),
+}
+"""Each server writes these columns of system tables in its own way; an empty expression leaves one out."""
+_SEQUENCE_COMPARED_AS = {"next_not_cached_value": "", "cycle_count": ""}
+"""A primary may advance a sequence without logging it (MARIADB.md, 30.2)."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Column:
+    """A column has a name and the type that information_schema gives; an INSERT must omit a generated one."""
+
+    name: str
+    type: str
+    generated: bool = False
+
+    def text(self, value: str = "") -> str:
+        """Return the expression that gives the column's value, or a replacement, as an SQL literal."""
+        value = value or identifier(self.name)
+        if self.type in _NUMBERED:
+            return f"IFNULL(CAST(CAST({value} AS UNSIGNED) AS BINARY), 'NULL')"
+        if self.type in _NUMBERS:
+            return f"IFNULL(CAST({value} AS BINARY), 'NULL')"
+        if self.type in {"float", "double"}:
+            value = f"CAST({value} AS DOUBLE)"  # a FLOAT is shown with six digits only
+        return f"QUOTE(CAST({value} AS BINARY))"
+
+    def digest(self, value: str = "") -> str:
+        """Return `text`, or a hash for long types: a text beyond max_allowed_packet would become NULL."""
+        if self.type.endswith(_LONG):
+            return f"IFNULL(MD5({value or identifier(self.name)}), 'NULL')"
+        return self.text(value)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Table:
+    """This record holds what is needed to compare a table's rows.
+
+    Attributes:
+        name: the table's name.
+        type: the table's type in information_schema.
+        engine: the table's storage engine.
+        columns: the columns that are stored.
+        key: the columns by whose ranges the table is cut into chunks; without any it is one chunk.
+        row_bytes: the average length of a row.
+        where: the condition for the rows that are compared.
+    """
+
+    name: TableName
+    type: str
+    engine: str
+    columns: tuple[Column, ...]
+    key: tuple[Column, ...]
+    row_bytes: int
+    where: str = "TRUE"
+
+    @property
+    def locked(self) -> tuple[TableName, ...]:
+        """Return the table if it must be locked to be read at one position, otherwise nothing."""
+        return () if self.engine == "InnoDB" else (self.name,)
+
+    @property
+    def is_versioned(self) -> bool:
+        """Return whether the table has system versioning, whose history is compared too."""
+        return self.type == "SYSTEM VERSIONED"
+
+    @property
+    def is_sequence(self) -> bool:
+        """Return whether the table is a sequence."""
+        return self.type == "SEQUENCE"
+
+    @property
+    def is_portable(self) -> bool:
+        """Return whether servers of different series store the same rows in the table."""
+        return self.name.schema != SYSTEM_SCHEMA and self.type == "BASE TABLE"
+
+    @property
+    def compared(self) -> str:
+        """Return the expression for the text of a row that is compared."""
+        system = _COMPARED_AS.get(self.name.name, {}) if self.name.schema == SYSTEM_SCHEMA else {}
+        special = _SEQUENCE_COMPARED_AS if self.is_sequence else system
+        return _tuple([c.digest(special.get(c.name, "")) for c in self.columns if special.get(c.name) != ""])
+
+    @property
+    def inserted(self) -> tuple[Column, ...]:
+        """Return the columns that an INSERT gives values for."""
+        return tuple(column for column in self.columns if not column.generated)
+
+    def source(self, condition: str) -> str:
+        """Return the FROM and WHERE clauses for the rows that meet a condition."""
+        history = " FOR SYSTEM_TIME ALL" if self.is_versioned else ""
+        return f"FROM {quoted(self.name)}{history} WHERE {self.where} AND {condition}"
+
+    def checksums(self, condition: str, group: str = "") -> str:
+        """Return the query for the count and checksum of rows: of all, or for each value of an expression."""
+        sums = f"COUNT(*), SUM(CAST(CONV(LEFT(MD5({self.compared}), 15), 16, 10) AS UNSIGNED))"
+        if group:
+            return f"SELECT {sums}, {group} {self.source(condition)} GROUP BY 3"
+        return f"SELECT {sums} {self.source(condition)}"
+
+    def keys(self, condition: str) -> str:
+        """Return the query for the key and the checksum of rows, in the order of the key."""
+        return (
+            f"SELECT {_tuple([column.text() for column in self.key])}, MD5({self.compared}) "
+            f"{self.source(condition)} ORDER BY {self._order} LIMIT {2 * MAX_CHUNK_ROWS}"
+        )
+
+    def tuples(self, condition: str) -> str:
+        """Return the query for rows as the tuples of an INSERT."""
+        return f"SELECT {_tuple([column.text() for column in self.inserted])} {self.source(condition)}"
+
+    async def chunks(self, reader: Reader, rest: str = "TRUE") -> AsyncIterator[tuple[str, str]]:
+        """Cut the rows that meet `rest` into chunks; yield the conditions for each, and for all after it.
+
+        The bounds are keys that one server has. Every possible row is in exactly one chunk, so the chunks
+        hold for any server and position.
+        """
+        rows = min(max(CHUNK_BYTES // max(1, self.row_bytes), MIN_CHUNK_ROWS), MAX_CHUNK_ROWS)
+        while self.key:
+            inner = f"SELECT {self._order} {self.source(rest)} ORDER BY {self._order} LIMIT 1 OFFSET {rows}"
+            found = await rows_of(
+                reader, f"SELECT {', '.join(c.text() for c in self.key)} FROM ({inner}) AS last"
+            )
+            if not found:
+                break
+            after = self._after(found[0])
+            yield f"{rest} AND NOT {after}", after
+            rest = after
+        yield rest, "FALSE"
+
+    @property
+    def _order(self) -> str:
+        return ", ".join(identifier(column.name) for column in self.key)
+
+    def _after(self, key: Row) -> str:
+        """Return the condition for the rows after a key; MariaDB would use no index to compare two rows."""
+        condition = ""
+        for column, value in reversed(list(zip(self.key, key, strict=True))):
+            name = identifier(column.name)
+            condition = f"({name} > {value}{f' OR {name} = {value} AND {condition}' if condition else ''})"
+        return condition
+
+
+def _tuple(values: Sequence[str]) -> str:
+    return "CONCAT('(', " + "".join(f"{value}, ',', " for value in values).removesuffix("',', ") + "')')"
+
+
+async def describe(reader: Reader, name: TableName, node_user: str) -> Table | None:
+    """Describe a table or sequence; return None if there is none, or if it stores no rows of its own.
+
+    Args:
+        reader: reads the server.
+        name: the table's name.
+        node_user: the name of the node's account, which each node keeps for itself.
+    """
+    where = f"WHERE table_schema = {literal(name.schema)} AND table_name = {literal(name.name)}"
+    found = await rows_of(
+        reader, f"SELECT table_type, engine, avg_row_length FROM information_schema.tables {where}"
+    )
+    kind, engine, row_bytes = (value or "" for value in found[0]) if found else ("", "", "")
+    if engine in _WITHOUT_OWN_ROWS:
+        return None
+    listed = await rows_of(
+        reader,
+        "SELECT column_name, data_type, extra, generation_expression "
+        f"FROM information_schema.columns {where} ORDER BY ordinal_position",
+    )
+    columns = [
+        Column(name=column or "", type=type_ or "", generated=bool(generation) and generation not in _PERIOD)
+        for column, type_, extra, generation in listed
+        if "VIRTUAL" not in (extra or "")
+    ]
+    if kind == "SYSTEM VERSIONED" and not any(row[3] in _PERIOD for row in listed):
+        columns += [Column(name=hidden, type="timestamp") for hidden in ("row_start", "row_end")]
+    indexed = await rows_of(
+        reader,
+        "SELECT index_name, column_name, collation, "
+        "sub_part IS NULL AND nullable = '' AND index_type = 'BTREE' "
+        f"FROM information_schema.statistics {where} "
+        "ORDER BY index_name <> 'PRIMARY', non_unique, index_name, seq_in_index",
+    )
+    return Table(
+        name=name,
+        type=kind,
+        engine=engine,
+        columns=tuple(columns),
+        key=_key(indexed, columns),
+        row_bytes=int(row_bytes or 0),
+        where=f"User <> {literal(node_user)}" if name == (SYSTEM_SCHEMA, "global_priv") else "TRUE",
+    )
+
+
+def _key(indexed: Sequence[Row], columns: Sequence[Column]) -> tuple[Column, ...]:
+    """Return the first columns of the best index, as far as ranges over them are exact and use that index."""
+    usable = {column.name: column for column in columns if column.type not in _NUMBERED}
+    for index in dict.fromkeys(row[0] for row in indexed):
+        parts = [row for row in indexed if row[0] == index]
+        fits = [row[1] in usable and row[2:] == (parts[0][2], "1") for row in parts]
+        if key := tuple(usable[row[1] or ""] for row in parts[: [*fits, False].index(False)]):
+            return key
+    return ()

@@ -1,0 +1,241 @@
+"""A repair makes the objects that are in doubt equal to the leader's, while the replica applies the log.
+
+Objects are compared in units, each at a position of its own: the leader is frozen there, and the replica is
+held there. Tables that cascading foreign keys tie together form one unit, since a wrong parent would spoil a
+child that was repaired earlier. So do tables that swap their names.
+"""
+
+import math
+from collections import Counter
+from collections.abc import Callable, Collection, Sequence
+from itertools import chain, pairwise
+
+import trio
+
+from wolfscale import logs
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.errors import ServerError
+from wolfscale.replication.comparison.comparison import PASSING_ERRNOS, is_redefined
+from wolfscale.replication.comparison.definitions import (
+    STATEMENT_TABLES,
+    cascades,
+    comparable,
+    list_objects,
+    read_definition,
+)
+from wolfscale.replication.comparison.patch import Patch, SavedRows
+from wolfscale.replication.comparison.reader import Reader, on_each, rows_of
+from wolfscale.replication.comparison.rows import Table, describe
+from wolfscale.replication.errors import BeyondRepair
+from wolfscale.replication.lifecycle.context import DatabaseContext
+from wolfscale.replication.lifecycle.doubt_keeper import DoubtKeeper
+from wolfscale.replication.lifecycle.doubtful_apply import DoubtfulApply
+from wolfscale.replication.recovery.boot import make_durable
+from wolfscale.replication.recovery.scope import NOTHING, Scope
+
+log = logs.logger("wolfscale.replication.repair")
+
+LOCKED_SECONDS = 2.0
+"""The leader's writers of a locked table wait no longer than this for the replica to reach the position."""
+MAX_FAILED_PASSES = 3
+MAX_DISTURBED, BRIEF_SECONDS = 2, 5.0
+"""A unit is locked on the leader once DDL has spoilt this many comparisons that were this brief."""
+RETRY_SECONDS = 0.5
+
+Unit = Sequence[TableName]
+_Cascades = Collection[tuple[TableName, TableName]]
+
+
+def units_of(pending: Collection[TableName], ties: _Cascades, renamed: Scope) -> Sequence[Unit]:
+    """Group objects into the units that are repaired together, each schema before its tables."""
+    unit_of = {name: [name] for name in pending}
+    together = STATEMENT_TABLES.intersection(pending), filter(renamed.covers, pending)
+    for one, other in chain(ties, *map(pairwise, together)):
+        if one in unit_of and other in unit_of and unit_of[one] is not unit_of[other]:
+            moved = unit_of[other]
+            unit_of[one] += moved
+            unit_of.update(dict.fromkeys(moved, unit_of[one]))
+    return sorted(sorted(unit) for name, unit in unit_of.items() if unit[0] == name)
+
+
+class Repair:
+    """One repair runs with one leader, on a replica whose threads have been started.
+
+    Args:
+        context: the database's shared context.
+        doubt: what is in doubt.
+        leader: reads the leader's server.
+        local: reads this server.
+        saved: receives the rows that are replaced.
+        say: shows what the repair is doing.
+
+    Attributes:
+        compared: the number of objects compared so far.
+        changed: the objects that differed.
+        fetched_rows: the number of rows taken from the leader.
+    """
+
+    def __init__(
+        self,
+        context: DatabaseContext,
+        doubt: DoubtKeeper,
+        *,
+        leader: Reader,
+        local: Reader,
+        saved: SavedRows,
+        say: Callable[[str], None],
+    ) -> None:
+        self.compared = self.fetched_rows = 0
+        self.changed: list[TableName] = []
+        self._context = context
+        self._doubt = doubt
+        self._leader = leader
+        self._local = local
+        self._saved = saved
+        self._say = say
+        self._apply = DoubtfulApply(context, doubt)
+        self._cascades: _Cascades = ()
+        self._disturbed: Counter[TableName] = Counter()
+
+    async def run(self) -> None:
+        """Repair until nothing is in doubt.
+
+        Raises:
+            BeyondRepair: the data needs a clone.
+            ReaderLost: the leader or this server is gone.
+            ServerError, ConnectionLost, OSError: this server or its disk failed.
+        """
+        doubt, failed_passes = self._doubt, 0
+        await self._resolve()
+        self._say("applying the log")
+        prepared = set(await rows_of(self._leader, "XA RECOVER"))
+        await self._apply.until(await self._leader.newest())
+        prepared -= set(await rows_of(self._local, "XA RECOVER"))
+        if prepared.intersection(await rows_of(self._leader, "XA RECOVER")):
+            raise BeyondRepair("it lacks an XA transaction that the leader has prepared")
+        while True:
+            await self._resolve()
+            if doubt.pending:
+                before = len(doubt.pending)
+                errors = [
+                    error
+                    for unit in units_of(doubt.pending, self._cascades, doubt.renamed)
+                    if (error := await self._try(unit))
+                ]
+                # A view can be created only after what it selects from.
+                failed_passes = failed_passes + 1 if errors and len(doubt.pending) >= before else 0
+                if failed_passes >= MAX_FAILED_PASSES:
+                    raise BeyondRepair(errors[0])
+                if len(doubt.pending) >= before:
+                    await trio.sleep(RETRY_SECONDS)
+            elif doubt.unresolved != NOTHING:
+                continue
+            elif doubt.definitions_due:
+                doubt.definitions_due = False
+                await self._compare_definitions()
+            else:
+                return
+
+    async def _objects(self) -> set[TableName]:
+        theirs, ours = await on_each((self._leader, self._local), list_objects)
+        return theirs | ours
+
+    async def _resolve(self) -> None:
+        """Find the objects that the doubt covers, on either server."""
+        doubt = self._doubt
+        if doubt.unresolved == NOTHING:
+            return
+        objects = await self._objects()
+        theirs, ours = await on_each((self._leader, self._local), cascades)
+        self._cascades = theirs | ours
+        scope, doubt.unresolved = doubt.unresolved, NOTHING
+        # DDL that was applied before the listing must still meet the doubt under its old names.
+        await doubt.follow(await self._apply.position(), scope)
+        doubt.resolve(scope, objects, self._cascades)
+
+    async def _compare_definitions(self) -> None:
+        """Make the objects pending whose definitions seem to differ; DDL under way may be the reason."""
+        self._say("comparing definitions")
+        for name in sorted(await self._objects()):
+
+            async def read(reader: Reader, name: TableName = name) -> object:
+                try:
+                    return comparable(await read_definition(reader, name))
+                except ServerError as error:
+                    return error if error.errno in PASSING_ERRNOS else error.errno
+
+            theirs, ours = await on_each((self._leader, self._local), read)
+            if theirs != ours:
+                self._doubt.add(Scope.of([name]))
+
+    async def _try(self, unit: Unit) -> str:
+        """Repair a unit unless locks or DDL are in the way; return the error if another one is."""
+        self._say(f"comparing {unit[0]}" + (f" and {len(unit) - 1} more" if len(unit) > 1 else ""))
+        before = await self._leader.newest()
+        await self._apply.until(before)
+        began, errno = trio.current_time(), 0
+        try:
+            await self._repair(unit)
+        except ServerError as error:
+            errno = error.errno  # the message may quote rows, which must not reach the node's log
+        await self._leader.release()
+        if unit[0] not in self._doubt.pending:
+            return ""
+        if await self._is_redefined(unit, before):
+            self._disturbed[unit[0]] += trio.current_time() < began + BRIEF_SECONDS
+            return ""
+        return f"{unit[0]} gives error {errno}" if errno and errno not in PASSING_ERRNOS else ""
+
+    async def _is_redefined(self, unit: Unit, after: int) -> bool:
+        names = unit if all(name.name for name in unit) else None
+        return await is_redefined(self._context.cluster.log, after, await self._leader.newest(), names)
+
+    async def _describe(self, unit: Unit) -> list[Table | None]:
+        return [await describe(self._leader, name, self._context.database.account.user) for name in unit]
+
+    async def _repair(self, unit: Unit) -> None:
+        context, leader, doubt = self._context, self._leader, self._doubt
+        locked = []
+        if self._disturbed[unit[0]] >= MAX_DISTURBED or _lack_snapshots(await self._describe(unit)):
+            locked = [name for name in unit if name.name and await read_definition(leader, name)]
+        with (
+            context.feed.gate.holds.hold() as hold,
+            Patch.open(leader, self._local, context.database, self._saved) as patch,
+        ):
+            sequence = await leader.freeze(max(hold.limit, await self._apply.position()), locked)
+            hold.move(sequence)
+            if not await self._apply.until(sequence, LOCKED_SECONDS if locked else math.inf):
+                return
+            tables = await self._describe(unit)
+            if _lack_snapshots(tables) and not locked:
+                return
+            for name, table in zip(unit, tables, strict=True):
+                await patch.add(name, await read_definition(leader, name), table)
+            if await self._is_redefined(unit, sequence):
+                return
+            await leader.release()
+            if patch.changed:
+                await self._execute(patch)
+            # What the log has put in doubt up to here is settled too, as far as it is in the unit.
+            await self._resolve()
+            doubt.pending -= set(unit)
+            doubt.resolve(NOTHING, (), self._cascades)
+        self.compared += len(unit)
+
+    async def _execute(self, patch: Patch) -> None:
+        database = self._context.database
+        # Clients' locks would keep the patch waiting, and their sessions have cached the stored programs.
+        await database.sessions.kill_all()
+        async with self._doubt.replacing(patch.changed):
+            await patch.run()
+            await make_durable(database)
+        log.info(
+            "made equal to the leader's", tables=", ".join(map(str, patch.changed)), rows=patch.fetched_rows
+        )
+        self._doubt.definitions_due |= patch.redefined
+        self.changed += patch.changed
+        self.fetched_rows += patch.fetched_rows
+
+
+def _lack_snapshots(tables: Sequence[Table | None]) -> bool:
+    return any(table is not None and table.locked for table in tables)

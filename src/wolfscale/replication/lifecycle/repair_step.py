@@ -1,0 +1,300 @@
+"""The repair step compares what is in doubt with the leader's data, and makes the server a replica again.
+
+It runs for data that a recovery could not vouch for, for objects that an operator names, and for MEMORY
+tables, which lose their rows whenever the server starts.
+"""
+
+import time
+from collections import Counter
+from collections.abc import Collection
+from dataclasses import replace
+
+import msgspec
+import trio
+
+from wolfscale import logs
+from wolfscale.errors import WolfScaleError
+from wolfscale.mariadb_versions import series_of
+from wolfscale.mysql.binlog.gtid import Gtid
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.replication.comparison.patch import SavedRows
+from wolfscale.replication.comparison.reader import LocalReader, ReaderLost
+from wolfscale.replication.comparison.remote import RemoteReader
+from wolfscale.replication.errors import BeyondRepair, DatabaseUnavailable
+from wolfscale.replication.lifecycle.condition import Condition
+from wolfscale.replication.lifecycle.context import DatabaseContext
+from wolfscale.replication.lifecycle.doubt_keeper import DoubtKeeper
+from wolfscale.replication.lifecycle.last_resort import standpoint
+from wolfscale.replication.lifecycle.repair import Repair
+from wolfscale.replication.lifecycle.replica import Replica
+from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
+from wolfscale.replication.members.candidates import newest_lineage
+from wolfscale.replication.members.cluster import Peer
+from wolfscale.replication.members.steps import DatabaseState
+from wolfscale.replication.recovery.boot import make_durable, settle_recovery
+from wolfscale.replication.recovery.decision import CloneNeeded, Recovery, decide
+from wolfscale.replication.recovery.doubt import may_be_repaired, scope_of
+from wolfscale.replication.recovery.log_evidence import CommittedLog
+from wolfscale.replication.recovery.node_record import Placed, Repairing
+from wolfscale.replication.recovery.scope import EVERYTHING, Scope
+from wolfscale.replication.recovery.system_tables import upgrade_tables
+
+log = logs.logger("wolfscale.replication.repair")
+
+REPLACED_DIRECTORY = "replaced-rows"
+"""The rows that repairs have replaced are kept in this directory, beside the node record."""
+LOG_SECONDS = 5.0
+"""A repair waits this long for the leader's notice, or for its whole log."""
+MAX_FAILURES = 3
+"""After this many repairs have failed with the same leader, the data is cloned."""
+_POLL_SECONDS = 0.1
+_MAY_LEAD = frozenset(
+    {DatabaseState.REPLICA, DatabaseState.PROMOTING, DatabaseState.PRIMARY, DatabaseState.DEMOTING}
+)
+
+
+class RepairOutcome(msgspec.Struct, frozen=True, kw_only=True):
+    """A member reports what its newest repair did.
+
+    Attributes:
+        running: whether a repair is due or under way, or the server does not serve for another reason.
+        fetched_rows: the number of rows taken from the leader.
+        saved_in: the file with the rows that were replaced; empty if there were none.
+        error: the reason why the repair was given up; empty if it was not.
+    """
+
+    running: bool = False
+    fetched_rows: int = 0
+    saved_in: str = ""
+    error: str = ""
+
+
+class RepairStep:
+    """The repair step runs one repair after another, as they become due."""
+
+    def __init__(
+        self, context: DatabaseContext, condition: Condition, replica: Replica, settings: SettingsKeeper
+    ) -> None:
+        self._context = context
+        self._condition = condition
+        self._replica = replica
+        self._settings = settings
+        self._requested: set[TableName] = set()
+        self._requested_in = self._refill_failed_in = 0
+        self._failures: Counter[int] = Counter()
+        self._given_up_at = -1
+        """No repair is tried while the node has made this many clones."""
+        self._outcome = RepairOutcome()
+
+    @property
+    def outcome(self) -> RepairOutcome:
+        """Return what the newest repair did."""
+        return msgspec.structs.replace(
+            self._outcome, running=bool(self._due_names) or not self._condition.serving
+        )
+
+    def leader(self) -> Peer | None:
+        """Return the leader if it takes writes and this member can be compared with it."""
+        cluster, series = self._context.cluster, series_of(self._context.database.version)
+        for peer in cluster.peers():
+            notice = peer.notice
+            is_able = notice.verification is not None and series_of(notice.server_version) == series
+            if notice.writable and notice.term == cluster.term and is_able:
+                return peer
+        return None
+
+    async def request(self, names: Collection[TableName], source: str) -> None:
+        """Have objects of this replica made equal to those of the leader, whose name must be `source`.
+
+        Raises:
+            DatabaseUnavailable: the server is no replica, or cannot be compared with that member's.
+        """
+        cluster = self._context.cluster
+        with trio.move_on_after(LOG_SECONDS):  # a new leader's notice may be on its way
+            await cluster.changes.wait_until(lambda: cluster.is_leader or self.leader() is not None)
+        if self._condition.state is not DatabaseState.REPLICA:
+            raise DatabaseUnavailable(f"it is {self._condition.state.value}, and only a replica is repaired")
+        if (leader := self.leader()) is None or leader.name != source:
+            raise DatabaseUnavailable(
+                f"{source} does not lead, or has other versions of MariaDB or WolfScale"
+            )
+        self._requested, self._requested_in = self._due_names | set(names), cluster.term
+        self._outcome = RepairOutcome()
+        self._condition.changes.notify()
+
+    @property
+    def _due_names(self) -> set[TableName]:
+        """Return the requested objects; a request ends with its term, as the next leader may be wrong."""
+        return self._requested if self._requested_in == self._context.cluster.term else set()
+
+    @property
+    def is_due(self) -> bool:
+        """Return whether a replica that serves has something to repair, and a leader to compare it with."""
+        context = self._context
+        if not (self._due_names or context.emptied_tables.are_empty) or (leader := self.leader()) is None:
+            return False
+        # Another release may word a definition differently, and a refill is not worth the risk of a clone.
+        is_alike = leader.notice.server_version == context.database.version
+        return bool(self._due_names) or (is_alike and self._refill_failed_in != context.cluster.term)
+
+    async def run(self) -> None:
+        """Repair what is due on a replica; if that fails before it has changed anything, the replica goes on.
+
+        Raises:
+            WolfScaleError, OSError: the repair failed, and the server must be recovered.
+        """
+        context, term = self._context, self._context.cluster.term
+        self._condition.become(DatabaseState.RECOVERING, "repairing")
+        requested, self._requested = self._due_names, set()
+        await context.database.replica.stop()
+        try:
+            await self._repair(
+                Repairing(scope=Scope.of(requested), since=_sequence(await context.database.position()))
+            )
+        except (BeyondRepair, ReaderLost) as error:
+            if context.records.current.repair is not None:
+                raise
+            log.warning("a repair was given up", reason=str(error))
+            self._outcome = RepairOutcome(error=str(error))
+        finally:
+            if context.emptied_tables.are_empty and self.leader() is not None:
+                self._refill_failed_in = term
+        await self._serve()
+
+    async def run_on_recovered(self, needed: CloneNeeded, recovery: Recovery) -> None:
+        """Repair the running server whose recovery has ended in doubt, wait for a leader, or ask for a clone.
+
+        Raises:
+            WolfScaleError, OSError: the repair failed, and the server must be recovered.
+        """
+        context, term = self._context, self._context.cluster.term
+        if self._awaits_leader():
+            await trio.sleep(_POLL_SECONDS)
+            return
+        try:
+            if self._given_up_at == context.statistics.clones or self._failures[term] >= MAX_FAILURES:
+                raise BeyondRepair(self._outcome.error or f"{MAX_FAILURES} attempts have failed")
+            if self.leader() is None:
+                raise BeyondRepair("no leader has its versions of MariaDB and WolfScale")
+            if await self._has_whole_log():
+                await self._repair_recovered(recovery)
+                self._failures.clear()
+                await self._serve()
+        except BeyondRepair as error:
+            self._failures.clear()
+            self._given_up_at, self._outcome = context.statistics.clones, RepairOutcome(error=str(error))
+            await context.database.kill()
+            if self._condition.state is DatabaseState.CLONE_NEEDED:
+                detail = f"{needed.detail}; it cannot be repaired: {error}"
+                self._condition.need_clone(replace(needed, detail=detail, evidence=None))
+            else:  # the attempt has changed what the data is worth as a last resort
+                self._condition.become(DatabaseState.STOPPED, f"it cannot be repaired: {error}")
+        except (WolfScaleError, ExceptionGroup):
+            self._failures[term] += self.leader() is not None
+            raise
+
+    def _awaits_leader(self) -> bool:
+        """Return whether no member takes writes, while a voter with good data is about to."""
+        cluster = self._context.cluster
+        peers = cluster.peers()
+        has_primary = any(peer.notice.writable and peer.notice.term == cluster.term for peer in peers)
+        return not has_primary and any(peer.votes and peer.notice.state in _MAY_LEAD for peer in peers)
+
+    async def _has_whole_log(self) -> bool:
+        with trio.move_on_after(LOG_SECONDS):
+            if await self._context.cluster.has_whole_log():
+                return True
+            await trio.sleep(_POLL_SECONDS)
+        return False
+
+    async def _repair_recovered(self, recovery: Recovery) -> None:
+        context = self._context
+        cluster, database, records = context.cluster, context.database, context.records
+        record = records.current
+        needed = decide(recovery, record, CommittedLog(cluster.log, complete=True))
+        if not isinstance(needed, CloneNeeded) or not may_be_repaired(needed, recovery, record, cluster.log):
+            raise DatabaseUnavailable("the log has changed since its recovery, which is done again")
+        scope = await scope_of(needed, recovery, record, cluster.log)
+        if scope is None:
+            raise BeyondRepair("an XA transaction may be half done, or the log no longer shows what is")
+        start = standpoint(needed.position, cluster.log)
+        lineage = newest_lineage(cluster.peers())
+        if lineage > record.lineage or start.gtid != needed.position:
+            scope = EVERYTHING
+        repairing = record.repair or Repairing(since=_sequence(start.gtid))
+        repairing = Repairing(scope=scope, since=repairing.since, half_done=repairing.half_done)
+        self._condition.become(DatabaseState.RECOVERING, "repairing")
+        await make_durable(database)
+        # The scope must be on disk before the evidence is discarded.
+        await records.update(taken=True, repair=repairing, placed=Placed(gtid=str(start.gtid or "")))
+        await settle_recovery(database, records, start)
+        await upgrade_tables(database)
+        await self._repair(repairing)
+        await records.update(lineage=max(lineage, record.lineage))
+
+    async def _serve(self) -> None:
+        await self._settings.apply()
+        self._condition.failed_starts = self._condition.failed_recoveries = 0
+        self._condition.become(DatabaseState.REPLICA)
+
+    async def _repair(self, repairing: Repairing) -> None:
+        context, started = self._context, trio.current_time()
+        doubt = DoubtKeeper(
+            context.records, context.cluster.log, repairing, await context.emptied_tables.current()
+        )
+        name = time.strftime("%Y%m%dT%H%M%SZ.sql", time.gmtime())
+        saved = SavedRows(context.records.directory / REPLACED_DIRECTORY / name)
+        await self._replica.start()
+        failure: BeyondRepair | ReaderLost | None = None
+        async with self._replica.running(watch=False):
+            try:
+                repair, received_bytes = await self._with_leader(doubt, saved)
+            except (BeyondRepair, ReaderLost) as error:
+                failure = error  # the role's nursery would wrap it
+        if failure is not None:
+            raise failure
+        if context.records.current.repair is not None:
+            await make_durable(context.database)
+            await context.records.update(taken=False, differs="", repair=None)
+        context.emptied_tables.on_refilled()
+        context.retries.on_repaired()
+        seconds = round(trio.current_time() - started, 3)
+        statistics = context.statistics
+        statistics.repairs += 1
+        statistics.repair_bytes += received_bytes
+        statistics.repair_seconds += seconds
+        self._outcome = RepairOutcome(
+            fetched_rows=repair.fetched_rows,
+            saved_in=str(saved.path) if saved.path.exists() else "",
+        )
+        log.info(
+            "repaired",
+            compared=repair.compared,
+            changed=len(repair.changed),
+            rows=repair.fetched_rows,
+            bytes=received_bytes,
+            seconds=seconds,
+            saved_in=self._outcome.saved_in or None,
+        )
+
+    async def _with_leader(self, doubt: DoubtKeeper, saved: SavedRows) -> tuple[Repair, int]:
+        """Run a repair for as long as one leader lasts, and return it with the bytes that the leader sent."""
+        context = self._context
+        cluster, leader = context.cluster, self.leader()
+        if leader is None:
+            raise ReaderLost("the leader takes no writes any more")
+
+        def say(what: str) -> None:
+            self._condition.become(DatabaseState.RECOVERING, f"repairing from {leader.name}: {what}")
+
+        async with (
+            RemoteReader.open(cluster, leader) as remote,
+            LocalReader.open(context.database, cluster.log, context.feed) as local,
+        ):
+            repair = Repair(context, doubt, leader=remote, local=local, saved=saved, say=say)
+            await repair.run()
+            return repair, remote.received_bytes
+
+
+def _sequence(gtid: Gtid | None) -> int:
+    return gtid.sequence if gtid is not None else 0

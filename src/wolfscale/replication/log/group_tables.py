@@ -1,0 +1,114 @@
+"""This module reads from the log which tables each event group changes."""
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+
+import trio
+
+from wolfscale.mysql.binlog.events import MAX_STATEMENT_BYTES, GroupFlag, parse_gtid_event, parse_query
+from wolfscale.mysql.binlog.gtid import Gtid
+from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, EventType, parse_header
+from wolfscale.mysql.binlog.row_estimates import mapped_table
+from wolfscale.mysql.binlog.selection import split_events
+from wolfscale.mysql.changed_tables import TableName, changed_tables
+from wolfscale.replication.errors import ReplicationError
+from wolfscale.replication.log.group_reader import GroupReader
+from wolfscale.replication.log.interface import ReplicatedLog
+
+XA_FLAGS = GroupFlag.PREPARED_XA | GroupFlag.COMPLETED_XA
+
+_NAMING = frozenset({EventType.GTID, EventType.TABLE_MAP, EventType.QUERY, EventType.QUERY_COMPRESSED})
+
+
+class GroupsDropped(ReplicationError):
+    """The log no longer holds the groups that were asked for."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GroupTables:
+    """This record names the tables whose rows an event group changes.
+
+    Attributes:
+        gtid: the group's GTID.
+        tables: the tables; None if the group has a statement that does not show them.
+        is_statement: whether the group is DDL or another statement, which may change any definition.
+        is_xa: whether the group prepares or ends an XA transaction.
+    """
+
+    gtid: Gtid
+    tables: frozenset[TableName] | None
+    is_statement: bool
+    is_xa: bool
+
+
+async def visit_groups(
+    log: ReplicatedLog, after: int, until: int, visit: Callable[[GroupTables], None], *, plain: bool = False
+) -> None:
+    """Call `visit` for the non-transactional groups between two GTID sequence numbers, in order.
+
+    Args:
+        log: the log, which must have committed the group `until`.
+        after: the sequence number before the first group.
+        until: the sequence number of the last group.
+        visit: receives each group.
+        plain: whether to visit the transactional groups too.
+
+    Raises:
+        GroupsDropped: the log no longer begins early enough.
+    """
+    if until <= after:
+        return
+    index = log.find_sequence(after) or 0
+    if index < log.first_index - 1:
+        raise GroupsDropped(f"the log no longer holds the transactions after sequence {after}")
+    reader = GroupReader(log, index + 1)
+    while reader.has_more:
+        for group in reader.read():
+            if group.gtid.sequence > until:
+                return
+            if group.gtid.sequence > after and (plain or not group.plain):
+                visit(group_tables(group.gtid, reader.bodies(group)))
+        await trio.lowlevel.checkpoint()
+
+
+def group_tables(gtid: Gtid, slices: Iterable[bytes | memoryview]) -> GroupTables:
+    """Return the tables that a group's events name.
+
+    Raises:
+        BinlogError: the slices do not hold valid events.
+    """
+    tables: set[TableName] = set()
+    flags, known = 0, True
+    for event in _naming_events(slices):
+        header = parse_header(event)
+        if header.type == EventType.GTID:
+            flags = parse_gtid_event(event, header.server_id).flags2
+        elif header.type == EventType.TABLE_MAP:
+            tables.add(TableName(*mapped_table(event)))
+        else:
+            end = min(len(event), header.length - CHECKSUM_BYTES)
+            statement = parse_query(event, end=end, compressed=header.type == EventType.QUERY_COMPRESSED)
+            named = changed_tables(statement.sql, statement.database)
+            known &= named is not None
+            tables.update(named or ())
+    return GroupTables(
+        gtid=gtid,
+        tables=frozenset(tables) if known else None,
+        is_statement=bool(flags & (GroupFlag.STANDALONE | GroupFlag.DDL)),
+        is_xa=bool(flags & XA_FLAGS),
+    )
+
+
+def _naming_events(slices: Iterable[bytes | memoryview]) -> Iterator[bytes]:
+    """Yield the events that are not rows, long ones without their end."""
+    event = b""
+    for parts in split_events(slices):
+        for begins, part in parts:
+            if begins:
+                if event:
+                    yield event
+                event = part if part[4] in _NAMING else b""
+            elif 0 < len(event) < 2 * MAX_STATEMENT_BYTES:
+                event += part
+    if event:
+        yield event

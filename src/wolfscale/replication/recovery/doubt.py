@@ -1,0 +1,63 @@
+"""This module finds the scope of the doubt about a recovered server's data, from evidence and the log."""
+
+from wolfscale.mysql.binlog.gtid import parse_gtid
+from wolfscale.replication.log.group_tables import GroupsDropped, GroupTables, visit_groups
+from wolfscale.replication.log.interface import ReplicatedLog
+from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, Recovery, has_gap
+from wolfscale.replication.recovery.log_evidence import CommittedLog
+from wolfscale.replication.recovery.node_record import NodeRecord
+from wolfscale.replication.recovery.scope import EVERYTHING, Scope
+
+
+def may_be_repaired(needed: CloneNeeded, recovery: Recovery, record: NodeRecord, log: ReplicatedLog) -> bool:
+    """Return whether comparing tables can make doubtful data whole, so that it needs no clone.
+
+    A comparison cannot find writes that the disk has lost, nor change what an XA transaction has prepared.
+    """
+    return (
+        needed.reason in {CloneReason.UNSETTLED, CloneReason.DIVERGED}
+        and not has_gap(needed.position, CommittedLog(log, complete=False))
+        and not (record.intent and record.intent_scope is None)
+        and not recovery.tail.has_xa
+        # A replica at a known position has prepared only what the log has.
+        and not (recovery.prepared_xa and (record.tenure is not None or not needed.exact))
+    )
+
+
+async def scope_of(
+    needed: CloneNeeded, recovery: Recovery, record: NodeRecord, log: ReplicatedLog
+) -> Scope | None:
+    """Return what is in doubt, or None if an XA transaction is, which only a clone resolves.
+
+    Args:
+        needed: the decision about the data, made with the complete log.
+        recovery: the evidence that the recovery found.
+        record: the node record after the recovery.
+        log: the log, which has committed all that the server was given or may have written.
+    """
+    groups: list[GroupTables] = []
+    settled = parse_gtid(record.settled.gtid).sequence if record.settled.gtid else 0
+    until = parse_gtid(record.unsettled.gtid).sequence if record.unsettled is not None else 0
+    if record.tenure is not None:
+        own = CommittedLog(log, complete=True).tenure_groups(record.tenure.term, record.settled.index)
+        until = max([until, *(group.gtid.sequence for group in own)])
+    try:
+        await visit_groups(log, settled, until, groups.append)
+    except GroupsDropped:
+        return None
+    if any(group.is_xa for group in groups):
+        return None
+    # A replica finishes at boot only the DDL of its mark; anything else was somebody's own statement.
+    unexplained = recovery.boot_group is not None and record.tenure is None and record.unsettled is None
+    if not needed.exact or (unexplained and record.repair is None):
+        return EVERYTHING
+    scope = record.repair.scope if record.repair is not None else Scope()
+    for group in groups:
+        scope |= Scope.of(group.tables, definitions=group.is_statement)
+    scope |= recovery.tail.scope | recovery.traces.written
+    intent = record.intent_scope if record.intent else None
+    if intent is not None:
+        scope |= intent.named
+    if (intent is not None and intent.opaque) or recovery.boot_group is not None:
+        scope |= recovery.traces.moved | Scope(definitions=True)
+    return scope

@@ -1,0 +1,92 @@
+"""A repair that is interrupted begins again, and one that cannot succeed ends in a clone."""
+
+import os
+
+import pytest
+import trio
+
+from tests.faults.fault_rig import running_rig, until
+from wolfscale.replication.comparison.patch import Patch
+from wolfscale.replication.errors import BeyondRepair
+from wolfscale.replication.lifecycle import doubtful_apply, replica_health
+
+pytestmark = pytest.mark.faults
+
+
+async def _break_follower(rig, damage, statement, engine="InnoDB"):
+    await rig.on_leader(f"CREATE TABLE demo.t (id INT PRIMARY KEY, a INT) ENGINE={engine} SELECT 1 id, 1 a")
+    await rig.level()
+    follower = rig.members[2]
+    await follower.database.query(f"SET STATEMENT sql_log_bin = 0 FOR {damage}")
+    await rig.on_leader(statement)
+    return follower
+
+
+async def test_member_killed_while_it_replaces_a_table_repairs_it_at_its_next_start(monkeypatch):
+    reached = trio.Event()
+
+    async def half(patch):
+        await patch.database.query("SET STATEMENT sql_log_bin = 0 FOR DROP TABLE demo.t")
+        reached.set()
+        await trio.sleep_forever()
+
+    async with running_rig(members=2) as rig:
+        with monkeypatch.context() as patched:
+            patched.setattr(Patch, "run", half)
+            follower = await _break_follower(rig, "DELETE FROM demo.t", "UPDATE demo.t SET a = 2")
+            await until(reached.is_set, rig.describe)
+            assert not follower.lifecycle.serving
+            assert follower.lifecycle.is_in_doubt()
+            follower.kill()
+            await follower.wait_dead()
+        await rig.on_leader("INSERT INTO demo.t VALUES (2, 2)", "RENAME TABLE demo.t TO demo.renamed")
+        follower.start()
+        await rig.level()
+        assert await rig.differences() == []
+        assert follower.lifecycle.statistics.clones == 0
+
+
+async def test_data_beyond_repair_is_cloned(monkeypatch):
+    async def fail(_):
+        raise BeyondRepair("it stays different")
+
+    monkeypatch.setattr(Patch, "run", fail)
+    async with running_rig(members=2) as rig:
+        follower = await _break_follower(rig, "DELETE FROM demo.t", "UPDATE demo.t SET a = 2")
+        await rig.level()
+        assert await rig.differences() == []
+        assert follower.lifecycle.statistics.clones == 1
+
+
+async def test_error_that_repeats_is_reported_and_then_repaired(monkeypatch):
+    monkeypatch.setattr(replica_health, "RETRY_SECONDS", 0.1)
+    monkeypatch.setattr(replica_health, "MAX_RETRIES", 2)
+    async with running_rig(members=2) as rig:
+        follower = await _break_follower(
+            rig,
+            "CREATE OR REPLACE TABLE demo.t (id INT, a INT) ENGINE=MEMORY MAX_ROWS=10",
+            "INSERT INTO demo.t SELECT seq, seq FROM demo.seq_2_to_20000",
+            "MEMORY",
+        )
+        await until(lambda: follower.lifecycle.notice().apply_retries > 0, rig.describe)
+        await rig.level()
+        assert await rig.differences() == []
+        assert (follower.lifecycle.statistics.clones, follower.lifecycle.notice().apply_retries) == (0, 0)
+
+
+async def test_torn_myisam_table_takes_the_log_and_is_repaired(monkeypatch):
+    monkeypatch.setattr(doubtful_apply, "MAX_SKIPPED", 0)
+    async with running_rig(members=2) as rig:
+        await rig.on_leader(
+            "CREATE TABLE demo.t (KEY (seq)) ENGINE=MyISAM SELECT seq, MD5(seq) FROM demo.seq_1_to_999"
+        )
+        await rig.level()
+        follower = rig.members[2]
+        follower.kill()
+        await follower.wait_dead()
+        os.truncate(follower.database.data_directory / "demo" / "t.MYD", 10_001)
+        await rig.on_leader("DELETE FROM demo.t WHERE seq = 900", "INSERT INTO demo.t VALUES (0, '')")
+        follower.start()
+        await rig.level()
+        assert await rig.differences() == []
+        assert follower.lifecycle.statistics.clones == 0
