@@ -1,5 +1,7 @@
 """Random programs of DDL, DML, settings and failing statements leave all servers equal, and stop none."""
 
+import re
+
 import pymysql
 import pytest
 import trio
@@ -103,6 +105,8 @@ def run(cluster, number, program):
             *program,
             "COMMIT",
         ):
+            if re.match("CREATE OR REPLACE TABLE .* SELECT", statement) and not connection.get_autocommit():
+                continue  # docs/differences.md: if it fails, MariaDB does not log that the old table is gone
             try:
                 cursor.execute(statement)
                 outcomes.append((statement, 0))

@@ -126,7 +126,7 @@ class ClientSessions:
             its acknowledgement, because KILL would commit it without a quorum. A statement may finish and
             begin to wait between the check and the KILL; it is then committed on this server before a
             majority holds it. It still goes to the log, and no client gets an OK before the log holds it. If
-            the leader fails at that moment, its data differs from the log and is replaced by a clone.
+            the leader fails at that moment, its data differs from the log and is repaired.
         """
         sessions = {session.connection_id: session for session in await self.present()}
         session = sessions.get(connection_id)
