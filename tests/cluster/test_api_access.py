@@ -232,14 +232,14 @@ async def compare(opened: OpenCluster) -> None:
                 await trio.sleep(POLL_SECONDS)
 
 
-def fuzz(url: str, seconds: int, *headers: str) -> subprocess.CompletedProcess[str]:
+def fuzz(url: str, seconds: int, selection: str, *headers: str) -> subprocess.CompletedProcess[str]:
     """Run schemathesis against a node for a while; its findings are its output."""
     with tempfile.TemporaryDirectory() as directory:
         command = [
             *(sys.executable, "-m", "schemathesis.cli", "--config-file", str(ROOT / "schemathesis.toml")),
             *("run", f"{url}/openapi.json", "--no-color", "--checks", "all", "--warnings", "off"),
             *("--seed", str(SEED), "--max-time", str(seconds), "--max-examples", str(EXAMPLES)),
-            *("--generation-database", "none"),
+            *("--generation-database", "none", selection),
             *(part for header in headers for part in ("--header", header)),
         ]
         return subprocess.run(command, cwd=directory, capture_output=True, text=True, check=False)
@@ -263,9 +263,11 @@ async def find_nothing(opened: OpenCluster, place: str) -> None:
         ]
     else:
         url, seconds, headers = opened.node(opened.followers(leader)[0]).endpoint, FUZZ_SECONDS, []
-    found = await trio.to_thread.run_sync(lambda: fuzz(url, seconds, *headers))
-    assert found.returncode == 0, f"seed {SEED}\n{found.stdout}\n{found.stderr}"
-    assert "generated" in found.stdout
+    # Beside the other routes, schemathesis would take a member's name from a response and remove that member.
+    for option, limit in (("--exclude-path", seconds), ("--include-path", max(3, seconds // 10))):
+        found = await trio.to_thread.run_sync(fuzz, url, limit, f"{option}=/cluster/remove", *headers)
+        assert found.returncode == 0, f"seed {SEED}\n{found.stdout}\n{found.stderr}"
+        assert "generated" in found.stdout
     assert {number: opened.process_ids(number)[0] for number in opened.numbers} == processes
     assert {
         number: size for number, pid in processes.items() if (size := resident_bytes(pid)) > MAX_MEMORY
