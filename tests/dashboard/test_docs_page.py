@@ -31,7 +31,7 @@ class Source:
 
 
 SERVICES = Services(status=Source())
-PATHS = build_app(SERVICES).openapi()["paths"]
+PATHS = list(build_app(SERVICES).openapi()["paths"])
 
 
 @asynccontextmanager
@@ -62,7 +62,7 @@ async def test_every_route_is_shown_with_the_right_that_it_needs(chromium: Chrom
     async with shown(chromium) as (page, _):
         await page.wait_until("document.querySelectorAll('details').length > 0")
         paths = await page.texts("summary .path")
-        assert sorted(paths) == sorted(path for path in PATHS for _method in PATHS[path])
+        assert sorted(paths) == sorted(PATHS)
         rights = dict(zip(paths, await page.texts("summary .scope"), strict=True))
         assert rights["/health"] == "open to all"
         assert rights["/status"] == "needs read"

@@ -2,7 +2,7 @@
 
 from typing import Annotated, Protocol
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
 
 from wolfscale.api.models import Shown
 from wolfscale.api.switching import ClusterChangeFailed
@@ -10,6 +10,13 @@ from wolfscale.api.switching import ClusterChangeFailed
 MAX_TABLES = 1000
 
 _Name = Annotated[str, Field(max_length=64, pattern=r"^[\x01-\uffff]*$")]
+
+
+def _number(value: object) -> object:
+    """Refuse what is no number; strict validation would also refuse 50.0, an integer in JSON Schema."""
+    if isinstance(value, bool | str):
+        raise ValueError("must be an integer")
+    return value
 
 
 class VerifyFailed(ClusterChangeFailed):
@@ -32,7 +39,7 @@ class VerifyRequest(Named):
         percent: the share of the time in which the servers may be read.
     """
 
-    percent: Annotated[int, Field(ge=1, le=100, strict=True)] = 50
+    percent: Annotated[int, Field(ge=1, le=100), BeforeValidator(_number)] = 50
 
 
 class RepairRequest(BaseModel):

@@ -79,7 +79,7 @@ class VerifyClient:
         while report.running:
             progress(report)
             await trio.sleep(_POLL_SECONDS)
-            report = await self._ask(VerifyReport, f"/cluster/verify?id={quote(report.id)}")
+            report = await self._ask(VerifyReport, f"/cluster/verify/report?id={quote(report.id)}")
         return report
 
     async def repair(self, plan: RepairPlan, say: Callable[[str], None]) -> None:
@@ -90,7 +90,7 @@ class VerifyClient:
             report = await self._ask(RepairReport, "/cluster/repair", request)
             while report.running:
                 await trio.sleep(_POLL_SECONDS)
-                report = await self._ask(RepairReport, f"/cluster/repair?member={quote(member)}")
+                report = await self._ask(RepairReport, f"/cluster/repair/report?member={quote(member)}")
             if report.error:
                 say(f"{member} gave its repair up: {report.error}")
                 continue

@@ -47,7 +47,7 @@ def router(services: Services) -> APIRouter:
         with asking() as verifier:
             return await verifier.start(body)
 
-    @routes.get("/cluster/verify")
+    @routes.get("/cluster/verify/report")
     async def comparison_report(id: _Word) -> VerifyReport:
         """Return a comparison's progress and findings."""
         with asking() as verifier:
@@ -59,7 +59,7 @@ def router(services: Services) -> APIRouter:
         with asking() as verifier:
             return await verifier.repair(body)
 
-    @routes.get("/cluster/repair")
+    @routes.get("/cluster/repair/report")
     async def repair_report(member: _Word) -> RepairReport:
         """Return what a member's newest repair did."""
         with asking() as verifier:

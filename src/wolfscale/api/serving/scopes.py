@@ -68,7 +68,7 @@ RULES: Final = (
     *_rules(Scope.ADMIN, "POST", "/write/ddl", "/cluster/leader", "/cluster/remove"),
     *_rules(Scope.ADMIN, "POST", "/cluster/verify", "/cluster/repair"),
     # A report names accounts and keys.
-    *_rules(Scope.ADMIN, "GET", "/cluster/verify", "/cluster/repair"),
+    *_rules(Scope.ADMIN, "GET", "/cluster/verify/report", "/cluster/repair/report"),
 )
 
 _SAFE_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS"})
