@@ -11,7 +11,7 @@ from tests.support.cluster.commands import config_of, wolfscale
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.logs import logged
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
-from wolfscale.api.client import fetch_diagnosis
+from wolfscale.api.client import ask, fetch_diagnosis
 from wolfscale.demo.cluster import Part
 from wolfscale.replication.recovery.node_record import RECORD_FILE, decode_record, encode_record
 
@@ -215,3 +215,8 @@ async def test_data_under_repair_is_not_backed_up_even_if_its_node_does_not_resp
     cluster.resume(follower, Part.NODE)
     assert (code, "is in doubt" in words) == (1, True)
     await cluster.wait_level()
+
+
+@pytest.mark.parametrize("path", ["/cluster/verify", "/cluster/leader"])
+async def test_number_is_not_taken_for_a_request_without_fields(cluster, path):
+    assert (await ask(cluster.node(1).endpoint, path, body=1.5)).status == 400

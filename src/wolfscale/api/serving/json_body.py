@@ -83,6 +83,9 @@ class StrictJsonRoute(APIRoute):
                     field="Content-Type",
                 )
             request.parsed = parse_json(body)
+            if isinstance(request.parsed, Decimal):
+                # FastAPI would take it for an object that has none of the optional fields.
+                raise _bad("the body is a number: send a JSON object")
             return await handle(request)
 
         return strict if self.body_field is not None else handle
