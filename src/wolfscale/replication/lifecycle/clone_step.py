@@ -23,6 +23,8 @@ from wolfscale.replication.recovery.system_tables import upgrade_tables
 log = logs.logger("wolfscale.replication.lifecycle")
 
 RETRY_SECONDS = 1.0
+NOTICE_SECONDS = 3.0
+"""A node that has just started waits this long to hear of a follower before it clones the leader."""
 
 
 class CloneStep:
@@ -60,6 +62,7 @@ class CloneStep:
         self._replica = replica
         self._settings = settings
         self._pause = pause
+        self._notices_due: float | None = None
 
     async def run(self) -> None:
         """Repair the data, or replace it with a clone from a peer, or wait while there is no donor.
@@ -79,6 +82,9 @@ class CloneStep:
         if need.backs_off:
             await self._pause(RETRY_SECONDS)
             return
+        if donor.notice.state is DatabaseState.PRIMARY and self._expects_notices():
+            await self._pause(RETRY_SECONDS / 10)
+            return
         condition.become(DatabaseState.CLONING, str(need.needed or ""))
         try:
             await need.copy(donor)
@@ -87,6 +93,15 @@ class CloneStep:
                 condition.become(DatabaseState.CLONE_NEEDED, condition.reason)
         need.end()
         condition.become(DatabaseState.STOPPED)
+
+    def _expects_notices(self) -> bool:
+        """Return whether a voter that has not reported its status may still turn out to be a better donor."""
+        cluster, now = self._context.cluster, trio.current_time()
+        if self._notices_due is None:
+            self._notices_due = now + NOTICE_SECONDS
+        return (
+            now < self._notices_due and sum(peer.votes for peer in cluster.peers()) < cluster.votes_elsewhere
+        )
 
     async def _do_without_donor(self) -> None:
         """Wait for a donor, transfer leadership to a member with better data, or replay the log here."""
