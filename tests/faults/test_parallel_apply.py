@@ -128,7 +128,12 @@ async def test_what_is_no_plain_transaction_meets_no_worker_thread() -> None:
         await assert_equal_without_a_clone(rig)
 
 
-async def test_position_under_a_backup_s_lock_is_that_of_the_data() -> None:
+async def test_position_under_a_backup_s_lock_is_that_of_the_data(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def never(self: parallel_apply.ParallelApply) -> bool:
+        return False
+
+    # The node stops worker threads that it finds waiting for a lock, and this test needs them throughout.
+    monkeypatch.setattr(parallel_apply.ParallelApply, "_are_stuck", never)
     chance = chance_from(SEED)
     is_told = "SELECT SUBSTRING_INDEX(@@gtid_slave_pos, '-', -1) = MAX(seq_no) FROM mysql.gtid_slave_pos"
     async with busy_rig() as (rig, follower):
