@@ -32,6 +32,7 @@ def test_options_arrive_as_they_were(
         write_wait=1.5,
         read_wait=0.5,
         consistency="node",
+        local_transaction_reads=False,
         max_lag=0,
         tls=tls,
         log_format=LogFormat.JSON,

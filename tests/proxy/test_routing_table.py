@@ -68,7 +68,7 @@ def test_row_of_the_routing_table_holds(sql: str, where: str, intent: bool, why:
     "facts",
     [
         RoutingFacts(in_transaction=True),
-        RoutingFacts(autocommit=False),
+        RoutingFacts(autocommit=False, splits=False),
         RoutingFacts(next_transaction=(b"\x03SET TRANSACTION READ ONLY",)),
         RoutingFacts(effects=Effect.TEMPORARY_TABLES),
         RoutingFacts(effects=Effect.PERHAPS_TEMPORARY_TABLES),

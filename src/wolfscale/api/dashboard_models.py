@@ -98,6 +98,7 @@ class StatementCounts(Shown):
 
     Attributes:
         local: statements run on this node's MariaDB.
+        local_in_transactions: those of them that were reads before a transaction's first write.
         leader: statements run on the leader's MariaDB.
         refused: statements that the proxy refused.
         misjudged: statements classified as local reads that the replica refused and the leader then ran.
@@ -105,6 +106,7 @@ class StatementCounts(Shown):
     """
 
     local: int = 0
+    local_in_transactions: int = 0
     leader: int = 0
     refused: int = 0
     misjudged: int = 0

@@ -44,6 +44,7 @@ from wolfscale.app.proxies.intent_calls import IntentCalls
 from wolfscale.app.proxies.node_queries import NodeQueries
 from wolfscale.app.proxies.peer_sessions import PeerSessions
 from wolfscale.app.proxies.session_calls import SessionCalls
+from wolfscale.app.proxies.snapshot_comparison import SnapshotComparison
 from wolfscale.app.proxies.views import ViewPublisher
 from wolfscale.app.proxies.workers import Workers, bind_clients
 from wolfscale.config import Config, parse_address
@@ -206,6 +207,7 @@ class _Member:
                     intents=intents,
                     settings=GlobalSettingCalls(node, parts.lifecycle),
                     sessions=SessionCalls(node, parts.lifecycle),
+                    snapshots=SnapshotComparison(node.log, parts.database.query),
                     ids=self._ids,
                     questions=NodeQueries(self._status.status, self._gateway.confirmed_sequence),
                     log=node.log,

@@ -379,6 +379,11 @@ class ProxyConfig(Section):
         description='What reads must have seen: `"node"`, `"session"`, `"eventual"`, `"strong"` or '
         '`"leader"`; see docs/consistency.md. A session can choose another level.',
     )
+    local_transaction_reads: bool = Field(
+        default=True,
+        description="Whether the reads before a transaction's first write may run on the local server; see "
+        "docs/transaction-reads.md. A session can choose otherwise.",
+    )
     max_lag: int = Field(
         default=0,
         ge=0,

@@ -37,6 +37,16 @@ MAY_ROLL_BACK = frozenset(
 _READ_ONLY = frozenset(
     {Errno.OPTION_PREVENTS_STATEMENT, Errno.CANT_EXECUTE_IN_READ_ONLY_TRANSACTION, Errno.READ_ONLY_MODE}
 )
+_OF_REPLICA = frozenset(
+    {
+        Errno.TABLE_DEF_CHANGED,
+        Errno.LOCK_WAIT_TIMEOUT,
+        Errno.LOCK_DEADLOCK,
+        Errno.SERVER_SHUTDOWN,
+        Errno.CONNECTION_KILLED,
+    }
+)
+"""The node causes these errors when it stops its replica, or adds an index there to apply rows."""
 _STATE_CHANGED = int(Status.SESSION_STATE_CHANGED)
 _NO_BACKSLASH_ESCAPES = int(Status.NO_BACKSLASH_ESCAPES)
 
@@ -54,6 +64,8 @@ class Decline(Enum):
     """The local server lacks the schema, which a client of another node may just have created."""
     MISSING_TABLE = auto()
     """A temporary table that a function or trigger created exists on the leader only."""
+    LOCAL_SNAPSHOT = auto()
+    """The local part of a split transaction has failed, and the leader's has not."""
 
 
 class Consequences(msgspec.Struct, frozen=True):
@@ -95,6 +107,8 @@ def consequences(
     error, changes, status = tracker.error, tracker.changes, tracker.status
     decline = None if error is None else decline_of(connection, error, views.current, has_writer=has_writer)
     if not connection.leader:
+        if error is not None and facts.split is not None and error.errno in _OF_REPLICA:
+            return Consequences(Decline.LOCAL_SNAPSHOT)
         return Consequences(decline, error is None and statement.kind is Kind.SETTINGS)
     changes_session = (
         not statement.relayable

@@ -5,6 +5,7 @@ and the cluster, and changes nothing. The relay forwards a statement only if the
 """
 
 from enum import Enum, auto
+from time import monotonic
 
 import msgspec
 
@@ -12,7 +13,8 @@ from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
-from wolfscale.proxy.state.facts import SERIALIZABLE, RoutingFacts, Snapshot
+from wolfscale.proxy.state.facts import READ_COMMITTED, REPEATABLE_READ, SERIALIZABLE, RoutingFacts, Snapshot
+from wolfscale.proxy.state.split import Split
 
 
 class Target(Enum):
@@ -47,6 +49,8 @@ class Wait(Enum):
     """The statement must wait until a leader takes writes."""
     SUCCESSOR = auto()
     """The next leader must take over: this one is stepping down, and the statement is hard to repeat."""
+    SPLIT = auto()
+    """The local part of the transaction must first begin, take further tables, or end."""
 
 
 class Route(msgspec.Struct, frozen=True):
@@ -77,6 +81,8 @@ _PINNED = int(Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES | Effect
 _TOO_OLD = ", but the data of {here} may be too old (max_staleness_seconds)"
 _TOO_FAR = ", but this node's MariaDB is {lag} transactions behind (max_lag)"
 _COUNTERS = ", but only the leader knows the next AUTO_INCREMENT value"
+_BEFORE_WRITE = "a plain read before the transaction's first write"
+_IF_SAME = ", if it reads InnoDB tables that are the same here as on the leader"
 _NO_LEADER = "; no leader takes statements now, so it would wait"
 
 
@@ -97,7 +103,14 @@ def route(
         limits: how far the local server may lag.
     """
     view = views.current
+    if facts.split is not None:
+        return _in_split(statement, facts, facts.split, consistency, view)
     target, reason = _by_session(statement, facts)
+    if target is LEADER and statement.reads and not view.is_leader and facts.awaits_first_read:
+        why_not = _why_not_split(statement, facts, consistency, view, limits)
+        if not why_not:
+            return Route(LOCAL, _BEFORE_WRITE, Wait.SPLIT, remark=_IF_SAME)
+        reason = f"{reason}, and {why_not}"
     if target is LOCAL and consistency.now is Level.LEADER:
         target, reason = LEADER, "wolfscale_consistency is 'leader'"
     if target is not LOCAL:
@@ -149,6 +162,11 @@ def wait_for_leader(statement: Statement, facts: RoutingFacts, view: View) -> Wa
     return NO_WAIT if view.writable else Wait.LEADER
 
 
+def may_split(facts: RoutingFacts, limits: SessionLimits) -> bool:
+    """Return the session's value of `wolfscale_local_transaction_reads`."""
+    return limits.local_transaction_reads if facts.splits is None else facts.splits
+
+
 def _by_session(statement: Statement, facts: RoutingFacts) -> tuple[Target, str]:
     """Choose a target from the statement and its session alone, whatever the state of the servers."""
     kind = statement.kind
@@ -180,6 +198,11 @@ def _why_on_leader(read: Statement, facts: RoutingFacts) -> str:
     # Without autocommit, a read begins a transaction that may go on to write, unless it is read-only.
     if not (facts.autocommit or read.read_only_start):
         return "autocommit is off"
+    return _why_pinned(facts)
+
+
+def _why_pinned(facts: RoutingFacts) -> str:
+    """Return which state other than a transaction keeps a session's reads on the leader, or "" if none."""
     if int(facts.effects) & _PINNED:
         if facts.effects & (Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES):
             return "the session has, or may have, a temporary table"
@@ -188,6 +211,42 @@ def _why_on_leader(read: Statement, facts: RoutingFacts) -> str:
         return "the default schema is a system schema"
     profiles = "the session profiles its statements" if facts.profiles else ""
     return facts.foreign_syntax or facts.log_in or profiles
+
+
+def _why_not_split(
+    read: Statement, facts: RoutingFacts, consistency: SessionConsistency, view: View, limits: SessionLimits
+) -> str:
+    """Return why the leader must run a transaction from its first read on, or "" if it need not."""
+    if not may_split(facts, limits):
+        return "local_transaction_reads is off"
+    if consistency.now is Level.LEADER:
+        return "wolfscale_consistency is 'leader'"
+    if facts.isolation not in (REPEATABLE_READ, READ_COMMITTED):
+        return f"its isolation level is {facts.isolation.decode()}"
+    if not view.writable or view.ending or not (view.database_ready or view.elsewhere):
+        return "the leader or the local server is not ready"
+    if read.kind is not _READ or monotonic() < read.profile.paused_until:
+        return "local reads have not paid lately for transactions that begin with this statement"
+    return _why_pinned(facts)
+
+
+def _in_split(
+    statement: Statement, facts: RoutingFacts, split: Split, consistency: SessionConsistency, view: View
+) -> Route:
+    """Route a statement of a transaction that has a local part."""
+    tables = statement.reads if statement.kind is _READ else None
+    if (
+        tables is None
+        or consistency.now is Level.LEADER
+        or not (facts.in_transaction and view.database_ready)
+    ):
+        target, reason = _by_session(statement, facts)
+        return Route(LEADER if target is LOCAL else target, reason, Wait.SPLIT)
+    if split.snapshots is None or split.writer.closed or not tables <= split.locked:
+        return Route(LOCAL, _BEFORE_WRITE, Wait.SPLIT, remark=_IF_SAME)
+    if tables <= split.same:
+        return Route(LOCAL, _BEFORE_WRITE)
+    return Route(LEADER, "one of its tables changed while the transaction's snapshot was taken")
 
 
 def _why_not_local(view: View) -> str:

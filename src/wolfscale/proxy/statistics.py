@@ -16,6 +16,8 @@ class Statistics:
         local_statements: statements run on the local MariaDB.
         leader_statements: statements run on the leader's MariaDB.
         relayed_statements: statements of either kind that the relay forwarded without the session's task.
+        split_transactions: transactions that tried to read on the local MariaDB before their first write.
+        local_transaction_reads: reads of such transactions that ran on the local MariaDB.
         refused_statements: statements that the proxy refused.
         programs_cut_loose: sessions ended because a stored program set a forbidden variable.
         misjudged_reads: statements classified as read-only that the local MariaDB refused (1290, 1792) and
@@ -41,6 +43,8 @@ class Statistics:
     local_statements: int = 0
     leader_statements: int = 0
     relayed_statements: int = 0
+    split_transactions: int = 0
+    local_transaction_reads: int = 0
     refused_statements: int = 0
     programs_cut_loose: int = 0
     misjudged_reads: int = 0

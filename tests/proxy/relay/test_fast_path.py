@@ -165,6 +165,7 @@ def test_read_goes_where_the_session_must_read() -> None:
     session = following(TRACKING)
     session.know(READ)
     facts = session.runner.facts
+    facts.splits = False
     for change in ({"in_transaction": True}, {"autocommit": False}, {"effects": Effect.TEMPORARY_TABLES}):
         for name, value in change.items():
             setattr(facts, name, value)
@@ -282,6 +283,8 @@ def test_end_of_a_transaction_is_seen() -> None:
     session.know(b"BEGIN", b"COMMIT", READ)
     assert session.query(b"BEGIN") is Verdict.DONE
     assert session.runner.facts.in_transaction
+    assert session.query(READ) is Verdict.FALL_BACK
+    session.runner.facts.splits = False
     assert session.query(READ) is Verdict.SEND
     assert session.fast_path.connection is session.writer
     session.fast_path.response(ok(status=3) + result(TRACKING, b"x", status=3))

@@ -35,6 +35,7 @@ from wolfscale.proxy.cluster.confirmed_socket import ConfirmedChannel
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.processes import NodeProcesses, Processes, merged
+from wolfscale.proxy.cluster.snapshot_calls import SnapshotCalls
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.listener import Listener
@@ -164,6 +165,10 @@ def servers() -> Pair:
 LIMITS = SessionLimits(leader_seconds=20, replica_seconds=20, fence_seconds=0.2, outcome_seconds=0.2)
 
 
+async def _without_log(name: str, **_arguments: object) -> None:
+    raise ControlLost(f"a pair has no log for {name}")
+
+
 class Cluster:
     """`Backends` and `NodeLink` over a `Pair`: the node beside the replica, or beside the primary."""
 
@@ -199,6 +204,7 @@ class Cluster:
             server_connections=server_connections,
             reuse_connections=reuse_connections,
         )
+        self.snapshots = SnapshotCalls(_without_log)
         self.intents: list[tuple[str, int]] = []
         self.address = ("127.0.0.1", 0)
         self.ids_given = 0

@@ -23,6 +23,7 @@ export function showStatements(statements) {
   const share = (count) => (total ? `${whole(count)} (${Math.round((100 * count) / total)} %)` : whole(count));
   showPairs(panel.querySelector("dl"), [
     ["On this node’s MariaDB", share(statements.local)],
+    ["Of these, reads in transactions", whole(statements.local_in_transactions)],
     ["On the leader", share(statements.leader)],
     ["Refused", whole(statements.refused)],
     ["Taken for reads, run on the leader after all", whole(statements.misjudged)],

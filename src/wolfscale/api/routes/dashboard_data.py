@@ -36,6 +36,7 @@ def statement_counts(proxy: ProxyStatus | None) -> StatementCounts:
     counters = proxy.counters if proxy is not None else {}
     return StatementCounts(
         local=counters.get("local_statements", 0),
+        local_in_transactions=counters.get("local_transaction_reads", 0),
         leader=counters.get("leader_statements", 0),
         refused=counters.get("refused_statements", 0),
         misjudged=counters.get("misjudged_reads", 0),

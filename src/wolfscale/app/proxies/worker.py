@@ -93,6 +93,7 @@ async def _run(options: WorkerOptions) -> None:
                     replica_seconds=options.read_wait,
                     leader_seconds=options.write_wait,
                     consistency=Level(options.consistency),
+                    local_transaction_reads=options.local_transaction_reads,
                     max_lag=options.max_lag,
                     staleness=Staleness(options.max_staleness),
                 ),

@@ -27,6 +27,7 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
         write_wait: the seconds that a statement waits for a leader.
         read_wait: the seconds that a read waits for the local MariaDB.
         consistency: the default consistency level of reads, which a session may override.
+        local_transaction_reads: whether a transaction's reads before its first write may run locally.
         max_lag: the lag in transactions up to which the local MariaDB serves reads; 0 for no limit.
         max_staleness: the data age in seconds up to which the local MariaDB serves reads; 0 for no limit.
         tls: the TLS options for clients; None if TLS is off.
@@ -48,6 +49,7 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
     write_wait: float
     read_wait: float
     consistency: str
+    local_transaction_reads: bool
     max_lag: int
     tls: TlsOptions | None
     log_format: LogFormat

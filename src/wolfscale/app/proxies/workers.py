@@ -26,6 +26,7 @@ from wolfscale.app.proxies.global_settings import GlobalSettingCalls
 from wolfscale.app.proxies.intent_calls import IntentCalls
 from wolfscale.app.proxies.node_queries import NodeQueries
 from wolfscale.app.proxies.session_calls import SessionCalls
+from wolfscale.app.proxies.snapshot_comparison import SnapshotComparison
 from wolfscale.app.proxies.tls_settings import tls_options
 from wolfscale.app.proxies.views import ViewPublisher
 from wolfscale.app.proxies.worker_options import WorkerOptions, encoded
@@ -35,6 +36,7 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.proxy.cluster.control_stream import serve_control
 from wolfscale.proxy.cluster.kill_calls import KillCall
 from wolfscale.proxy.cluster.limits import DRAIN_SECONDS
+from wolfscale.proxy.cluster.snapshot_calls import SnapshotCall
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.session.ids import WORKERS
 from wolfscale.replication.log.interface import ReplicatedLog
@@ -88,6 +90,7 @@ class Workers:
         intents: the RPCs that set and clear the leader's intent mark.
         settings: the RPCs that replicate SET GLOBAL.
         sessions: the RPCs for KILL and the process list, which query the workers.
+        snapshots: the handler of calls about the two snapshots of a transaction.
         ids: the generator of unique ids.
         questions: the handler of queries for the commit position and the member list.
         log: the replicated log, which shows what a former leader committed.
@@ -109,6 +112,7 @@ class Workers:
         intents: IntentCalls,
         settings: GlobalSettingCalls,
         sessions: SessionCalls,
+        snapshots: SnapshotComparison,
         ids: NodeIds,
         questions: NodeQueries,
         log: ReplicatedLog,
@@ -124,6 +128,7 @@ class Workers:
         self._settings = settings
         self._sessions = sessions
         self._places: set[int] = set()
+        self._snapshots = snapshots
         self._ids = ids
         self._queries = questions
         self._log = log
@@ -247,6 +252,7 @@ class Workers:
             write_wait=proxy.write_wait_ms / 1000,
             read_wait=proxy.read_wait_ms / 1000,
             consistency=proxy.consistency,
+            local_transaction_reads=proxy.local_transaction_reads,
             max_lag=proxy.max_lag,
             max_staleness=proxy.max_staleness_seconds,
             tls=self._tls,
@@ -287,6 +293,8 @@ class Workers:
         match name:
             case "accounts":
                 return await self._accounts.accounts(str(arguments["user"]))
+            case "compare_snapshots":
+                return await self._snapshots.compare(msgspec.convert(arguments["call"], SnapshotCall))
             case "ids":
                 return await self._ids.take(int(arguments["count"]))
             case "follow_server":

@@ -24,6 +24,7 @@ from wolfscale.proxy.cluster.id_requests import IdRequests
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.processes import Processes
 from wolfscale.proxy.cluster.progress import Progress
+from wolfscale.proxy.cluster.snapshot_calls import SnapshotCalls
 from wolfscale.proxy.cluster.standing_marks import StandingMarks
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
@@ -146,6 +147,7 @@ class ControlClient:
     Attributes:
         views: the views that the node pushes.
         handler: the function that executes the node's requests.
+        snapshots: see `NodeLink.snapshots`.
     """
 
     def __init__(self, stream: trio.abc.Stream, progress: Progress | None = None) -> None:
@@ -157,6 +159,7 @@ class ControlClient:
         """
         self.views = Views(progress=progress)
         self.handler: Handler | None = None
+        self.snapshots = SnapshotCalls(self.request)
         self._frames = _Frames(stream)
         self._caller = Caller(self._frames, "node")
         self._id_requests = IdRequests(self._ask_for_ids)

@@ -24,6 +24,7 @@ class SessionLimits:
         fence_seconds: the wait for the old leader's response to a statement in flight when the term changes.
         outcome_seconds: the wait for the term to end after the connection to the leader broke.
         consistency: a session's consistency level until it chooses another.
+        local_transaction_reads: whether a transaction's reads before its first write may run locally.
         max_lag: how many transactions the local MariaDB may lag and still serve reads; 0 means no limit.
         staleness: the limit on the age of the local MariaDB's data.
     """
@@ -36,6 +37,7 @@ class SessionLimits:
     fence_seconds: float = 0.2
     outcome_seconds: float = 5.0
     consistency: Level = Level.NODE
+    local_transaction_reads: bool = True
     max_lag: int = 0
     staleness: Staleness = field(default_factory=Staleness)
 

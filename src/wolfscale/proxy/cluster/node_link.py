@@ -12,10 +12,16 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.proxy.cluster.accounts import Account
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.processes import Processes
+from wolfscale.proxy.cluster.snapshot_calls import SnapshotCalls
 
 
 class NodeLink(Protocol):
     """A node link sends the proxy's RPCs to a node."""
+
+    @property
+    def snapshots(self) -> SnapshotCalls:
+        """Return the calls that compare a snapshot of this node's MariaDB with one of the leader's."""
+        ...
 
     async def accounts(self, user: str) -> Sequence[Account]:
         """Return the accounts that a client may be logged in to: those with its name, and anonymous ones.

@@ -18,8 +18,9 @@ from wolfscale.proxy.errors import DataTooOld, NoLeader
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.read_only_transactions import LocalTransactions
 from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.execution.split_transactions import SplitTransactions
 from wolfscale.proxy.routing import Route, Target, Wait, wait_for_replica
-from wolfscale.proxy.rules.statement import Statement
+from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.sql.set_statement import Scope
 from wolfscale.proxy.state.settings_journal import belongs_to_leader
 
@@ -105,6 +106,7 @@ class Executor:
         self._facts = runner.facts
         self._consistency = runner.consistency
         self._local_transactions = LocalTransactions(runner)
+        self._splits = SplitTransactions(runner)
 
     async def execute(self, statement: Statement, request: Request, sql: bytes = b"") -> None:
         """Run a statement and respond to the client.
@@ -127,6 +129,12 @@ class Executor:
         ):
             return
         chosen = self._runner.route(statement)
+        if chosen.wait is Wait.SPLIT or self._facts.split is not None:
+            if await self._splits.run(statement, request, sql, chosen):
+                return
+            if statement.kind is Kind.READ:
+                await self._runner.run_on_leader(statement, request, sql)
+                return
         target = chosen.target
         if chosen.confirms:
             await self._runner.freshness.confirm()

@@ -146,7 +146,7 @@ class Outcomes:
         writer.last_insert_id = tracker.last_insert_id or writer.last_insert_id
         facts.autocommit = bool(tracker.status & _AUTOCOMMIT)
         if tracker.error is not None:
-            facts.unused_begin = ()
+            facts.unused_begin, facts.may_have_snapshot = (), True
             return
         may_begin = statement.kind is Kind.TRANSACTION and command == Command.QUERY and sql
         begins = beginning(statement, bytes((command,)) + sql) if may_begin else None

@@ -191,7 +191,7 @@ class PreparedStatements:
                 )
             if long_data is None:
                 await self._renew(prepared)
-        statement = prepared.statement
+        statement = prepared.routed
         cursor = not bulk and payload[5] != 0
         if cursor or long_data is not None or bulk or upload is not None:
             kind = statement.kind if statement.kind is not Kind.READ else Kind.OTHER

@@ -6,7 +6,7 @@ so the proxy keeps them for connections that have not received them.
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
@@ -63,6 +63,12 @@ class Prepared:
     cursor: BackendConnection | None = None
     schema: bytes = b""
     variables: Mapping[bytes, bytes] = field(default_factory=dict)
+
+    @property
+    def routed(self) -> Statement:
+        """Return the classification, without its tables if their names belong to another default schema."""
+        is_elsewhere = self.statement.reads and self.schema != self.journal.schema
+        return replace(self.statement, reads=None) if is_elsewhere else self.statement
 
     def note_context(self, connection: BackendConnection) -> None:
         """Record the schema and variables at prepare time, which MariaDB keeps for the statement."""

@@ -178,6 +178,11 @@ class Runner:
         self.facts.begin_anew()
 
     @property
+    def statistics(self) -> Statistics:
+        """Return the counters of the session's worker."""
+        return self._statistics
+
+    @property
     def views(self) -> Views:
         """Return the views of the cluster and of the server that runs the session's reads."""
         return self._backends.views

@@ -96,7 +96,7 @@ class FastPath(ResponsePath):
     def _execute(self, data: bytes) -> Verdict:
         """Decide what the relay does with a COM_STMT_EXECUTE."""
         prepared = self._prepared.passable.get(data[5:9])
-        if prepared is None or (connection := self._connection_for(prepared.statement)) is None:
+        if prepared is None or (connection := self._connection_for(prepared.routed)) is None:
             return FALL_BACK
         statement = prepared.statement
         if statement.kind is _TRANSACTION and self._defers(connection, statement, prepared.sql):
@@ -145,6 +145,9 @@ class FastPath(ResponsePath):
             connection.committed_before = self._runner.views.progress.committed_sequence
             connection.may_have_run_programs |= statement.kind in RUNS_PROGRAMS
         self.begin(code, statement, connection, sql)
+        if (split := self._runner.facts.split) is not None and code != _STMT_PREPARE:
+            split.note_read(statement, connection)
+            self._statistics.local_transaction_reads += not connection.leader
         self.data = data
         if connection.deferred:
             self._deferred_responses = DeferredResponses(connection, len(connection.deferred))

@@ -6,6 +6,7 @@ never happen.
 """
 
 import logging
+import re
 from collections.abc import Sequence
 from itertools import pairwise
 
@@ -13,6 +14,7 @@ import sqlglot
 from sqlglot import exp
 from sqlglot.errors import SqlglotError
 
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.proxy.rules.replica_safe import (
     PREVIOUS_STATEMENT_FUNCTIONS,
     PREVIOUS_STATEMENT_VARIABLES,
@@ -70,6 +72,10 @@ _DENIED_NODES = (
 )
 # exp.DML and exp.DDL are also base classes of queries, including Select, Subquery and set operations.
 _ALLOWED_DESPITE_BASE = (exp.Query,)
+_OTHER = "_x_x_"
+"""This text stands for a character of an identifier that sqlglot is not given."""
+_is_plain_name = re.compile(r"[\w$-]*[A-Za-z_][\w$-]*").fullmatch
+"""This function matches a name that means the same in every character set, and that no digest hides."""
 
 
 class _LeaderOnly(Exception):
@@ -84,7 +90,7 @@ def classify_query(tokens: Sequence[Token]) -> Statement:
     """Classify a statement that starts like a query: with SELECT, WITH, VALUES, TABLE or a parenthesis."""
     try:
         about_previous = _check_tokens(tokens)
-        _check_tree(tokens)
+        tree = _checked_tree(tokens)
     except _LeaderOnly as why:
         return Statement(
             kind=Kind.OTHER,
@@ -102,7 +108,7 @@ def classify_query(tokens: Sequence[Token]) -> Statement:
         return Statement(kind=Kind.DIAGNOSTICS, reason="asks about the session's previous statement")
     if _reads_counters(tokens):
         return counter_read()
-    return Statement(kind=Kind.READ, reason="a plain read", evaluates=True)
+    return Statement(kind=Kind.READ, reason="a plain read", evaluates=True, reads=_tables_of(tree, tokens))
 
 
 def counter_read() -> Statement:
@@ -276,17 +282,19 @@ def normalized_text(tokens: Sequence[Token]) -> str:
             case TokenKind.NUMBER | TokenKind.PARAMETER:
                 parts.append("0")
             case TokenKind.QUOTED:
-                parts.append("`" + _ascii(token.value).replace("`", "_") + "`")
+                parts.append("`" + _ascii(token.value).replace("`", _OTHER) + "`")
+            case TokenKind.WORD:
+                parts.append(_ascii(token.value))
             case _:
                 parts.append(_ascii(token.word))
     return "".join(parts).replace("@@ ", "@@")
 
 
 def _ascii(text: str) -> str:
-    return text if text.isascii() else text.encode("ascii", "replace").decode().replace("?", "_")
+    return text if text.isascii() else text.encode("ascii", "replace").decode().replace("?", _OTHER)
 
 
-def _check_tree(tokens: Sequence[Token]) -> None:
+def _checked_tree(tokens: Sequence[Token]) -> "exp.Expr":
     try:
         trees = sqlglot.parse(normalized_text(tokens), dialect="mysql")
     except (SqlglotError, RecursionError, ValueError, TypeError, AttributeError, IndexError) as error:
@@ -301,3 +309,22 @@ def _check_tree(tokens: Sequence[Token]) -> None:
             name = node.name.upper()
             if not is_replica_safe_function(name) and name not in PREVIOUS_STATEMENT_FUNCTIONS:
                 raise _LeaderOnly(f"calls {name.lower()}(), which may write", may_write=True)
+    return trees[0]
+
+
+def _tables_of(tree: "exp.Expr", tokens: Sequence[Token]) -> frozenset[TableName] | None:
+    """Return the tables that a query names, or None unless all are a user's tables or views."""
+    if len(list(tree.find_all(exp.Select))) != sum(token.word == "SELECT" for token in tokens):
+        return None  # sqlglot drops the arguments of a function that it does not expect
+    tables = set()
+    for node in tree.find_all(exp.Table, exp.With):
+        if not isinstance(node, exp.Table) or not isinstance(node.this, exp.Identifier) or node.catalog:
+            return None
+        table = TableName(node.db, node.name)
+        if not all(_is_plain_name(part) and _OTHER not in part for part in table if part):
+            return None
+        if table.schema.upper() in SYSTEM_SCHEMAS:
+            return None
+        if table.schema or node.this.quoted or table.name.upper() != "DUAL":
+            tables.add(table)
+    return frozenset(tables)

@@ -4,11 +4,13 @@ import re
 from dataclasses import dataclass, field
 from enum import Enum, IntFlag, auto
 
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.result_rows import ResultHead
 from wolfscale.proxy.rules.diagnostics import Asked
 from wolfscale.proxy.rules.global_variables import sets_globals
 from wolfscale.proxy.rules.refusals import Refusal
 from wolfscale.proxy.rules.table_definitions import LoggedTables
+from wolfscale.proxy.rules.transaction_profile import TransactionProfile
 from wolfscale.proxy.sql.set_statement import Assignment
 
 
@@ -89,6 +91,8 @@ class Statement:
         prepares: whether it prepares an XA transaction, which outlives the connection.
         read_only_start: whether it is START TRANSACTION READ ONLY.
         shows_counters: whether it is a read that shows the next AUTO_INCREMENT values of tables.
+        reads: the tables of a plain query, with "" for the default schema; None if they are not certain.
+        profile: what transactions that began with this digest did; not part of the classification.
         kill: whether it is a KILL, which the proxy executes itself.
         user_variables: the user variables that it may assign; None if the SQL does not show which.
         defines: whether it is DDL that creates, alters, renames or drops a table or an index and logs exactly
@@ -126,6 +130,7 @@ class Statement:
     prepares: bool = False
     read_only_start: bool = False
     shows_counters: bool = False
+    reads: frozenset[TableName] | None = None
     kill: bool = False
     user_variables: frozenset[str] | None = None
     defines: bool = False
@@ -137,6 +142,9 @@ class Statement:
     sets_globals: bool = field(init=False)
     relayable: bool = field(init=False)
     head: ResultHead = field(init=False, repr=False, compare=False, default_factory=ResultHead)
+    profile: TransactionProfile = field(
+        init=False, repr=False, compare=False, default_factory=TransactionProfile
+    )
 
     def __post_init__(self) -> None:
         relayable = (

@@ -43,6 +43,7 @@ from wolfscale.proxy.session.admin.process_lists import SHOWN, ProcessLists
 from wolfscale.proxy.session.admin.proxy_responses import ProxyResponses
 from wolfscale.proxy.session.admin.proxy_statements import (
     Choose,
+    ChooseSplits,
     Hint,
     may_address_proxy,
     parse_proxy_statement,
@@ -237,6 +238,9 @@ class QueryHandler:
                 return False
             case Choose(level):
                 runner.consistency.choose(level)
+                await self._send_ok()
+            case ChooseSplits(on):
+                runner.facts.splits = on
                 await self._send_ok()
             case question:
                 await self._send_strings(*await self._proxy_responses.answer(question))

@@ -175,8 +175,8 @@ class Session:
 
     @property
     def in_local_transaction(self) -> bool:
-        """Return whether the session has a read-only transaction open on the local MariaDB."""
-        return self._facts.local_transaction
+        """Return whether the session has a transaction open on the local MariaDB."""
+        return self._facts.local_transaction or self._facts.split is not None
 
     @property
     def held_connections(self) -> int:

@@ -4,8 +4,9 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
+from wolfscale.proxy.state.split import Split
 
-REPEATABLE_READ, SERIALIZABLE = b"REPEATABLE-READ", b"SERIALIZABLE"
+READ_COMMITTED, REPEATABLE_READ, SERIALIZABLE = b"READ-COMMITTED", b"REPEATABLE-READ", b"SERIALIZABLE"
 
 
 class Snapshot(Enum):
@@ -32,6 +33,10 @@ class RoutingFacts:
         local_transaction: whether a read-only transaction is open on the local connection. A transaction that
             is open on the leader at the same time is part of it.
         snapshot: the snapshot state of the local transaction.
+        split: the local part of the leader's transaction, which serves its reads until the first write.
+        splits: the value of `wolfscale_local_transaction_reads`; None until the session sets it.
+        may_have_snapshot: whether the leader has run a statement since its last known status, which may
+            have begun a transaction: one that failed, or one of the proxy's own.
         next_transaction: the SET TRANSACTION commands that are pending on the leader.
         effects: the state that earlier statements have left on the leader.
         isolation: the session's isolation level, as MariaDB spells it.
@@ -50,6 +55,9 @@ class RoutingFacts:
     prepared: bool = False
     local_transaction: bool = False
     snapshot: Snapshot = Snapshot.TAKEN
+    split: Split | None = None
+    splits: bool | None = None
+    may_have_snapshot: bool = False
     next_transaction: tuple[bytes, ...] = ()
     effects: Effect = Effect.NONE
     isolation: bytes = REPEATABLE_READ
@@ -71,6 +79,7 @@ class RoutingFacts:
             self.unused_begin = (*self.next_transaction, begins)
         self.prepared = self.prepared and is_open and self.in_transaction
         self.in_transaction = is_open
+        self.may_have_snapshot = False
 
     def lose_transaction(self) -> bool:
         """Record the loss of the leader connection, and return whether it rolled back a transaction."""
@@ -83,6 +92,7 @@ class RoutingFacts:
         self.effects = Effect.NONE
         self.note_transaction(False, None)
         self.local_transaction = False
+        self.split = self.splits = None
         self.next_transaction = ()
         self.profiles = False
 
@@ -90,6 +100,12 @@ class RoutingFacts:
     def is_pinned_by_transaction(self) -> bool:
         """Return whether an open transaction has run statements, and so cannot move to another connection."""
         return self.in_transaction and not self.unused_begin
+
+    @property
+    def awaits_first_read(self) -> bool:
+        """Return whether a read would be the first statement of a transaction at the session's isolation."""
+        is_new = len(self.unused_begin) == 1 if self.in_transaction else not self.autocommit
+        return is_new and not (self.may_have_snapshot or self.next_transaction or self.local_transaction)
 
     @property
     def dies_with_connection(self) -> bool:

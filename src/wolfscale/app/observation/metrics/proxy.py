@@ -24,6 +24,18 @@ COUNTERS: dict[str, tuple[Metric, tuple[str, ...]]] = {
         counter("proxy_relayed_statements", "Statements that took the engine's fast path."),
         (),
     ),
+    "split_transactions": (
+        counter(
+            "proxy_split_transactions", "Transactions that tried to read locally before their first write."
+        ),
+        (),
+    ),
+    "local_transaction_reads": (
+        counter(
+            "proxy_local_transaction_reads", "Reads before a transaction's first write that ran locally."
+        ),
+        (),
+    ),
     "refused_statements": (
         counter("proxy_refused_statements", "Statements refused because the servers would differ."),
         (),

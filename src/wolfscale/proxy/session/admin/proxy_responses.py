@@ -10,7 +10,7 @@ from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.rewrites.new_ids import id_template
 from wolfscale.proxy.rewrites.process_tables import judged, mentions_processes, with_process_table
-from wolfscale.proxy.routing import Target
+from wolfscale.proxy.routing import Target, may_split
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.session.admin.kill import may_see_others
@@ -23,6 +23,7 @@ from wolfscale.proxy.session.admin.proxy_statements import (
     ShowReplicas,
     ShowSessions,
     ShowSettings,
+    ShowSplits,
     ShowStatus,
     is_like,
 )
@@ -88,6 +89,8 @@ class ProxyResponses:
                 return ("Server_id", "Host", "Port", "Master_id"), []
             case ShowLevel(column):
                 return (column,), [(self._runner.consistency.level.value,)]
+            case ShowSplits(column):
+                return (column,), [("ON" if may_split(self._runner.facts, self._runner.limits) else "OFF",)]
 
     async def _table(
         self,

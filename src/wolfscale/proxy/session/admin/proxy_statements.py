@@ -6,7 +6,8 @@
     SHOW WOLFSCALE SESSIONS                  the sessions of this node's proxy
     SHOW WOLFSCALE SETTINGS                  the global variables that clients have set for the cluster
     SET [SESSION] wolfscale_consistency = session | eventual | strong | leader | DEFAULT
-    SELECT @@wolfscale_consistency
+    SET [SESSION] wolfscale_local_transaction_reads = ON | OFF | DEFAULT
+    SELECT @@wolfscale_consistency, or @@wolfscale_local_transaction_reads
     SHOW SLAVE HOSTS, SHOW REPLICA HOSTS     no rows: tools must not manage members as replicas
 
 The comment `/* wolfscale_consistency = strong */` in a query sets the level for that query alone.
@@ -22,7 +23,8 @@ from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, starts_with, tokenize
 from wolfscale.proxy.sql.set_statement import Scope, parse_assignments
 
-VARIABLE = "WOLFSCALE_CONSISTENCY"
+_LEVEL, _SPLITS = _VARIABLES = "WOLFSCALE_CONSISTENCY", "WOLFSCALE_LOCAL_TRANSACTION_READS"
+_SWITCH = {"ON": True, "TRUE": True, "1": True, "OFF": False, "FALSE": False, "0": False}
 _MAX_BYTES = 1 << 16
 _MENTION = re.compile(rb"wolfscale[ _\s](?!id)|(?:slave|replica)\s+hosts")
 _HINT = re.compile(r"/\*\s*wolfscale_consistency\s*=\s*'?(\w*)'?\s*\*/", re.IGNORECASE)
@@ -82,15 +84,31 @@ class ShowLevel:
 
 
 @dataclass(frozen=True, slots=True)
+class ChooseSplits:
+    """SET wolfscale_local_transaction_reads overrides the configuration; None restores it."""
+
+    on: bool | None
+
+
+@dataclass(frozen=True, slots=True)
+class ShowSplits:
+    """SELECT @@wolfscale_local_transaction_reads asks for that switch, in a column of the given name."""
+
+    column: str
+
+
+@dataclass(frozen=True, slots=True)
 class Hint:
     """A hint comment gives one statement for MariaDB its own consistency level."""
 
     level: Level
 
 
-Question = Explain | ShowStatus | ShowMembers | ShowSessions | ShowSettings | ShowReplicas | ShowLevel
+Question = (
+    Explain | ShowStatus | ShowMembers | ShowSessions | ShowSettings | ShowReplicas | ShowLevel | ShowSplits
+)
 """The proxy responds to these statements with a result set."""
-ProxyStatement = Question | Choose | Hint
+ProxyStatement = Question | Choose | ChooseSplits | Hint
 
 
 def may_address_proxy(sql: bytes) -> bool:
@@ -124,9 +142,10 @@ def parse_proxy_statement(sql: bytes, mode: LexerMode) -> ProxyStatement | None:
     if starts_with(tokens, ("SET",)):
         return _choice(lexed.tokens)
     if starts_with(tokens, ("SELECT",)):
-        column = _selected_level(tokens[1:], text)
-        if column is not None:
+        if (column := _selected(_LEVEL, tokens[1:], text)) is not None:
             return ShowLevel(column)
+        if (column := _selected(_SPLITS, tokens[1:], text)) is not None:
+            return ShowSplits(column)
     return _hint(text, lexed.tokens)
 
 
@@ -152,26 +171,33 @@ def _show(tokens: Sequence[Token]) -> ProxyStatement:
 def _choice(tokens: Sequence[Token]) -> ProxyStatement | None:
     tokens = tokens[:-1] if tokens[-1].word == ";" else tokens
     assignments = parse_assignments(tokens[1:]) or []
-    chosen = [item for item in assignments if item.name == VARIABLE and item.scope is not Scope.USER]
+    chosen = [item for item in assignments if item.name in _VARIABLES and item.scope is not Scope.USER]
     if not chosen:
         return None
+    name, is_level = chosen[0].name.lower(), chosen[0].name == _LEVEL
     if len(assignments) > 1:
         raise ProxyError(
             Errno.NOT_SUPPORTED_YET,
             "42000",
-            "SET wolfscale_consistency must come by itself, since it is the proxy's",
+            f"SET {name} must come by itself, since it is the proxy's",
         )
     if chosen[0].scope is Scope.GLOBAL:
         raise ProxyError(
             Errno.NOT_SUPPORTED_YET,
             "42000",
-            "wolfscale_consistency has no global value: set consistency under [proxy] in wolfscale.toml",
+            f"{name} has no global value: set {name.removeprefix('wolfscale_')} under [proxy] "
+            "in wolfscale.toml",
         )
     value = chosen[0].tokens
     if len(value) == 1 and value[0].kind is TokenKind.WORD and value[0].word == "DEFAULT":
-        return Choose(None)
+        return Choose(None) if is_level else ChooseSplits(None)
     named = value[0].value or value[0].word if len(value) == 1 else ""
-    return Choose(_level(named))
+    if is_level:
+        return Choose(_level(named))
+    if named.upper() not in _SWITCH:
+        message = f"Variable '{name}' can't be set to the value of '{named}': use ON or OFF"
+        raise ProxyError(Errno.WRONG_VALUE_FOR_VAR, "42000", message)
+    return ChooseSplits(_SWITCH[named.upper()])
 
 
 def _level(name: str) -> Level:
@@ -186,14 +212,14 @@ def _level(name: str) -> Level:
         ) from None
 
 
-def _selected_level(tokens: Sequence[Token], text: str) -> str | None:
+def _selected(variable: str, tokens: Sequence[Token], text: str) -> str | None:
     words = [token.word for token in tokens]
     if words[:1] != ["@@"]:
         return None
     rest = words[1:]
     if len(rest) > 2 and rest[0] in _SCOPE_WORDS and rest[1] == ".":
         rest = rest[2:]
-    if rest[:1] != [VARIABLE]:
+    if rest[:1] != [variable]:
         return None
     end = len(words) - len(rest) + 1
     column = text[tokens[0].start : tokens[end - 1].end]
@@ -207,7 +233,7 @@ def _selected_level(tokens: Sequence[Token], text: str) -> str | None:
     raise ProxyError(
         Errno.NOT_SUPPORTED_YET,
         "42000",
-        "SELECT @@wolfscale_consistency must come by itself, since it is the proxy's",
+        f"SELECT @@{variable.lower()} must come by itself, since it is the proxy's",
     )
 
 
