@@ -101,6 +101,8 @@ Later versions report only one of the variables that share their storage: `autoc
 10.11 does not. The versions in between were not tested, but querying a variable that was already reported
 does no harm.
 """
+LOGS_CONNECTION_ID = Trait(since=(11, 5))
+"""Each Gtid event names the connection that wrote its group."""
 SNAPSHOT_ISOLATION = Trait(since=(11, 6))
 """`innodb_snapshot_isolation` is ON by default."""
 REVERSED_COMMENTS = 130000

@@ -22,6 +22,7 @@ from wolfscale.cli.configuration import ConfigOption, read
 from wolfscale.cli.default_command import DefaultCommandGroup
 from wolfscale.cli.exits import CommandError
 from wolfscale.config import Config, ConfigError, find_secret
+from wolfscale.mysql.binlog.commit_marker import is_marker
 from wolfscale.mysql.binlog.dump import DumpDecoder
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.events import parse_gtid_event, parse_query
@@ -198,7 +199,7 @@ def _statements(directory: Path) -> Iterator[tuple[datetime, str, str]]:
                 text = parse_query(event, end=len(event) - CHECKSUM_BYTES, compressed=compressed).sql
                 # Changes to non-transactional tables end with a COMMIT query instead of an XID event.
                 ends = text == "COMMIT"
-                if text not in ("BEGIN", "COMMIT"):
+                if text not in ("BEGIN", "COMMIT") and not is_marker(event):
                     yield moment, gtid, " ".join(text.split())
             elif header.type != EventType.GTID_LIST:
                 rows += event

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.mariadb import ScratchMariaDB
-from tests.support.replication.logged_groups import FORMAT, events
+from tests.support.replication.logged_groups import FORMAT, events, marker
 from tests.support.replication.memory_log import MemoryLog
 from tests.support.replication.servers import (
     PRIMARY,
@@ -54,6 +54,16 @@ def test_transactions_with_their_statements_are_joined_too():
     annotated = build_event(EventType.ANNOTATE_ROWS, b"DELETE FROM t", server_id=TERM) + rows(1)
     [one] = joined([group(1, annotated), group(2)])
     assert annotated + rows(2) in one.bodies[0]
+
+
+def test_marked_transactions_are_joined_without_their_markers():
+    marked = [group(1, rows(1) + marker(30)), group(2), group(3, rows(3) + marker(31))]
+    assert list(joined(marked)) == list(joined([group(1), group(2), group(3)]))
+
+
+def test_rows_after_a_savepoint_with_the_name_of_the_marker_are_kept():
+    groups = [group(1, rows(1) + marker(30) + rows(9)), group(2)]
+    assert list(joined(groups)) == groups
 
 
 def test_neighbours_become_one_transaction_under_the_last_gtid():

@@ -4,7 +4,7 @@ import pytest
 import trio
 import trio.testing
 
-from tests.support.replication.logged_groups import append_group, events
+from tests.support.replication.logged_groups import append_events, append_group, events, marker
 from tests.support.replication.memory_log import MemoryLog
 from wolfscale.mysql.binlog.rows import WrittenGroup
 from wolfscale.replication.log.written_groups import MAX_EVENTS, groups_written
@@ -89,6 +89,22 @@ async def test_log_of_a_server_that_names_no_connections_does_not_tell() -> None
     append_group(log, 1)
     begin_term(log, 8)
     assert await ask(log, thread=30) is None
+
+
+@pytest.mark.parametrize(("size", "slice_bytes"), [(10, 1 << 20), (10, 40), (10, 97), (900_000, 1 << 20)])
+async def test_commit_marker_names_the_connection_however_its_group_is_sliced(
+    size: int, slice_bytes: int
+) -> None:
+    log = MemoryLog()
+    append_group(log, 1)
+    for sequence, thread in ((2, 30), (3, 31)):
+        *rows, end = events(sequence, *[size] * 6)
+        append_events(log, [*rows, marker(thread), end], slice_bytes=slice_bytes)
+    begin_term(log, 8)
+    assert await ask(log, thread=30, after=1) == [2]
+    assert await ask(log, thread=32, after=1) == []
+    assert await ask(log, thread=32) is None
+    assert await groups_written(log, term=7, thread_id=32, after=0, marked=True) == []
 
 
 async def test_definition_is_found_in_the_log_of_any_server() -> None:

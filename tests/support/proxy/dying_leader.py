@@ -2,8 +2,9 @@
 
 import contextlib
 import functools
+import select
 import socket
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from typing import Any
 
@@ -12,8 +13,12 @@ import trio
 
 from tests.support.proxy.pair import Cluster, Pair, cluster
 from tests.support.proxy.raw_client import RawClient
+from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import parse_error, parse_ok
 from wolfscale.net.streams import NonblockingStream
+from wolfscale.proxy.execution.commit_markers import MARKER_COMMAND
+
+_MARKER = packet(MARKER_COMMAND, 0)
 
 
 class Dying:
@@ -27,6 +32,12 @@ class Dying:
         self._at: bytes | None = None
         self._committed = True
         self._came = trio.Event()
+        self._marker_answered: trio.Event | None = None
+        self._sockets: list[socket.socket] = []
+        self.confirms_marker = True
+        """The proxy gets the response to a commit marker that was sent together with its COMMIT."""
+        self.meanwhile: Callable[[], object] = lambda: None
+        """This function is called between the loss of the connection and the end of the term."""
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator["Dying"]:
@@ -39,6 +50,7 @@ class Dying:
         if self._proxy.views.current.term > 1:
             return server
         ours, theirs = socket.socketpair()
+        self._sockets.append(ours)
         assert self._nursery is not None
         self._nursery.start_soon(self._carry, NonblockingStream(theirs), server)
         return NonblockingStream(ours)
@@ -48,7 +60,9 @@ class Dying:
 
             async def pass_on(source: trio.abc.Stream, target: trio.abc.Stream, *, back: bool) -> None:
                 with contextlib.suppress(trio.BrokenResourceError):
-                    async for data in source:
+                    async for received in source:
+                        if not (data := await self._pass_marker(bytes(received), target, back=back)):
+                            continue
                         if not back and self._at is not None and self._at in data:
                             self._cut_back, self._cut_there = self._committed, not self._committed
                         if self._cut_back if back else self._cut_there:
@@ -59,6 +73,29 @@ class Dying:
 
             nursery.start_soon(functools.partial(pass_on, proxy, server, back=False))
             nursery.start_soon(functools.partial(pass_on, server, proxy, back=True))
+
+    async def _pass_marker(self, data: bytes, target: trio.abc.Stream, *, back: bool) -> bytes:
+        """Pass on a commit marker or its response, so that the cut hits the COMMIT; return the rest."""
+        if back and self._marker_answered is not None:
+            if self.confirms_marker:
+                await target.send_all(data)
+            self._marker_answered.set()
+            self._marker_answered = None
+            return b""
+        if back or self._at is None or not data.startswith(_MARKER):
+            return data
+        self.confirms_marker |= data == _MARKER
+        answered = self._marker_answered = trio.Event()
+        await target.send_all(_MARKER)
+        await answered.wait()
+        return data[len(_MARKER) :]
+
+    def _has_unread_bytes(self) -> bool:
+        poll = select.poll()
+        for each in self._sockets:
+            if each.fileno() >= 0:
+                poll.register(each, select.POLLIN)
+        return any(events == select.POLLIN for _, events in poll.poll(0))
 
     async def die(
         self, client: RawClient, command: bytes, *, committed: bool = True, at: bytes = b""
@@ -75,6 +112,9 @@ class Dying:
         await client.send(command)
         with trio.fail_after(60):
             await self._came.wait()
+            while self._has_unread_bytes():
+                await trio.sleep(0.002)
+        self.meanwhile()
         self._proxy.change(term=2)
         return await client.answer(command[0])
 

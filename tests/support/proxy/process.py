@@ -76,7 +76,9 @@ class OneServer:
     async def is_written(self, *, term: int, sequence: int) -> bool:
         return False
 
-    async def groups_written(self, *, term: int, thread_id: int, after: int, definition: bool) -> None:
+    async def groups_written(
+        self, *, term: int, thread_id: int, after: int, definition: bool, marked: bool
+    ) -> None:
         return None
 
     async def spread_settings(

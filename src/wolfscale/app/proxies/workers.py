@@ -312,6 +312,7 @@ class Workers:
                     thread_id=int(arguments["thread_id"]),
                     after=int(arguments["after"]),
                     definition=bool(arguments.get("definition")),
+                    marked=bool(arguments.get("marked")),
                 )
             case "spread_settings":
                 await self._settings.spread(

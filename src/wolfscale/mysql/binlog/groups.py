@@ -13,6 +13,7 @@ import zlib
 
 import msgspec
 
+from wolfscale.mysql.binlog.commit_marker import LOGGED_MARKERS
 from wolfscale.mysql.binlog.errors import BinlogError, ChecksumMismatch
 from wolfscale.mysql.binlog.events import (
     NOT_PLAIN_FLAGS,
@@ -60,7 +61,7 @@ _ENDS_GROUP = frozenset({EventType.XID, EventType.XA_PREPARE})
 _ENDS_STANDALONE = frozenset({EventType.QUERY, EventType.QUERY_COMPRESSED, EventType.EXECUTE_LOAD_QUERY})
 _ENDING_STATEMENTS = (b"COMMIT", b"ROLLBACK")
 _ENDING_XA_STATEMENTS = (b"XA COMMIT", b"XA ROLLBACK")
-_FRAME_STATEMENTS = (b"BEGIN", b"COMMIT", b"ROLLBACK")
+_FRAME_STATEMENTS = (b"BEGIN", b"COMMIT", b"ROLLBACK", *LOGGED_MARKERS)
 
 
 def is_transactional(flags2: int) -> bool:

@@ -9,6 +9,7 @@ from zlib import crc32
 
 import msgspec
 
+from wolfscale.mysql.binlog.commit_marker import is_marker
 from wolfscale.mysql.binlog.dump import DumpDecoder
 from wolfscale.mysql.binlog.groups import GroupAssembler, GroupEnd, GroupSlice, is_transactional
 from wolfscale.mysql.binlog.gtid import Gtid
@@ -117,6 +118,8 @@ class PrimaryDump:
             events.append(data[start:at])
             if prefix == _UNFLAGGED and kind in expected:
                 expected = _ROW_EVENTS
+                continue
+            if prefix == _UNFLAGGED and expected is _ROW_EVENTS and is_marker(events[-1]):
                 continue
             if kind != _XID or prefix not in (_UNFLAGGED, _FLAGGED) or at - began > SMALL_BYTES:
                 return began, False

@@ -3,10 +3,11 @@
 import contextlib
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from enum import Enum, auto
 
 import trio
 
-from wolfscale.mariadb_versions import OLDEST, REPORTS_EACH_OPTION, parse_version
+from wolfscale.mariadb_versions import LOGS_CONNECTION_ID, OLDEST, REPORTS_EACH_OPTION, parse_version
 from wolfscale.mysql.constants import Command, Status
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
@@ -51,6 +52,16 @@ _TIMEOUT_NAMES = frozenset(name.encode() for name in TIMEOUT_VARIABLES)
 _IN_TRANS = int(Status.IN_TRANS)
 
 
+class Marker(Enum):
+    """These states say what is known of the marker before a COMMIT; see `execution.commit_markers`."""
+
+    NONE = auto()
+    SENT = auto()
+    """The marker may have failed, so the transaction may be logged without it."""
+    SET = auto()
+    """The server has confirmed the marker."""
+
+
 class BackendConnection:
     """A backend connection is one session's logged-in connection to a MariaDB server.
 
@@ -77,6 +88,8 @@ class BackendConnection:
             since an error reports no GTID.
         may_have_run_programs: the connection has run more than read-only statements, SETs and transaction
             control.
+        has_changed_rows: the open transaction is known to have changed a row; kept only if `needs_markers`.
+        marker: the state of the marker before the COMMIT that awaits its response.
         version: the server's version.
         used: when the last command began, by the monotonic clock.
         interrupted: when a client's KILL last interrupted a statement here, by the monotonic clock.
@@ -118,6 +131,8 @@ class BackendConnection:
         self._heads = heads_of(packets.stream)
         self.may_have_logged = False
         self.may_have_run_programs = False
+        self.has_changed_rows = False
+        self.marker = Marker.NONE
         self.runs_again = False
         self.used = time.monotonic()
         self.interrupted = 0.0
@@ -129,6 +144,11 @@ class BackendConnection:
     def committed_sequence(self) -> int:
         """Return the newest committed GTID sequence that the leader sent with its responses, or 0."""
         return self._heads.committed_sequence if self._heads is not None else 0
+
+    @property
+    def needs_markers(self) -> bool:
+        """Return whether the server logs this connection's transactions without its id."""
+        return self.leader and self.version < LOGS_CONNECTION_ID.since
 
     @property
     def is_pending(self) -> bool:
@@ -207,7 +227,7 @@ class BackendConnection:
                 unusual or the password of a pooled connection's account has expired.
             ConnectionLost: the connection broke, or its identity has changed.
         """
-        self.profiles = False
+        self.profiles = self.has_changed_rows = False
         self.deferred = ()
         first = _QUERY + NO_ROWS if identity is None else identity_check(identity)
         commands = (first, _QUERY + setup_statement(self.version, read_only=not self.leader), *settings)

@@ -290,12 +290,15 @@ class ControlClient:
         return bool(await self.request("is_written", term=term, sequence=sequence))
 
     async def groups_written(
-        self, *, term: int, thread_id: int, after: int, definition: bool
+        self, *, term: int, thread_id: int, after: int, definition: bool, marked: bool
     ) -> Sequence[WrittenGroup] | None:
         """Return the groups that a connection to a former leader committed; see `NodeLink.groups_written`."""
         # An older node would report that connection 0 wrote nothing; it refuses the second name instead.
         name = "groups_written" if thread_id else "groups_written_by_unknown"
-        groups = await self.request(name, term=term, thread_id=thread_id, after=after, definition=definition)
+        # A node that knows no markers ignores `marked`, and reports that the log cannot show the groups.
+        groups = await self.request(
+            name, term=term, thread_id=thread_id, after=after, definition=definition, marked=marked
+        )
         return msgspec.convert(groups, list[WrittenGroup] | None)
 
     async def take_ids(self, count: int) -> list[int]:

@@ -136,7 +136,7 @@ class NodeLink(Protocol):
         ...
 
     async def groups_written(
-        self, *, term: int, thread_id: int, after: int, definition: bool
+        self, *, term: int, thread_id: int, after: int, definition: bool, marked: bool
     ) -> Sequence[WrittenGroup] | None:
         """Return the event groups that one connection to a former leader's MariaDB has committed.
 
@@ -145,6 +145,7 @@ class NodeLink(Protocol):
             thread_id: MariaDB's id of the connection; 0 if it is unknown, so that any group may match.
             after: a committed GTID sequence; only later groups count.
             definition: the connection can only have written DDL.
+            marked: the group in question has a commit marker, so groups that name no connection do not count.
 
         Returns:
             The groups in log order, or None if the log cannot show which are the connection's.

@@ -2,16 +2,19 @@
 
 The log shows whether the commit happened. Once the next leader has committed its first entry, the old term
 gets no more groups. GTID events carry the connection id from MariaDB 11.5 on, and the Query event of table or
-index DDL carries it in every version. Only groups after `BackendConnection.committed_before` count.
+index DDL carries it in every version, as does the marker before a COMMIT (`commit_markers`). Only groups
+after `BackendConnection.committed_before` count.
 
 * If the connection has no group, DML outside a transaction runs again, and an open transaction is lost.
 * If it has one group, `rules.logged_responses` reconstructs the response from the row events.
 * The outcome is unknown if it has several groups, or if an earlier failed statement may have logged one.
-* Without a connection id (before 11.5, or if the login got no response), any group may be the connection's
-  own, so the outcome is known only if there is none.
+* A group without a connection id may be the connection's own, and leaves the outcome unknown, unless the
+  server has confirmed the marker or the log holds it. If the login got no response, any group may be.
 * If the term does not end, only this connection was lost, and its statement may still commit at any time.
   That outcome is unknown too.
 """
+
+from functools import partial
 
 import trio
 from msgspec.structs import replace
@@ -24,7 +27,7 @@ from wolfscale.mysql.literals import literal
 from wolfscale.mysql.own_queries import select
 from wolfscale.mysql.results import Ok, build_ok
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.proxy.backend.connection import MAX_ROWS, BackendConnection
+from wolfscale.proxy.backend.connection import MAX_ROWS, BackendConnection, Marker
 from wolfscale.proxy.backend.requests import CommandCutShort
 from wolfscale.proxy.backend.response import ClientGone
 from wolfscale.proxy.backend.tracked_variables import CHANGES_OF_COMMITS
@@ -92,8 +95,9 @@ class LostResponses:
         commits_rows = changes and statement.defines and facts.dies_with_connection
         if isinstance(error, CommandCutShort) or not (statement.commit or commits_rows or alone):
             await self._outcomes.on_lost(statement, error)
+        marker = writer.marker if statement.commit else Marker.NONE
         try:
-            group = await self._find(writer, definition=statement.defines)
+            group = await self._find(writer, definition=statement.defines, marker=marker)
             if group is None and commits_rows and await self._find(writer, definition=False) is not None:
                 # The transaction's rows were committed, but the DDL was not.
                 facts.in_transaction, alone = False, True
@@ -120,7 +124,9 @@ class LostResponses:
             raise ClientGone from lost
         return True
 
-    async def _find(self, writer: BackendConnection, *, definition: bool) -> WrittenGroup | None:
+    async def _find(
+        self, writer: BackendConnection, *, definition: bool, marker: Marker = Marker.NONE
+    ) -> WrittenGroup | None:
         """Return the group that the connection has committed since its last response, or None.
 
         Raises:
@@ -129,10 +135,18 @@ class LostResponses:
         if CHANGES_OF_COMMITS & writer.variables.keys() or not await self._is_over(writer.term):
             raise _Undecidable
         after = max(writer.committed_before, sequence_of(writer.last_gtid))
+        written = partial(
+            self._backends.node.groups_written,
+            term=writer.term,
+            thread_id=writer.connection_id,
+            after=after,
+            definition=definition,
+        )
         try:
-            groups = await self._backends.node.groups_written(
-                term=writer.term, thread_id=writer.connection_id, after=after, definition=definition
-            )
+            groups = await written(marked=marker is not Marker.NONE)
+            if not groups and marker is Marker.SENT:
+                # The COMMIT runs even if its marker has failed.
+                groups = await written(marked=False)
         except ControlLost as error:
             raise _Undecidable from error
         if groups is None:

@@ -11,7 +11,8 @@ from wolfscale.mysql.constants import Capability, Command, Status
 from wolfscale.mysql.framing import packet, read_header
 from wolfscale.mysql.results import OK_HEADER, Ok, build_ok, parse_error
 from wolfscale.mysql.session_track import SessionChanges, build_session_changes
-from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.backend.connection import BackendConnection, Marker
+from wolfscale.proxy.execution.commit_markers import HARMLESS_ERRORS
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.rules.statement import Effect, Statement
 from wolfscale.proxy.sql.set_statement import Assignment, Scope
@@ -154,9 +155,11 @@ def _chains(writer: BackendConnection) -> bool:
 class DeferredResponses:
     """This parser removes the responses to deferred statements, which precede the client's response."""
 
-    __slots__ = ("_connection", "_due", "_rest")
+    __slots__ = ("_connection", "_due", "_marks", "_rest")
 
-    def __init__(self, connection: BackendConnection, due: int) -> None:
+    def __init__(self, connection: BackendConnection, due: int, *, marks: bool = False) -> None:
+        """Expect `due` responses, the last of which is that to a commit marker if `marks` is true."""
+        self._marks = marks
         self._connection = connection
         self._due = due
         self._rest = b""
@@ -173,10 +176,16 @@ class DeferredResponses:
             if len(data) < max(end, 5):
                 self._rest = data
                 return b""
+            is_marker = self._marks and self._due == 1
             if data[4] != OK_HEADER:
-                raise parse_error(data[4:end])
-            # The status follows two one-byte counts, which are 0. Keep it, since a later error has none.
-            self._connection.tracker.status = (data[7] | data[8] << 8) & ~_STATE_CHANGED
+                error = parse_error(data[4:end])
+                if not (is_marker and error.errno in HARMLESS_ERRORS):
+                    raise error
+            elif is_marker:
+                self._connection.marker = Marker.SET
+            else:
+                # The status follows two one-byte counts, which are 0. Keep it, since a later error has none.
+                self._connection.tracker.status = (data[7] | data[8] << 8) & ~_STATE_CHANGED
             self._due -= 1
             data = data[end:]
         self._rest = b""

@@ -9,6 +9,7 @@ from time import monotonic
 
 from wolfscale.mysql.constants import Command
 from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.execution.commit_markers import MARKER_COMMAND, begin_commit, note_response
 from wolfscale.proxy.execution.connections import Phase
 from wolfscale.proxy.execution.prepared import PreparedStatements, preparing
 from wolfscale.proxy.execution.prepared_requests import executed_in_place
@@ -142,17 +143,26 @@ class FastPath(ResponsePath):
         data: bytes | bytearray,
     ) -> Verdict:
         if statement.kind is not _READ:
-            connection.committed_before = self._runner.views.progress.committed_sequence
+            # The leader's last response may have told of commits that this node has yet to hear of.
+            known = self._runner.views.progress.committed_sequence
+            connection.committed_before = max(known, connection.committed_sequence)
             connection.may_have_run_programs |= statement.kind in RUNS_PROGRAMS
         self.begin(code, statement, connection, sql)
         if (split := self._runner.facts.split) is not None and code != _STMT_PREPARE:
             split.note_read(statement, connection)
             self._statistics.local_transaction_reads += not connection.leader
         self.data = data
+        if marks := statement.commit and begin_commit(connection):
+            connection.deferred += (MARKER_COMMAND,)
         if connection.deferred:
-            self._deferred_responses = DeferredResponses(connection, len(connection.deferred))
+            self._deferred_responses = DeferredResponses(connection, len(connection.deferred), marks=marks)
             self.data = connection.take_deferred() + data
         return SEND
+
+    def _conclude(self, connection: BackendConnection) -> Verdict:
+        if connection.has_changed_rows or self.statement.kind is not _READ:
+            note_response(connection, self.statement, self._runner.facts, self.text, self.data)
+        return ResponsePath._conclude(self, connection)
 
     def _defers(self, writer: BackendConnection, statement: Statement, sql: bytes) -> bool:
         """Respond to BEGIN, or to a COMMIT or ROLLBACK that ends nothing, if it can be deferred."""

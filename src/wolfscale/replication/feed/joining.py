@@ -3,7 +3,7 @@
 For each transaction a replica commits, writes a row of `mysql.gtid_slave_pos` and deletes that row later,
 which is more work than changing a few rows. A joined transaction changes the same rows in the same order. The
 server only skips the intermediate states, which a slightly later reader would not see either. The Gtid and
-Xid events between the transactions are left out. This module does no I/O.
+Xid events between the transactions are left out, and so are commit markers. This module does no I/O.
 """
 
 import struct
@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
+from wolfscale.mysql.binlog.commit_marker import is_marker
 from wolfscale.mysql.binlog.events import GroupFlag
 from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, HEADER_BYTES, EventType
 from wolfscale.replication.log.group_reader import LoggedGroup
@@ -39,8 +40,8 @@ Other flags switch checks off. InnoDB may then load an empty table in bulk, and 
 would not find the rows.
 """
 
-_Part = tuple[LoggedGroup, bytes | memoryview, int, int]
-"""A part is a group, its events, and the start and end offsets of the events between Gtid and Xid."""
+_Part = tuple[LoggedGroup, bytes | memoryview, int, int, int]
+"""A part is a group, its events, the start and end offsets of its row changes, and its Xid's offset."""
 
 
 def joined(groups: Sequence[LoggedGroup], max_bytes: int = JOINED_BYTES) -> Iterator[LoggedGroup]:
@@ -76,22 +77,27 @@ def _part(group: LoggedGroup, max_bytes: int) -> _Part | None:
     kind, begin, _ = _BEGINNING.unpack_from(events)
     if kind != _GTID:
         return None
+    marker = 0
     at, last = begin, size - _BEGINNING_BYTES
     while at <= last:
         kind, length, flags = _BEGINNING.unpack_from(events, at)
         if kind == _XID and at + length == size:
-            return group, events, begin, at
-        if length < HEADER_BYTES or not (kind in _BEFORE_ROWS or (kind in _ROWS and flags <= _STATEMENT_END)):
+            return group, events, begin, marker or at, at
+        if marker:
             break
+        if length < HEADER_BYTES or not (kind in _BEFORE_ROWS or (kind in _ROWS and flags <= _STATEMENT_END)):
+            if not is_marker(events[at : at + length]):
+                break
+            marker = at
         at += length
     return None
 
 
 def _join(run: Sequence[_Part]) -> LoggedGroup:
-    last, events, begin, end = run[-1]
+    last, events, begin, _, end = run[-1]
     if len(run) == 1:
         return last
-    rows = [others[start:stop] for _, others, start, stop in run]
+    rows = [others[start:stop] for _, others, start, stop, _ in run]
     body = b"".join((_with_own_commit_id(events[:begin]), *rows, events[end:]))
     return msgspec.structs.replace(last, first_index=run[0][0].first_index, bodies=(body,))
 

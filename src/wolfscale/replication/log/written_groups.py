@@ -2,9 +2,11 @@
 
 import trio
 
+from wolfscale.mysql.binlog.commit_marker import is_marker, thread_of_marker
 from wolfscale.mysql.binlog.events import is_uncommitted_alter, thread_of_group
 from wolfscale.mysql.binlog.rows import WrittenGroup
-from wolfscale.replication.log.group_reader import GroupReader
+from wolfscale.mysql.binlog.selection import split_events
+from wolfscale.replication.log.group_reader import GroupReader, LoggedGroup
 from wolfscale.replication.log.interface import ReplicatedLog
 
 MAX_EVENTS = 256 * 1024
@@ -25,7 +27,13 @@ async def is_written(log: ReplicatedLog, *, term: int, sequence: int) -> bool:
 
 
 async def groups_written(
-    log: ReplicatedLog, *, term: int, thread_id: int, after: int, definition: bool = False
+    log: ReplicatedLog,
+    *,
+    term: int,
+    thread_id: int,
+    after: int,
+    definition: bool = False,
+    marked: bool = False,
 ) -> list[WrittenGroup] | None:
     """Wait until no more entries of a term can commit, then return the groups that a connection wrote in it.
 
@@ -37,10 +45,12 @@ async def groups_written(
         after: a committed GTID sequence; only later groups count.
         definition: true if the connection can only have written DDL, which names its connection in any
             version.
+        marked: true if the group in question has a commit marker, so that groups which name no connection do
+            not count.
 
     Returns:
         The connection's groups in order, or None if the log cannot show them: MariaDB names the connection of
-            a transactional group only from 11.5 on, and old entries are dropped.
+            a transactional group only from 11.5 on or in a commit marker, and old entries are dropped.
     """
     await _until_over(log, term)
     index = log.find_sequence(after)
@@ -53,7 +63,9 @@ async def groups_written(
             if group.gtid.server_id != term:
                 continue
             writer = thread_of_group(next(reader.bodies(group)))
-            if not thread_id or (writer is None and not (definition and group.plain)):
+            if writer is None and not definition:
+                writer = await _marked_thread(reader, group)
+            if not thread_id or (writer is None and not (marked or (definition and group.plain))):
                 return None
             if writer == thread_id and not is_uncommitted_alter(next(reader.bodies(group))):
                 bodies = group.bodies or ()
@@ -67,6 +79,22 @@ async def groups_written(
                 )
         await trio.lowlevel.checkpoint()
     return found
+
+
+async def _marked_thread(reader: GroupReader, group: LoggedGroup) -> int | None:
+    """Return the connection id in a group's commit marker, or None if it has none."""
+    event = b""
+    for parts in split_events(reader.bodies(group)):
+        for begins, part in parts:
+            if begins:
+                if is_marker(event):
+                    return thread_of_marker(event)
+                event = part
+            elif len(event) < MAX_EVENTS:
+                event += part
+        if group.bodies is None:
+            await trio.lowlevel.checkpoint()  # A long group must not delay the node's heartbeats.
+    return None
 
 
 async def _until_over(log: ReplicatedLog, term: int) -> None:
