@@ -12,6 +12,7 @@ from wolfscale.proxy.backend.response import ClientGone, Rewriter, without_error
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.consequences import Consequences, Decline
 from wolfscale.proxy.errors import PasswordExpired, TransactionLost
+from wolfscale.proxy.execution.commit_markers import note_response
 from wolfscale.proxy.execution.connections import Connections, Phase
 from wolfscale.proxy.execution.diagnostics import Diagnostics
 from wolfscale.proxy.execution.outcomes import Outcomes
@@ -113,6 +114,7 @@ class Responses:
         if self._rewrites and rewriter is None and request.command != Command.STMT_PREPARE:
             # The proxy's own queries may follow, and would overwrite this response in the tracker.
             data = without_tracking(connection, data, self._client_capabilities)
+        note_response(connection, statement, self._facts, sql, data)
         self._earlier.note(connection, statement, prepares=request.command == Command.STMT_PREPARE)
         await self._apply(connection, statement, request.command, sql, due, sent=sent)
         await self._send(request.on_response(connection, data))

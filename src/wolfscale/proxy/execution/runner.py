@@ -28,6 +28,7 @@ from wolfscale.proxy.cluster.consistency import SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy.errors import NoLeader, RefusedStatement
+from wolfscale.proxy.execution.commit_markers import mark_commit
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.diagnostics import Diagnostics
 from wolfscale.proxy.execution.freshness import Freshness
@@ -271,6 +272,7 @@ class Runner:
                     await self.outcomes.end_diverging_session(writer, sent=False)
                 alteration = await self.table_checks.before(writer, statement, request, sql)
                 payload = await request.payload_for(writer)
+                await mark_commit(writer, statement)
             except RefusedStatement:
                 self._statistics.refused_statements += 1
                 raise
