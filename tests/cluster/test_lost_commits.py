@@ -1,6 +1,6 @@
 """Leaders that die in the middle of commits: clients of other nodes are told what became of theirs.
 
-MariaDB logs who has written a transaction from 11.5 on. Before that the answer may be that nobody knows.
+MariaDB logs who has written a transaction from 11.5 on. Before that only a COMMIT's marker tells.
 """
 
 import itertools
@@ -27,7 +27,8 @@ LOST_CONNECTION = frozenset({2003, 2006, 2013})
 class Commits:
     """Clients that write rows, alone or in transactions, and remember what they are told."""
 
-    def __init__(self, cluster: ClusterUnderTest) -> None:
+    def __init__(self, cluster: ClusterUnderTest, transaction_every: int) -> None:
+        self._transaction_every = transaction_every
         self._cluster = cluster
         self._names = itertools.count(1)
         self._stop = threading.Event()
@@ -58,11 +59,11 @@ class Commits:
         name = f"{threading.get_ident()}-{number}"
         with connection.cursor() as cursor:
             try:
-                if number % 3 == 0:
+                if number % self._transaction_every == 0:
                     cursor.execute("BEGIN")
                 cursor.execute("INSERT INTO commits (name) VALUES (%s)", (name,))
                 id = cursor.lastrowid
-                if number % 3 == 0:
+                if number % self._transaction_every == 0:
                     cursor.execute("COMMIT")
                 self.told[name] = id
             except pymysql.err.OperationalError as error:
@@ -74,11 +75,14 @@ class Commits:
         self._stop.set()
 
 
-async def test_clients_learn_what_became_of_their_commits(cluster: ClusterUnderTest) -> None:
+@pytest.mark.parametrize("transaction_every", [3, 1], ids=["mostly autocommit", "transactions"])
+async def test_clients_learn_what_became_of_their_commits(
+    cluster: ClusterUnderTest, transaction_every: int
+) -> None:
     await cluster.on_writable(
         ["CREATE OR REPLACE TABLE demo.commits (id INT AUTO_INCREMENT PRIMARY KEY, name CHAR(60) UNIQUE)"]
     )
-    commits = Commits(cluster)
+    commits = Commits(cluster, transaction_every)
     async with trio.open_nursery() as nursery:
         for node in cluster.numbers:
             for _ in range(CLIENTS_A_NODE):
@@ -100,7 +104,7 @@ async def test_clients_learn_what_became_of_their_commits(cluster: ClusterUnderT
     rows: dict[str, int] = dict(found)
     assert {name: rows.get(name) for name, id in commits.told.items()} == commits.told
     assert not commits.refused & rows.keys()
-    if (parse_version(version[0]) or (0, 0)) >= (11, 5):
+    if transaction_every == 1 or (parse_version(version[0]) or (0, 0)) >= (11, 5):
         assert not commits.errors
     else:
         assert all("1180" in error for error in commits.errors), commits.errors

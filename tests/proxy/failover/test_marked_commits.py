@@ -1,0 +1,179 @@
+"""A lost COMMIT is decided in any version, while other clients commit the same changes."""
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from typing import Any
+
+import pytest
+
+from tests.support.proxy.dying_leader import Dying, dying, fill, told
+from tests.support.proxy.pair import Cluster, Pair, cluster
+from tests.support.proxy.raw_client import MODERN_CLIENT, RawClient, execution, raw_client
+from tests.support.replication.logged_groups import append_events
+from tests.support.replication.memory_log import MemoryLog
+from wolfscale.mariadb_versions import LOGS_CONNECTION_ID, parse_version
+from wolfscale.mysql.binlog.commit_marker import SET_MARKER
+from wolfscale.mysql.binlog.rows import WrittenGroup
+from wolfscale.mysql.binlog.selection import split_events
+from wolfscale.mysql.constants import Capability
+from wolfscale.mysql.results import parse_error
+from wolfscale.replication.log.written_groups import groups_written
+
+pytestmark = pytest.mark.mariadb
+
+INSERT = "INSERT INTO demo.ledger VALUES (1)"
+COMMIT = b"\x03COMMIT"
+either_outcome = pytest.mark.parametrize("committed", [True, False], ids=["committed", "not committed"])
+either_path = pytest.mark.parametrize("relayed", [False, True], ids=["task", "relay"])
+
+
+def needs_markers(servers: Pair) -> bool:
+    [(version,)] = servers.primary.execute("SELECT VERSION()")
+    return not LOGS_CONNECTION_ID.is_in(parse_version(version) or ())
+
+
+def entries(servers: Pair) -> int:
+    return servers.primary.execute("SELECT COUNT(*) FROM demo.ledger")[0][0]
+
+
+async def run(client: RawClient, *statements: str) -> None:
+    for sql in statements:
+        [first, *_] = await client.query(sql)
+        assert first[0] != 0xFF, parse_error(first)
+
+
+async def by_the_node(proxy: Cluster, **arguments: Any) -> Sequence[WrittenGroup] | None:
+    """Answer with a node's own code, from a log that holds the primary's binary log."""
+    log = MemoryLog()
+    for group, _ in proxy._logged():
+        if group.sequence >= arguments["after"]:
+            append_events(log, [event for _, event in next(split_events([group.events]))], term=1)
+    log.append(b"", term=2, kind=0)
+    log.commit()
+    return await groups_written(log, **arguments)
+
+
+@asynccontextmanager
+async def ledger(
+    servers: Pair, monkeypatch: pytest.MonkeyPatch, *definitions: str, relayed: bool = True
+) -> AsyncIterator[tuple[Dying, RawClient]]:
+    """Yield a leader on which another client writes the same row with autocommit as it dies, and a client."""
+    servers.primary.execute("USE demo", "CREATE OR REPLACE TABLE ledger (i INT)", *definitions)
+    monkeypatch.setattr(Cluster, "groups_written", by_the_node)
+    async with dying(servers, monkeypatch) as (proxy, leader), raw_client(proxy) as client:
+        await fill(proxy)
+        if relayed:
+            await run(client, "BEGIN", "DELETE FROM n WHERE id = 1", "COMMIT")
+        leader.meanwhile = lambda: servers.primary.execute(INSERT)
+        yield leader, client
+
+
+def assert_decided(servers: Pair, response: list[bytes], *, committed: bool) -> None:
+    """Check for success with one entry beside the other client's, or for 1213 with none."""
+    if response[0][0] == 0:
+        assert entries(servers) == 2
+    else:
+        assert (parse_error(response[0]).errno, committed, entries(servers)) == (1213, False, 1)
+
+
+@either_outcome
+@either_path
+@pytest.mark.parametrize("setting", ["sql_mode = ''", "sql_mode = ANSI", "sql_quote_show_create = 0"])
+async def test_commit_beside_an_identical_change_is_decided(
+    servers: Pair, monkeypatch: pytest.MonkeyPatch, setting: str, committed: bool, relayed: bool
+) -> None:
+    async with ledger(servers, monkeypatch, relayed=relayed) as (leader, client):
+        await run(client, f"SET {setting}", "SET autocommit = 0", INSERT)
+        assert_decided(servers, await leader.die(client, COMMIT, committed=committed), committed=committed)
+
+
+@either_outcome
+@pytest.mark.parametrize(
+    "sql",
+    ["INSERT INTO viewed VALUES (1) RETURNING i", "DELETE FROM parent", "UPDATE child SET v = enters()"],
+)
+async def test_prepared_commit_of_changes_in_unnamed_tables_is_decided(
+    servers: Pair, monkeypatch: pytest.MonkeyPatch, sql: str, committed: bool
+) -> None:
+    definitions = (
+        "DROP TABLE IF EXISTS child, parent",
+        "CREATE TABLE parent (id INT PRIMARY KEY) SELECT 1 AS id",
+        "CREATE TABLE child (id INT REFERENCES parent (id) ON DELETE CASCADE, v INT) SELECT 1 AS id",
+        f"CREATE TRIGGER entering BEFORE DELETE ON parent FOR EACH ROW {INSERT}",
+        f"CREATE OR REPLACE FUNCTION enters() RETURNS INT BEGIN {INSERT}; RETURN 1; END",
+        "CREATE OR REPLACE VIEW viewed AS SELECT * FROM ledger",
+    )
+    async with ledger(servers, monkeypatch, *definitions) as (leader, client):
+        commit = execution(await client.prepare("COMMIT"), [])
+        await run(client, "BEGIN", sql)
+        assert_decided(servers, await leader.die(client, commit, committed=committed), committed=committed)
+
+
+@either_outcome
+async def test_commit_with_an_unconfirmed_marker_beside_marked_ones_is_decided(
+    servers: Pair, monkeypatch: pytest.MonkeyPatch, committed: bool
+) -> None:
+    async with ledger(servers, monkeypatch) as (leader, client):
+        leader.confirms_marker = False
+        leader.meanwhile = lambda: servers.primary.execute("BEGIN", INSERT, SET_MARKER.decode(), "COMMIT")
+        await run(client, "BEGIN", INSERT)
+        assert_decided(servers, await leader.die(client, COMMIT, committed=committed), committed=committed)
+
+
+@either_path
+@pytest.mark.parametrize("confirms", [False, True])
+async def test_commit_whose_marker_failed_is_not_taken_for_lost(
+    servers: Pair, monkeypatch: pytest.MonkeyPatch, relayed: bool, confirms: bool
+) -> None:
+    async with ledger(servers, monkeypatch, relayed=relayed) as (leader, client):
+        leader.confirms_marker = confirms
+        await run(client, "BEGIN", INSERT, "SELECT COUNT(*) FROM mysql.user")
+        [response] = await leader.die(client, COMMIT)
+        assert response[0] == 0 or parse_error(response).errno == 1180
+        assert entries(servers) == 2
+
+
+async def test_commit_whose_marker_fails_succeeds(servers: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with ledger(servers, monkeypatch, relayed=False) as (_, client):
+        for count in (1, 2):  # The relay takes the second COMMIT.
+            await run(client, "BEGIN", INSERT, "SELECT COUNT(*) FROM mysql.user")
+            assert told(await client.command(COMMIT), client) == (0, 0, 2)
+            assert entries(servers) == count
+
+
+@either_outcome
+async def test_autocommit_beside_marked_commits_runs_once(
+    servers: Pair, monkeypatch: pytest.MonkeyPatch, committed: bool
+) -> None:
+    async with ledger(servers, monkeypatch) as (leader, client):
+        leader.meanwhile = lambda: servers.primary.execute("BEGIN", INSERT, SET_MARKER.decode(), "COMMIT")
+        response = await leader.die(client, b"\x03" + INSERT.encode(), committed=committed)
+        if committed and needs_markers(servers):
+            assert parse_error(response[0]).errno == 1180
+        else:
+            assert told(response, client) == (1, 0, 2)
+        assert entries(servers) == 2
+
+
+@pytest.mark.parametrize("more", [0, Capability.FOUND_ROWS])
+async def test_only_a_transaction_that_changed_rows_is_marked(servers: Pair, more: int) -> None:
+    begin = "START TRANSACTION WITH CONSISTENT SNAPSHOT"
+    async with cluster(servers) as proxy, raw_client(proxy, MODERN_CLIENT | more) as client:
+        await fill(proxy)
+        for value in "xy":  # The relay takes the second round.
+            await run(client, begin, f"UPDATE n SET v = '{value}' WHERE id = 3", "COMMIT")
+            *_, (group, _) = proxy._logged()
+            assert group.plain
+            assert (b"wolfscale_commit" in group.events) is needs_markers(servers)
+            position = servers.primary.execute("SELECT @@gtid_binlog_pos")
+            for statements in (
+                ["SELECT * FROM n FOR UPDATE"],
+                ["UPDATE n SET v = v"],
+                ["DELETE FROM n WHERE id = 0 RETURNING id"],
+                ["INSERT IGNORE INTO n VALUES (1, 'a')"],
+                ["INSERT INTO n VALUES (1, 'a') ON DUPLICATE KEY UPDATE v = v"],
+                ["INSERT INTO n VALUES (1, 'a'), (2, 'b') ON DUPLICATE KEY UPDATE v = v"],
+                ["DELETE FROM n", "ROLLBACK", begin],
+            ):
+                await run(client, begin, *statements, "COMMIT")
+                assert servers.primary.execute("SELECT @@gtid_binlog_pos") == position, statements
