@@ -1,0 +1,126 @@
+"""Tellers are the clients that run the bank's transactions and record their history."""
+
+import itertools
+import random
+import threading
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
+
+import pymysql
+import trio
+
+from tests.support.cluster.clients import Client
+from tests.support.cluster.proxy import rows
+from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS
+from tests.support.snapshots import bank
+from tests.support.snapshots.checker import DEADLOCK
+from tests.support.snapshots.history import History, Outcome, Read, Span, Transaction, Write
+
+TRANSFER_SHARES = (0.1,) * 20 + (0.6,) * 20
+"""A teller's transactions write with these probabilities in turn.
+
+Followers serve reads while writes are rare, and fall behind while they are frequent. Pacing by transactions
+instead of seconds gives the same mixture on any machine.
+"""
+ROLLBACK_SHARE = 0.15
+
+
+class Tellers:
+    """This class runs each teller in a thread. The seed decides their statements, but not their timing."""
+
+    def __init__(self, history: History, chance: random.Random) -> None:
+        self._history = history
+        self._chance = chance
+        self._clock = itertools.count()
+        self._numbers = itertools.count(1)
+        self._finished: list[int] = []
+
+    def now(self) -> int:
+        """Return a moment that is later than all that were returned before, in any thread."""
+        return next(self._clock)
+
+    @asynccontextmanager
+    async def working(self, logins: Sequence[Callable[[], Client]]) -> AsyncIterator[None]:
+        """Run a teller for each login during the block; every second one has autocommit off."""
+        stop = threading.Event()
+        self._finished = [0] * len(logins)
+        async with trio.open_nursery() as nursery:
+            for teller, login in enumerate(logins):
+                chance = random.Random(self._chance.getrandbits(64))
+                nursery.start_soon(trio.to_thread.run_sync, self._work, teller, login, chance, stop)
+            try:
+                yield
+            finally:
+                stop.set()
+
+    async def wait_finished(self, more: int) -> None:
+        """Wait until each teller has finished so many more transactions without an error."""
+        for teller, before in enumerate(list(self._finished)):
+            for wanted in range(before + 1, before + more + 1):
+                with trio.fail_after(PATIENCE):
+                    while self._finished[teller] < wanted:
+                        await trio.sleep(POLL_SECONDS)
+
+    def _work(
+        self, teller: int, login: Callable[[], Client], chance: random.Random, stop: threading.Event
+    ) -> None:
+        shares = itertools.cycle(TRANSFER_SHARES)
+        begins = teller % 2 == 0
+        with login() as client:
+            client.autocommit(begins)
+            while not stop.is_set():
+                statements = bank.plan(chance, next(shares))
+                transaction = self._run(client, statements, begins, chance.random() >= ROLLBACK_SHARE)
+                self._history.transactions.append(transaction)
+                if transaction.error is None:
+                    self._finished[teller] += 1
+                else:
+                    client.rollback()
+
+    def _run(
+        self, client: Client, statements: Sequence[bank.Select | bank.Update], begins: bool, commits: bool
+    ) -> Transaction:
+        number = next(self._numbers)
+        steps: list[Read | Write] = []
+        outcome, error, statement = Outcome.ROLLED_BACK, None, None
+        began = sent = self.now()
+        try:
+            if begins:
+                client.begin()
+            for statement in statements:
+                sent = self.now()
+                steps.append(self._step(client, number, statement, sent))
+            statement, sent = None, self.now()
+            if commits:
+                outcome = Outcome.UNKNOWN
+                client.commit()
+                outcome = Outcome.COMMITTED
+            else:
+                client.rollback()
+        except pymysql.MySQLError as failure:
+            if not client.open:
+                raise
+            error = failure.args[0]
+            if error == DEADLOCK:
+                outcome = Outcome.ROLLED_BACK
+        ended = self.now()
+        return Transaction(
+            number=number,
+            steps=tuple(steps),
+            span=Span(began, ended),
+            ending=Span(sent, ended),
+            outcome=outcome,
+            error=error,
+            failed_account=statement.account if isinstance(statement, bank.Update) else None,
+        )
+
+    def _step(
+        self, client: Client, number: int, statement: bank.Select | bank.Update, sent: int
+    ) -> Read | Write:
+        if isinstance(statement, bank.Update):
+            assert client.query(statement.sql(number)) == 1, statement
+            return Write(span=Span(sent, self.now()), account=statement.account, amount=statement.amount)
+        found = rows(client, statement.sql)
+        span = Span(sent, self.now())
+        assert sorted(row[0] for row in found) == statement.accounts, (statement, found)
+        return Read(span=span, rows=bank.parse(found))
