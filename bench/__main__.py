@@ -14,7 +14,18 @@ from pathlib import Path
 
 import trio
 
-from bench import catch_up, connections, everyday, machine, memory, outages, page, round_trips, throughput
+from bench import (
+    catch_up,
+    connections,
+    everyday,
+    machine,
+    memory,
+    outages,
+    page,
+    round_trips,
+    throughput,
+    transactions,
+)
 from bench.scale import FULL, QUICK, Scale
 from bench.systems import Systems
 
@@ -28,10 +39,11 @@ SECTIONS: dict[str, tuple[str, Callable[[Systems, Scale], Awaitable[page.Values]
     # The peaks of memory are to include the load above, but not the thousands of sessions below.
     "memory": ("Memory", memory.measure),
     "connections": ("Connections", connections.measure),
-    # These three stop the shared systems, so they come last.
+    # These four stop the shared systems, so they come last.
     "outages": ("Seconds without an acknowledged write", outages.measure),
     "catch-up": ("A follower catches up", catch_up.measure),
     "round-trips": ("Round trips between nodes", round_trips.measure),
+    "transactions": ("Transactions through followers", transactions.measure),
 }
 """This table gives each section's heading in the template and its benchmark, in the order of running."""
 

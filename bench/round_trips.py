@@ -136,7 +136,7 @@ async def distant(plan: ClusterPlan) -> AsyncIterator[tuple[ClusterPlan, Distanc
         for node in plan.nodes:
             peers = [address for number, address in addresses.items() if number != node.number]
             settings = {"node": {"advertise_address": addresses[node.number]}, "cluster": {"peers": peers}}
-            nodes.append(replace(node, settings=settings))
+            nodes.append(replace(node, settings={**node.settings, **settings}))
         yield replace(plan, nodes=tuple(nodes)), distance
         nursery.cancel_scope.cancel()
 

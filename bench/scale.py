@@ -47,7 +47,7 @@ FULL = Scale(
     logins=100,
     sessions=10_000,
 )
-"""A whole run at this scale must stay under nine minutes on two idle cores."""
+"""A whole run at this scale must stay under twelve minutes on two idle cores."""
 
 QUICK = Scale(
     rounds=1,

@@ -1,13 +1,16 @@
 """This module runs sysbench against the ports of one system and reads its results."""
 
+import contextlib
 import re
 import subprocess
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 import pymysql
 
 HOST, USER, PASSWORD, DATABASE = "127.0.0.1", "app", "secret", "sbtest"
 TABLES, ROWS = 4, 10_000
+WARM_UP_TRANSACTIONS = 100
 RETRIED_ERRORS = "1020,1062,1205,1213"
 """These errors come from clients that change the same rows; Galera's certification conflict is 1213."""
 
@@ -41,8 +44,9 @@ class Endpoint:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Result:
-    """A result holds the transactions a second that succeeded, and the share of attempts that did not."""
+    """A result holds the transactions that succeeded, their rate, and the share of attempts that failed."""
 
+    transactions: int
     rate: float
     retried_share: float
 
@@ -50,10 +54,14 @@ class Result:
         return f"{self.rate:.0f}/s, {self.retried_share:.1%} retried"
 
 
-def _sysbench(endpoint: Endpoint, script: str, *arguments: str) -> str:
-    command = ["sysbench", script, f"--tables={TABLES}", f"--table-size={ROWS}", "--db-driver=mysql"]
+def _command(endpoint: Endpoint, script: str, database: str, tables: int) -> list[str]:
+    command = ["sysbench", script, f"--tables={tables}", f"--table-size={ROWS}", "--db-driver=mysql"]
     command += [f"--mysql-host={HOST}", f"--mysql-port={','.join(map(str, endpoint.ports))}"]
-    command += [f"--mysql-user={USER}", f"--mysql-password={PASSWORD}", f"--mysql-db={DATABASE}"]
+    return [*command, f"--mysql-user={USER}", f"--mysql-password={PASSWORD}", f"--mysql-db={database}"]
+
+
+def _sysbench(endpoint: Endpoint, script: str, *arguments: str, database: str = DATABASE) -> str:
+    command = _command(endpoint, script, database, TABLES)
     done = subprocess.run([*command, *arguments], capture_output=True, text=True, check=False, timeout=120)
     if done.returncode != 0:
         output = done.stdout + done.stderr
@@ -61,9 +69,34 @@ def _sysbench(endpoint: Endpoint, script: str, *arguments: str) -> str:
     return done.stdout
 
 
-def prepare(endpoint: Endpoint) -> None:
+def prepare(endpoint: Endpoint, database: str = DATABASE) -> None:
     """Create and fill sysbench's tables."""
-    _sysbench(endpoint, "oltp_read_write", "prepare")
+    _sysbench(endpoint, "oltp_read_write", "prepare", database=database)
+
+
+def warm_up(endpoint: Endpoint, script: str) -> None:
+    """Run enough of a script's transactions through each port for its proxy to learn what they read."""
+    run(endpoint, f"--events={WARM_UP_TRANSACTIONS}", script=script, clients=len(endpoint.ports), seconds=0)
+
+
+@contextlib.contextmanager
+def paced_updates(endpoint: Endpoint, database: str, *, tables: int, rate: int) -> Iterator[None]:
+    """Commit `rate` updates of single rows a second, at random intervals, while the block runs.
+
+    Raises:
+        RuntimeError: sysbench ended before the block did; the message holds its last lines.
+    """
+    command = _command(endpoint, "oltp_update_non_index", database, tables)
+    command += [f"--rate={rate}", f"--threads={2 * len(endpoint.ports)}", "--time=0", "run"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+        try:
+            yield
+            if process.poll() is not None:
+                raise RuntimeError(
+                    f"sysbench stopped writing on {endpoint.name}:\n{process.communicate()[0][-1500:]}"
+                )
+        finally:
+            process.kill()
 
 
 def run(endpoint: Endpoint, *options: str, script: str, clients: int, seconds: int) -> Result:
@@ -76,4 +109,8 @@ def run(endpoint: Endpoint, *options: str, script: str, clients: int, seconds: i
     output = _sysbench(endpoint, script, *options, "run")
     [(transactions, rate)] = re.findall(r"transactions:\s+(\d+)\s+\(([\d.]+) per sec", output)
     [errors] = re.findall(r"ignored errors:\s+(\d+)", output)
-    return Result(rate=float(rate), retried_share=int(errors) / (int(transactions) + int(errors)))
+    return Result(
+        transactions=int(transactions),
+        rate=float(rate),
+        retried_share=int(errors) / (int(transactions) + int(errors)),
+    )
