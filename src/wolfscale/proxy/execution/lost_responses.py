@@ -107,7 +107,6 @@ class LostResponses:
             return False
         facts.in_transaction = False
         if group is None and in_transaction:
-            self._outcomes.count_lost_transaction()
             raise TransactionLost from error
         ok: Ok | None = Ok()
         if group is not None:
