@@ -367,6 +367,11 @@ class ProxyConfig(Section):
         description="How long a statement waits for a leader, in milliseconds. Queueing to connect to it "
         "does not count. A node that has reached no leader for so long refuses writes at once.",
     )
+    transaction_replay: bool = Field(
+        default=True,
+        description="Whether a transaction that is open when the leader changes is replayed on the new one; "
+        "see docs/transaction-replay.md. Without, it gets error 1213.",
+    )
     read_wait_ms: int = Field(
         default=1000,
         ge=0,

@@ -37,6 +37,7 @@ from wolfscale.proxy.session.held_connections import HeldConnections
 from wolfscale.proxy.session.idle import IdleSessions
 from wolfscale.proxy.session.ids import SessionIds, first_id
 from wolfscale.proxy.session.reaper import Reaper
+from wolfscale.proxy.session.replay_starter import ReplayStarter
 from wolfscale.proxy.session.session import Session
 from wolfscale.proxy.statistics import Statistics
 
@@ -133,6 +134,9 @@ class Listener:
             if self._server_connections:
                 nursery.start_soon(worker.held_connections.run)
             nursery.start_soon(Reaper(self._all_sessions, self._backends.views, worker.limits).run)
+            if worker.limits.transaction_replay:
+                views, head_start = self._backends.views, worker.relay.head_start
+                nursery.start_soon(ReplayStarter(self._all_sessions, views, worker.limits, head_start).run)
             task_status.started()
             with self._accepting:
                 await accept_clients(sockets, worker.relay, self._welcome)

@@ -29,6 +29,8 @@ class Statistics:
         released_connections: connections of idle sessions, closed because the worker held too many.
         reused_connections: pooled connections that a new session took.
         transactions_lost: transactions that got error 1213 because the leader changed.
+        transactions_replayed: transactions that continued on a new leader.
+        replays_failed: recorded transactions that could not be restored on a new leader.
         outcomes_unknown: statements that got error 1180.
         outcomes_found: commits that a lost leader did not confirm but that were found in the log.
         classified_from_cache: statements whose digest was cached.
@@ -55,6 +57,8 @@ class Statistics:
     released_connections: int = 0
     reused_connections: int = 0
     transactions_lost: int = 0
+    transactions_replayed: int = 0
+    replays_failed: int = 0
     outcomes_unknown: int = 0
     outcomes_found: int = 0
     classified_from_cache: int = 0

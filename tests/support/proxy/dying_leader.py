@@ -16,6 +16,7 @@ from tests.support.proxy.raw_client import RawClient
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import parse_error, parse_ok
 from wolfscale.net.streams import NonblockingStream
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.execution.commit_markers import MARKER_COMMAND
 
 _MARKER = packet(MARKER_COMMAND, 0)
@@ -120,8 +121,10 @@ class Dying:
 
 
 @asynccontextmanager
-async def dying(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[tuple[Cluster, Dying]]:
-    async with cluster(pair) as proxy:
+async def dying(
+    pair: Pair, monkeypatch: pytest.MonkeyPatch, limits: SessionLimits | None = None
+) -> AsyncIterator[tuple[Cluster, Dying]]:
+    async with cluster(pair, limits=limits) as proxy:
         proxy.log_tells = True
         proxy.link = None
         leader = Dying(proxy)

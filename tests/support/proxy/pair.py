@@ -2,6 +2,7 @@
 
 import atexit
 import contextlib
+import dataclasses
 import functools
 import socket
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
@@ -24,6 +25,7 @@ from wolfscale.mysql.binlog.log_request import LogRequest
 from wolfscale.mysql.binlog.rows import WrittenGroup
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.constants import Capability, Command
+from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import literal
 from wolfscale.mysql.results import parse_ok
@@ -162,7 +164,10 @@ def servers() -> Pair:
     return pair
 
 
-LIMITS = SessionLimits(leader_seconds=20, replica_seconds=20, fence_seconds=0.2, outcome_seconds=0.2)
+LIMITS = SessionLimits(
+    leader_seconds=20, replica_seconds=20, fence_seconds=0.2, outcome_seconds=0.2, head_start_seconds=0
+)
+NO_REPLAY = dataclasses.replace(LIMITS, transaction_replay=False)
 
 
 async def _without_log(name: str, **_arguments: object) -> None:
@@ -378,7 +383,11 @@ class Cluster:
             return False
         server = self.pair.primary if leader else self.local
         async with await server.connect() as admin:
-            await admin.query(f"KILL {'CONNECTION' if connection else 'QUERY'} {connection_id}")
+            try:
+                await admin.query(f"KILL {'CONNECTION' if connection else 'QUERY'} {connection_id}")
+            except ServerError as error:
+                if error.errno != Errno.NO_SUCH_THREAD:
+                    raise
         return True
 
     async def is_applying_blocked(self) -> bool:

@@ -92,6 +92,7 @@ async def _run(options: WorkerOptions) -> None:
                 limits=SessionLimits(
                     replica_seconds=options.read_wait,
                     leader_seconds=options.write_wait,
+                    transaction_replay=options.transaction_replay,
                     consistency=Level(options.consistency),
                     local_transaction_reads=options.local_transaction_reads,
                     max_lag=options.max_lag,

@@ -26,6 +26,7 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
         server_connections: the limit on MariaDB connections that idle clients may hold; 0 for no limit.
         write_wait: the seconds that a statement waits for a leader.
         read_wait: the seconds that a read waits for the local MariaDB.
+        transaction_replay: whether an open transaction is replayed on a new leader.
         consistency: the default consistency level of reads, which a session may override.
         local_transaction_reads: whether a transaction's reads before its first write may run locally.
         max_lag: the lag in transactions up to which the local MariaDB serves reads; 0 for no limit.
@@ -54,6 +55,7 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
     tls: TlsOptions | None
     log_format: LogFormat
     log_level: int
+    transaction_replay: bool = True
     reuse_connections: bool = True
     max_staleness: int = 0
 

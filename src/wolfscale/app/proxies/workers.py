@@ -251,6 +251,7 @@ class Workers:
             reuse_connections=proxy.reuse_connections,
             write_wait=proxy.write_wait_ms / 1000,
             read_wait=proxy.read_wait_ms / 1000,
+            transaction_replay=proxy.transaction_replay,
             consistency=proxy.consistency,
             local_transaction_reads=proxy.local_transaction_reads,
             max_lag=proxy.max_lag,

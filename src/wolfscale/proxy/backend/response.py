@@ -5,6 +5,8 @@ arrives. The last chunk is returned to the caller, because an OK may be sent onl
 the transaction.
 """
 
+from collections.abc import Callable
+
 from wolfscale.mysql.constants import MAX_PACKET_PAYLOAD, Capability, Status
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.framing import header, packet
@@ -180,6 +182,7 @@ async def relay_response(
     client: PacketStream,
     rewriter: Rewriter | None,
     *,
+    observe: Callable[[bytes | bytearray], None],
     whole: bool = False,
     first: bytes | bytearray | None = None,
     sent: bool = False,
@@ -190,6 +193,7 @@ async def relay_response(
         backend: the connection whose tracker has begun the command.
         client: the stream that gets the response.
         rewriter: the rewriter for a client without session tracking; None forwards the bytes unchanged.
+        observe: a function that is given each chunk as the server has sent it.
         whole: return the response in one piece, for a short response that the caller will change.
         first: a chunk that the tracker and the rewriter have already been fed.
         sent: the client has already received part of the response.
@@ -210,7 +214,7 @@ async def relay_response(
         if first is not None:
             data, first = first, None
         else:
-            data = await _receive(backend, rewriter, sent=sent)
+            data = await _receive(backend, rewriter, observe, sent=sent)
         if collected or (whole and not tracker.done):
             collected += data
             data = collected
@@ -227,7 +231,13 @@ async def relay_response(
             sent = False
 
 
-async def _receive(backend: BackendConnection, rewriter: Rewriter | None, *, sent: bool) -> bytes | bytearray:
+async def _receive(
+    backend: BackendConnection,
+    rewriter: Rewriter | None,
+    observe: Callable[[bytes | bytearray], None],
+    *,
+    sent: bool,
+) -> bytes | bytearray:
     try:
         data = await backend.packets.receive_raw()
     except ConnectionLost as error:
@@ -239,6 +249,7 @@ async def _receive(backend: BackendConnection, rewriter: Rewriter | None, *, sen
         # Extra bytes are the server's error before it closes the connection. The client must not get them.
         data = data[:end]
         backend.closed = True
+    observe(data)
     return data if rewriter is None else rewriter.feed(data)
 
 

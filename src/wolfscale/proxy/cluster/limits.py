@@ -23,6 +23,8 @@ class SessionLimits:
             is rolled back.
         fence_seconds: the wait for the old leader's response to a statement in flight when the term changes.
         outcome_seconds: the wait for the term to end after the connection to the leader broke.
+        transaction_replay: whether an open transaction is replayed on a new leader.
+        head_start_seconds: how long writes wait after a failover for the replays of other proxies.
         consistency: a session's consistency level until it chooses another.
         local_transaction_reads: whether a transaction's reads before its first write may run locally.
         max_lag: how many transactions the local MariaDB may lag and still serve reads; 0 means no limit.
@@ -36,6 +38,8 @@ class SessionLimits:
     apply_seconds: float = 3.0
     fence_seconds: float = 0.2
     outcome_seconds: float = 5.0
+    transaction_replay: bool = True
+    head_start_seconds: float = 0.5
     consistency: Level = Level.NODE
     local_transaction_reads: bool = True
     max_lag: int = 0

@@ -292,7 +292,6 @@ class Connections:
         if lost:
             raise SessionLost(lost)
         if rolled_back and not rollback:
-            self._statistics.transactions_lost += 1
             raise TransactionLost
 
     @contextmanager

@@ -191,10 +191,6 @@ class Outcomes:
         self._statistics.outcomes_found += 1
         self._consistency.on_written(sequence)
 
-    def count_lost_transaction(self) -> None:
-        """Count a transaction that is reported to the client as rolled back."""
-        self._statistics.transactions_lost += 1
-
     async def _begin_anew(self, writer: BackendConnection) -> None:
         """Reset the session's state after SET SESSION AUTHORIZATION, as the server has done.
 
@@ -260,9 +256,7 @@ class Outcomes:
         if sent:
             raise PartlySent
         if kept is not None:
-            self.count_lost_transaction()
             raise TransactionLost
-        self._statistics.outcomes_unknown += 1
         raise OutcomeUnknown(
             "The cluster's leader changed before a majority was known to hold this change: whether it is "
             "kept is unknown; look before trying again"
@@ -307,7 +301,7 @@ class Outcomes:
     async def _ask_transaction(self, writer: BackendConnection) -> None:
         """Query whether the transaction is still open, since an error packet carries no status flags."""
         try:
-            self._facts.in_transaction = await self._ask(writer, "@@in_transaction") == b"1"
+            self._facts.note_transaction(await self._ask(writer, "@@in_transaction") == b"1", None)
         except (ConnectionLost, ServerError):
             writer.closed = True
 
@@ -344,16 +338,9 @@ class Outcomes:
             raise NotExecuted("The cluster's leader was lost", rolled_back=in_transaction) from error
         if in_transaction and not statement.may_commit:
             # The transaction is rolled back with its connection, unless the statement could commit it.
-            self._statistics.transactions_lost += 1
-            raise ProxyError(
-                Errno.LOCK_DEADLOCK,
-                "40001",
-                "The cluster's leader was lost in the middle of this transaction, which is rolled back: "
-                "try it again",
-            ) from error
+            raise TransactionLost from error
         if statement.kind is Kind.DIAGNOSTICS:
             raise DiagnosticsLost
-        self._statistics.outcomes_unknown += 1
         raise OutcomeUnknown(
             "The connection to the cluster's leader broke before it answered: whether the statement was "
             "carried out is unknown; look before trying again"

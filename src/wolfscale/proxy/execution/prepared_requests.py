@@ -171,6 +171,11 @@ class ExecuteRequest:
             payload = self._payload
         return with_statement_id(payload, own)
 
+    @property
+    def repeatable(self) -> Prepared | None:
+        """Return the prepared statement, or None if the command does not hold all of its parameters."""
+        return self._prepared if self._long_data is None else None
+
     def is_read_as_prepared(self, connection: BackendConnection) -> bool:
         """Return whether the session still has the schema and variables under which it prepared the SQL."""
         prepared = self._prepared

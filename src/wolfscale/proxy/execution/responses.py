@@ -16,6 +16,7 @@ from wolfscale.proxy.execution.commit_markers import note_response
 from wolfscale.proxy.execution.connections import Connections, Phase
 from wolfscale.proxy.execution.diagnostics import Diagnostics
 from wolfscale.proxy.execution.outcomes import Outcomes
+from wolfscale.proxy.execution.transaction_record import TransactionRecord
 from wolfscale.proxy.rules.statement import Effect, Statement
 from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
@@ -42,6 +43,7 @@ class Responses:
         settings: SettingsTracker,
         outcomes: Outcomes,
         earlier: Diagnostics,
+        record: TransactionRecord,
         statistics: Statistics,
     ) -> None:
         self.misjudged: Statement | None = None
@@ -55,6 +57,7 @@ class Responses:
         self._settings = settings
         self._outcomes = outcomes
         self._earlier = earlier
+        self._record = record
         self._statistics = statistics
 
     async def finish(
@@ -90,6 +93,9 @@ class Responses:
         Raises: see `Executor.execute`.
         """
         error, once = connection.tracker.error, is_sent_once(request, connection)
+        status = connection.tracker.status
+        if once:
+            self._record.discard()
         if error is not None and error.errno == Errno.NET_PACKET_TOO_LARGE:
             # The server has not even read the statement.
             statement = replace(statement, effects=Effect.NONE)
@@ -97,7 +103,9 @@ class Responses:
         if error is not None:
             if connection.runs_again and error.errno == Errno.CANT_EXECUTE_IN_READ_ONLY_TRANSACTION:
                 await self._outcomes.on_lost(statement, error)
-            if (sent or resumed) and due.decline is Decline.DEMOTED:
+            may_replay = self._facts.dies_with_connection and self._record.transaction is not None
+            if (sent or (resumed and not may_replay)) and due.decline is Decline.DEMOTED:
+                self._record.discard()
                 rest = without_error(data, error)
                 if rest is not None:
                     # The client gets the partial response followed by an error, and only the client can
@@ -116,7 +124,10 @@ class Responses:
             data = without_tracking(connection, data, self._client_capabilities)
         note_response(connection, statement, self._facts, sql, data)
         self._earlier.note(connection, statement, prepares=request.command == Command.STMT_PREPARE)
+        if due.changes_session:
+            self._record.keep_settings(self._journal)
         await self._apply(connection, statement, request.command, sql, due, sent=sent)
+        self._record.end(connection, status, error)
         await self._send(request.on_response(connection, data))
         if error is None and self._is_released(connection, statement):
             self._connections.phase = Phase.RELEASED
@@ -157,7 +168,6 @@ class Responses:
             # The old leader stepped down before the transaction ended, so the client must restart it.
             self._facts.in_transaction = False
             await self._connections.drop_writer()
-            self._statistics.transactions_lost += 1
             raise TransactionLost
         return False
 

@@ -32,15 +32,18 @@ from wolfscale.proxy.execution.commit_markers import mark_commit
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.diagnostics import Diagnostics
 from wolfscale.proxy.execution.freshness import Freshness
+from wolfscale.proxy.execution.head_start import HeadStart
 from wolfscale.proxy.execution.intent_mark import IntentMark, LeaderReplaced
 from wolfscale.proxy.execution.keepalive import Keepalive
 from wolfscale.proxy.execution.leader_opening import LOGGING_IN, may_follow_login
 from wolfscale.proxy.execution.leader_rows import LeaderRows
 from wolfscale.proxy.execution.lost_responses import LostResponses
 from wolfscale.proxy.execution.outcomes import Outcomes
+from wolfscale.proxy.execution.prepared_requests import ExecuteRequest
 from wolfscale.proxy.execution.responses import Responses, is_sent_once
 from wolfscale.proxy.execution.second_runs import may_write_twice, reading_only
 from wolfscale.proxy.execution.table_checks import TableChecks
+from wolfscale.proxy.execution.transaction_record import TransactionRecord
 from wolfscale.proxy.execution.user_variable_reads import UserVariableReads
 from wolfscale.proxy.execution.waits import LeaderWait
 from wolfscale.proxy.routing import Route, Target, Wait, route, wait_for_leader
@@ -53,6 +56,7 @@ from wolfscale.proxy.statistics import Statistics
 
 log = logs.logger("wolfscale.proxy.execution")
 
+_EXECUTIONS = (Command.STMT_EXECUTE, Command.STMT_BULK_EXECUTE)
 _RESULTS = frozenset(
     {Command.QUERY, Command.STMT_EXECUTE, Command.STMT_BULK_EXECUTE, Command.STMT_FETCH, Command.PROCESS_INFO}
 )
@@ -70,6 +74,7 @@ class Runner:
         earlier: the diagnostics of earlier statements, which the next statement may read.
         user_variable_reads: the reader of the session's user variables.
         outcomes: the object that applies the leader's responses to the session.
+        record: the record of the open transaction, for its replay.
         last: the connection that ran the last statement.
         runs_again: whether the next statement may already have run on a leader that was lost.
         consistency: the writes that the session's reads must see.
@@ -88,6 +93,7 @@ class Runner:
         limits: SessionLimits,
         statistics: Statistics,
         acknowledged: Acknowledged | None = None,
+        head_start: HeadStart | None = None,
     ) -> None:
         self.connections = connections
         self.journal = journal
@@ -102,6 +108,10 @@ class Runner:
         assert first is not None
         self.last: BackendConnection = first
         self.runs_again = False
+        self._head_start = head_start or HeadStart()
+        self.record = TransactionRecord(
+            connections, facts, self._head_start, enabled=limits.transaction_replay
+        )
         self._rewrites = not client_capabilities & Capability.SESSION_TRACK
         self._deprecates_eof = bool(client_capabilities & Capability.DEPRECATE_EOF)
         self.settings = SettingsTracker(journal, facts, first)
@@ -149,6 +159,7 @@ class Runner:
             settings=self.settings,
             outcomes=self.outcomes,
             earlier=self.earlier,
+            record=self.record,
             statistics=self._statistics,
         )
 
@@ -173,6 +184,7 @@ class Runner:
         """Clear the session's state, except for its login and the settings that survive a reset."""
         self.user_variable_reads.clear()
         self.table_checks.clear()
+        self.record.discard()
         self.consistency.choose(None)
         self.connections.forget_insert_id()
         self.journal.clear(was_reset=was_reset)
@@ -263,6 +275,11 @@ class Runner:
                 rollback=statement.rollback, read=read, pipelined=pipelined
             )
             pipelined = False  # a retry goes step by step, which shows what was refused
+            if self._head_start.delays(statement, self.facts):
+                await self._wait_for_replays(writer)
+                continue
+            if statement.intent:
+                self.record.discard()  # the proxy's own steps before DDL may commit the transaction
             try:
                 if writer.applied_settings != self.journal.last_number:
                     await self.connections.bring_up_to_date(writer)
@@ -332,6 +349,13 @@ class Runner:
             if scope.cancelled_caught:
                 raise NoLeader(self.limits.leader_seconds, "the leader's MariaDB is read-only")
 
+    async def _wait_for_replays(self, writer: BackendConnection) -> None:
+        """Wait until the head start of replayed transactions has ended."""
+        if writer.is_pending:
+            await self.connections.drop_writer()  # its login expects a command at once
+        with self.connections.waits.interruptible("Waiting for replayed transactions"):
+            await self._head_start.wait()
+
     async def run_on(
         self,
         connection: BackendConnection,
@@ -371,6 +395,11 @@ class Runner:
         self.connections.reusable &= is_reusable_after(statement)
         connection.committed_before = self.views.progress.committed_sequence
         connection.used = monotonic()
+        with_cursor = opens_cursor(payload)
+        prepared = request.repeatable if isinstance(request, ExecuteRequest) else None
+        self.record.begin(statement, payload, prepared)
+        if request.once or with_cursor or (command in _EXECUTIONS and prepared is None):
+            self.record.discard()
         if connection.is_pending:
             with self.connections.waits.named(LOGGING_IN):
                 await finish_login(connection, payload)
@@ -382,7 +411,6 @@ class Runner:
         else:
             all_sent = await request.send(connection, payload)
         self.last = connection
-        with_cursor = opens_cursor(payload)
         tracker.begin(command, opens_cursor=with_cursor)
         rewriter = None
         if self._rewrites and (self._deprecates_eof or not statement.one_result) and command in _RESULTS:
@@ -393,7 +421,9 @@ class Runner:
                 fetches=command == Command.STMT_FETCH,
             )
         try:
-            response = relay_response(connection, self._client, rewriter, whole=request.whole)
+            response = relay_response(
+                connection, self._client, rewriter, observe=self.record.feed, whole=request.whole
+            )
             data, sent = await self.keepalive.while_away(response, connection)
         except ConnectionLost as error:
             if not all_sent:
@@ -431,7 +461,9 @@ class Runner:
         """
         request = TextRequest(bytes((command,)))
         try:
-            response = relay_response(connection, self._client, rewriter, first=data, sent=sent)
+            response = relay_response(
+                connection, self._client, rewriter, observe=self.record.feed, first=data, sent=sent
+            )
             data, sent = await self.keepalive.while_away(response, connection)
             await self.answers.finish(
                 connection, statement, request, sql, data, sent=sent, rewriter=rewriter, resumed=True

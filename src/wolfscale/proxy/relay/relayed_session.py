@@ -61,6 +61,7 @@ class RelayedSession:
         "_receive",
         "_relay",
         "_request",
+        "_resumed",
         "_send",
         "_state",
         "_task",
@@ -81,6 +82,7 @@ class RelayedSession:
         """This backend socket has the current command."""
         self._command = b""
         """The current command is kept in case the session's task has to run it after all."""
+        self._resumed = b""
         self._inbound = b""
         """The client has sent these bytes after the current command."""
         self._ended = False
@@ -125,6 +127,11 @@ class RelayedSession:
         # The task's own response follows a command, whose sequence number was 0.
         self._client.next_sequence = 1
         return arrival
+
+    def take_resumed(self) -> bytes:
+        """Return the payload of the command whose response the task finishes after `Arrival.RESPONSE`."""
+        command, self._resumed = self._resumed, b""
+        return command[4:]
 
     def _on_cancelled(self, _raise_cancel: Callable[[], None]) -> trio.lowlevel.Abort:
         self._task = None
@@ -228,7 +235,7 @@ class RelayedSession:
     def _take(self, command: bytes) -> bool:
         """Execute the verdict on a command; return whether it is finished, so that the next may follow."""
         fast_path = self._fast_path
-        verdict = fast_path.request(command)
+        verdict = FALL_BACK if self._relay.head_start.lasts else fast_path.request(command)
         if verdict is DONE:
             return self._deliver(done=True)
         self._command = command
@@ -244,6 +251,7 @@ class RelayedSession:
                 self._answer(REPLAY)
                 return False
             end = self._ends[connection] = BackendSocket(connection, self.on_closing)
+        fast_path.record(command)
         self._state, self._end = _RESPONSE, end
         data, send = fast_path.data, end.send
         try:
@@ -344,6 +352,7 @@ class RelayedSession:
             self._inbound = self._command + self._inbound
             self._arrive(Arrival.COMMAND)
         elif verdict is FALL_BACK:
+            self._resumed = self._command
             self._arrive(Arrival.RESPONSE)
         elif verdict is UNKNOWN:
             self._inbound = self._command + self._inbound

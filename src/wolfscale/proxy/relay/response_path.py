@@ -18,6 +18,7 @@ from wolfscale.proxy.rules.statement import UNKNOWN as UNKNOWN_STATEMENT
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.statistics import Statistics
 
+_STMT_EXECUTE = int(Command.STMT_EXECUTE)
 _STMT_PREPARE = int(Command.STMT_PREPARE)
 _STATE_CHANGED = int(Status.SESSION_STATE_CHANGED)
 _CLOSING = frozenset({Errno.CONNECTION_KILLED, Errno.SERVER_SHUTDOWN})
@@ -65,6 +66,7 @@ class ResponsePath:
         "_deprecates_eof",
         "_prepared",
         "_preparing",
+        "_record",
         "_rewrites",
         "_runner",
         "_statistics",
@@ -90,6 +92,7 @@ class ResponsePath:
         self._rewrites = not client_capabilities & Capability.SESSION_TRACK
         self._deprecates_eof = bool(client_capabilities & Capability.DEPRECATE_EOF)
         self._runner = runner
+        self._record = runner.record
         self._prepared = prepared
         self._statistics = statistics
         self._preparing: tuple[PrepareRequest, bytearray] | None = None
@@ -116,6 +119,11 @@ class ResponsePath:
         self.rewriter = None
         if self._rewrites and (self._deprecates_eof or not statement.one_result) and code != _STMT_PREPARE:
             self.rewriter = Rewriter(connection.capabilities, self._capabilities)
+
+    def record(self, command: bytes) -> None:
+        """Add the command that has begun to the record of its transaction, given the client's packet."""
+        prepared = self._prepared.passable[command[5:9]] if self.command == _STMT_EXECUTE else None
+        self._record.begin(self.statement, command[4:], prepared)
 
     def response(self, data: bytes) -> Verdict:
         """Decide what the relay does with a chunk that the server has sent.
@@ -148,6 +156,8 @@ class ResponsePath:
             connection.closed = True
         if self.command == _STMT_PREPARE:
             return self._continue_preparing(connection, data)
+        if self._record.running is not None:
+            self._record.feed(data)
         self.data = data if self.rewriter is None else self.rewriter.feed(data)
         if not tracker.done:
             return FALL_BACK if tracker.awaiting_client else SEND
@@ -265,6 +275,7 @@ class ResponsePath:
 
     def _done(self, connection: BackendConnection, *, prepares: bool) -> Verdict:
         self._count(connection)
+        self._record.end(connection, connection.tracker.status, connection.tracker.error)
         earlier = self._runner.earlier
         if connection is not earlier.only:
             earlier.note(connection, self.statement, prepares=prepares)

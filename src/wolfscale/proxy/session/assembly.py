@@ -9,10 +9,10 @@ from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.execution.connections import Connections
-from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.sequences import Sequences
+from wolfscale.proxy.execution.transaction_replay import ReplayingExecutor, TransactionReplay
 from wolfscale.proxy.login.login import LoggedIn
 from wolfscale.proxy.relay.fast_path import FastPath
 from wolfscale.proxy.relay.relay import Relay
@@ -63,6 +63,7 @@ class SessionParts(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         runner: the object that runs a statement on a connection; it holds the connections and settings.
+        replay: the object that restores the open transaction on a new leader.
         prepared: the prepared statements of the binary protocol.
         fast_path: the object that makes the relay's decisions.
         relayed: the session's state in the relay; None if the relay cannot use the client's stream.
@@ -73,6 +74,7 @@ class SessionParts(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     runner: Runner
+    replay: TransactionReplay
     prepared: PreparedStatements
     fast_path: FastPath
     relayed: RelayedSession | None
@@ -110,9 +112,11 @@ def assemble(
         limits=limits,
         statistics=statistics,
         acknowledged=worker.acknowledged,
+        head_start=worker.relay.head_start,
     )
     runner.settings.on_schema(logged_in.connection, logged_in.database)
-    executor = Executor(runner)
+    replay = TransactionReplay(runner, statistics)
+    executor = ReplayingExecutor(runner, replay)
     prepared = PreparedStatements(executor, runner)
     fast_path = FastPath(
         client_capabilities=credentials.client_capabilities,
@@ -152,6 +156,7 @@ def assemble(
         executor=executor,
         prepared=prepared,
         queries=queries,
+        replay=replay,
         killing=killing,
         backends=backends,
         statistics=statistics,
@@ -162,6 +167,7 @@ def assemble(
     )
     return SessionParts(
         runner=runner,
+        replay=replay,
         prepared=prepared,
         fast_path=fast_path,
         relayed=relayed,

@@ -14,10 +14,11 @@ from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.requests import TextRequest
 from wolfscale.proxy.backend.upload import Upload
 from wolfscale.proxy.cluster.backends import Backends
-from wolfscale.proxy.errors import ProxyError
+from wolfscale.proxy.errors import ProxyError, SessionLost
 from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.execution.transaction_replay import TransactionReplay
 from wolfscale.proxy.execution.waits import RECEIVING
 from wolfscale.proxy.login.authentication import LoginRefused
 from wolfscale.proxy.login.change_user import relay_change_user
@@ -61,6 +62,7 @@ class Commands:
         executor: Executor,
         prepared: PreparedStatements,
         queries: QueryHandler,
+        replay: TransactionReplay,
         killing: Killing,
         backends: Backends,
         statistics: Statistics,
@@ -72,6 +74,7 @@ class Commands:
         self._executor = executor
         self._prepared = prepared
         self._queries = queries
+        self._replay = replay
         self._killing = killing
         self._backends = backends
         self._statistics = statistics
@@ -91,14 +94,14 @@ class Commands:
             case Command.STMT_CLOSE:
                 await self._prepared.close(payload)
             case Command.PING:
-                await self._connections.check_whole()
-                await self._send_ok()
+                await self._on_ping()
             case Command.INIT_DB:
                 await self._executor.execute(_SCHEMA_CHANGE, TextRequest(payload))
             case Command.STMT_RESET:
                 await self._prepared.reset(payload)
                 await self._send_ok()
             case Command.STMT_SEND_LONG_DATA:
+                await self._replay.catch_up()
                 await self._prepared.send_long_data(payload)
             case Command.STMT_FETCH:
                 await self._prepared.fetch(payload)
@@ -147,6 +150,7 @@ class Commands:
         try:
             match upload.head[0]:
                 case Command.STMT_SEND_LONG_DATA:
+                    await self._replay.catch_up()
                     await self._prepared.send_long_data(upload.head, upload)
                     await upload.drain()
                 case Command.STMT_EXECUTE | Command.STMT_BULK_EXECUTE if upload.continued:
@@ -164,6 +168,15 @@ class Commands:
 
     async def _send_ok(self) -> None:
         await self._client.write(build_ok(Ok(status=self._runner.settings.status), self._capabilities))
+
+    async def _on_ping(self) -> None:
+        """Handle COM_PING, which succeeds only if the session has lost nothing."""
+        try:
+            await self._connections.check_whole()
+        except SessionLost:
+            if not await self._replay.catch_up():
+                raise
+        await self._send_ok()
 
     async def _on_refresh(self, payload: bytes) -> None:
         """Handle COM_REFRESH, whose bits ask for FLUSH and RESET operations."""

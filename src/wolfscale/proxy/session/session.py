@@ -18,7 +18,13 @@ from wolfscale.proxy.backend.response import ClientGone, PartlySent
 from wolfscale.proxy.backend.upload import HEAD_BYTES, Upload
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.kill_calls import KillCall
-from wolfscale.proxy.errors import ConnectionKilled, ProxyError, ProxyStopping
+from wolfscale.proxy.errors import (
+    ConnectionKilled,
+    OutcomeUnknown,
+    ProxyError,
+    ProxyStopping,
+    TransactionLost,
+)
 from wolfscale.proxy.execution.connections import Phase
 from wolfscale.proxy.execution.release import ConnectionRelease
 from wolfscale.proxy.login.compression import CompressedStream
@@ -53,6 +59,8 @@ class Session:
         self._backends = backends
         parts = assemble(client.packets, client.id, logged_in, backends, worker)
         self._runner = parts.runner
+        self._replay = parts.replay
+        self._statistics = worker.statistics
         self._journal = parts.runner.journal
         self._facts = parts.runner.facts
         self.connections = parts.runner.connections
@@ -118,13 +126,20 @@ class Session:
             except ProxyError as error:
                 if isinstance(error, ConnectionKilled) and self.connections.phase is Phase.KILLED:
                     return False  # killed by another session, which MariaDB does without an error packet
+                self._statistics.transactions_lost += isinstance(error, TransactionLost)
+                self._statistics.outcomes_unknown += isinstance(error, OutcomeUnknown)
                 if error.errno == Errno.LOCK_DEADLOCK:
                     # Drivers send no ROLLBACK after a deadlock, and the BEGIN of their retry would commit.
                     await self.connections.roll_back()
+                if not self._facts.in_transaction or self._runner.record.running is not None:
+                    # A statement that was sent and has no recorded response may have had an effect.
+                    self._runner.record.discard()
                 await self._send_error(error.errno, error.sqlstate, str(error))
                 if error.fatal:
                     return False
             except ServerError as error:
+                if self._runner.record.running is not None:
+                    self._runner.record.discard()
                 await self._send_error(error.errno, error.sqlstate, error.message)
             self._activity.end()
             self._lifetime.after_command()
@@ -193,6 +208,15 @@ class Session:
 
     def release_connections(self) -> None:
         """Wake the session's task to release its backend connections, if they hold no state."""
+        self.wake_if_idle()
+
+    @property
+    def awaits_replay(self) -> bool:
+        """Return whether the session's transaction is about to be replayed, or is being replayed."""
+        return self._relayed is not None and self._replay.is_due and not self.interruption.ended.is_set()
+
+    def wake_if_idle(self) -> None:
+        """Wake the task of an idle session, which replays its transaction or releases its connections."""
         if self._relayed is not None:
             self._relayed.call_idle_task()
 
@@ -228,12 +252,15 @@ class Session:
             arrival = await while_away(relayed.relay_until_needed())
             if arrival is Arrival.COMMAND:
                 break
-            if arrival is Arrival.RESPONSE:
-                await self._fast_path.resume()
-            elif arrival is Arrival.UNKNOWN:
-                command = await client.read()
-                if not await self._fast_path.report_lost():
+            if arrival is Arrival.RESPONSE or arrival is Arrival.UNKNOWN:
+                command = relayed.take_resumed() if arrival is Arrival.RESPONSE else await client.read()
+                if not await self._finish_relayed(arrival):
                     return command
+                del command  # an idle session must not hold it
+            elif arrival is Arrival.IDLE and self._replay.is_due:
+                self.connections.waits.begin_command()
+                await self._replay.catch_up()
+                self._held_connections.watch(self)
             elif arrival is Arrival.IDLE:
                 if not await self._release.release(self._activity.since):
                     self._held_connections.ask_again(self)
@@ -244,6 +271,18 @@ class Session:
         if await while_away(client.next_length()) > HEAD_BYTES:
             return await Upload.begin(client)
         return await client.read() or _EMPTY
+
+    async def _finish_relayed(self, arrival: Arrival) -> bool:
+        """Respond to a command that the relay has sent; return False if it must run again from its start."""
+        self.connections.waits.begin_command()
+        try:
+            if arrival is Arrival.UNKNOWN:
+                return await self._fast_path.report_lost()
+            await self._fast_path.resume()
+        except (TransactionLost, OutcomeUnknown) as error:
+            await self._replay.recover(self._fast_path.statement, error)
+            return False
+        return True
 
     async def _send_error(self, errno: int, sqlstate: str, message: str) -> None:
         await self._client.write(build_error(errno, sqlstate, message))

@@ -28,6 +28,8 @@ class RoutingFacts:
         in_transaction: whether a transaction is open on the leader.
         unused_begin: the commands that began the open transaction, as long as nothing else has run in it, so
             that it can be restarted on another leader; otherwise empty.
+        transaction_number: a number that grows whenever `in_transaction` becomes true for a new transaction.
+        opening: the SET TRANSACTION and BEGIN commands of the newest transaction, as far as they are known.
         prepared: whether the open transaction is a prepared XA transaction, which outlives the leader
             connection and can be ended from any other connection.
         local_transaction: whether a read-only transaction is open on the local connection. A transaction that
@@ -52,6 +54,8 @@ class RoutingFacts:
     autocommit: bool = True
     in_transaction: bool = False
     unused_begin: tuple[bytes, ...] = ()
+    transaction_number: int = 1
+    opening: tuple[bytes, ...] = ()
     prepared: bool = False
     local_transaction: bool = False
     snapshot: Snapshot = Snapshot.TAKEN
@@ -77,6 +81,9 @@ class RoutingFacts:
             self.unused_begin = ()
         else:
             self.unused_begin = (*self.next_transaction, begins)
+        if is_open and not self.in_transaction:
+            self.transaction_number += 1
+            self.opening = self.unused_begin or self.next_transaction
         self.prepared = self.prepared and is_open and self.in_transaction
         self.in_transaction = is_open
         self.may_have_snapshot = False

@@ -9,7 +9,7 @@ User variables also live there, and their known values are replayed on a new lea
 import functools
 import operator
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import msgspec
 
@@ -198,6 +198,10 @@ class SettingsJournal:
     named_objects: NamedObjects = field(default_factory=NamedObjects)
     _entries: dict[frozenset[str], Entry] = field(default_factory=dict)
     _has_variables_from: int = 0
+
+    def copy(self) -> "SettingsJournal":
+        """Return a journal that keeps the current settings and the known values of user variables."""
+        return replace(self, _entries=dict(self._entries), user_variables=self.user_variables.known())
 
     def add_schema(self, schema: bytes) -> None:
         """Record the session's default schema, in UTF-8; b"" means that there is none."""

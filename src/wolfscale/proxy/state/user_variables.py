@@ -45,6 +45,12 @@ class UserVariables:
         """Return whether the session's user variables exceed the limits of the cache."""
         return bool(self._too_large) or self._too_many
 
+    def known(self) -> "UserVariables":
+        """Return a new cache with the values that this one has now."""
+        copy = UserVariables()
+        copy.keep(self._known.values())
+        return copy
+
     def has_room(self, name: str, value_bytes: int) -> bool:
         """Return whether the cache has space for a variable whose value has this many bytes."""
         known = self._known.get(name)

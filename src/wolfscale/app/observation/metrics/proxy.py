@@ -78,6 +78,14 @@ COUNTERS: dict[str, tuple[Metric, tuple[str, ...]]] = {
         counter("proxy_transactions_lost", "Open transactions that a change of leader ended (1213)."),
         (),
     ),
+    "transactions_replayed": (
+        counter("proxy_transactions_replayed", "Open transactions that continued on a new leader."),
+        (),
+    ),
+    "replays_failed": (
+        counter("proxy_replays_failed", "Replays of transactions that were given up; the log says why."),
+        (),
+    ),
     "outcomes_unknown": (
         counter("proxy_outcomes_unknown", "Statements of which nobody knows whether they committed."),
         (),
