@@ -76,8 +76,8 @@ def parse(rows: Iterable[Sequence[Any]]) -> dict[int, Row]:
 
 def plan(chance: random.Random, transfer_share: float) -> list[Select | Update]:
     """Return the statements of a transaction that only reads, or reads around a transfer."""
-    # A view or a child table may move a transaction to the leader, so some transactions do without.
-    sources = list(chance.choice((TABLES, SOURCES)))
+    # A view moves the rest of a transaction to the leader, so most transactions do without it.
+    sources = chance.choice((list(SOURCES), list(TABLES), [*TABLES, CHILD], ["loans", CHILD]))
 
     def reads(fewest: int) -> list[Select | Update]:
         return [_select(chance, sources) for _ in range(chance.randint(fewest, fewest + 4))]
