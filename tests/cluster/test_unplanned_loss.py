@@ -2,7 +2,6 @@
 
 from typing import Any
 
-import pymysql
 import pytest
 import trio
 
@@ -52,12 +51,6 @@ def _begin(connection: Client) -> None:
     _rows(connection, "UPDATE lost SET note = 'never' WHERE id = 2")
 
 
-def _error(connection: Client, sql: str) -> tuple[int, str]:
-    with pytest.raises(pymysql.err.MySQLError) as failure:
-        _rows(connection, sql)
-    return failure.value.args[0], str(failure.value.args[1])
-
-
 async def _write_soon(connection: Client, answers: list[object]) -> None:
     answers.append(await trio.to_thread.run_sync(_rows, connection, "INSERT INTO lost VALUES (3, 'waited')"))
 
@@ -89,9 +82,9 @@ async def test_killed_leader_is_no_error_for_who_had_nothing_under_way(cluster: 
         while not answers:
             assert await run(_rows, reader, "SELECT note FROM lost WHERE id = 2") == [("two",)]
     await cluster.wait_successor(old)
+    assert await run(_rows, transaction, "SELECT note FROM lost WHERE id = 2") == [("never",)]
+    await run(_rows, transaction, "ROLLBACK")
     assert await run(_rows, idle, STATE + " FOR UPDATE") == before
-    errno, message = await run(_error, transaction, "SELECT 1")
-    assert errno == 1213, message
     assert await run(_rows, transaction, "SELECT note FROM lost WHERE id = 2") == [("two",)]
     await execute(prepared, update, ("changed",))
     assert await run(_rows, reader, "SELECT id, note FROM lost WHERE id = 3") == [(3, "waited")]

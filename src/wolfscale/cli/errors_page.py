@@ -52,7 +52,8 @@ class Row:
 PROXY: Final = (
     Row(
         TransactionLost(),
-        "the leader changed, and the open transaction was rolled back; also after a deadlock, as in MariaDB",
+        "the leader changed, and the open transaction was rolled back and not "
+        "[replayed](transaction-replay.md); also after a deadlock, as in MariaDB",
         "run the transaction again",
     ),
     Row(

@@ -11,7 +11,7 @@ import trio
 from pymysql.constants import CLIENT, SERVER_STATUS
 
 from tests.support.lost_packets import lose_packets
-from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
+from tests.support.proxy.pair import NO_REPLAY, PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, raw_client
 from wolfscale.mysql.buffer import lenenc_bytes
 from wolfscale.mysql.error_numbers import Errno
@@ -153,7 +153,7 @@ async def test_found_rows_that_were_lost_are_an_error_and_no_other_number(server
 
 
 async def test_open_transaction_gets_the_retryable_error_once(servers: Pair) -> None:
-    async with cluster(servers) as proxy:
+    async with cluster(servers, limits=NO_REPLAY) as proxy:
         connection = await proxy.run(proxy.connect)
         await proxy.run(connection.begin)
         await proxy.run(rows, connection, "UPDATE t SET v = 'lost' WHERE id = 2")
@@ -166,7 +166,7 @@ async def test_open_transaction_gets_the_retryable_error_once(servers: Pair) -> 
 
 async def test_setting_in_a_transaction_says_what_has_become_of_that(servers: Pair) -> None:
     """Drivers such as PDO go by the status whether there is anything to commit."""
-    async with cluster(servers) as proxy:
+    async with cluster(servers, limits=NO_REPLAY) as proxy:
         connection = await proxy.run(functools.partial(proxy.connect, autocommit=True))
         await proxy.run(connection.begin)
         proxy.change(term=2)
@@ -247,7 +247,7 @@ async def test_transaction_in_which_nothing_has_run_begins_again_on_the_new_lead
 
 @pytest.mark.parametrize("first", ["SELECT 1", "UPDATE t SET v = 'lost' WHERE id = 2", "SELECT nothing"])
 async def test_transaction_in_which_anything_has_run_is_lost(servers: Pair, first: str) -> None:
-    async with cluster(servers) as proxy:
+    async with cluster(servers, limits=NO_REPLAY) as proxy:
         connection = await proxy.run(proxy.connect)
         for _ in range(2):
             await proxy.run(connection.begin)

@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from tests.support.proxy.dying_leader import content, dying, fill, told
-from tests.support.proxy.pair import Pair, cluster
+from tests.support.proxy.pair import NO_REPLAY, Pair, cluster
 from tests.support.proxy.raw_client import MODERN_CLIENT, execution, raw_client
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.results import parse_error
@@ -169,7 +169,7 @@ async def test_statement_that_did_not_arrive_runs_on_the_next_leader(
 async def test_commit_is_answered_by_what_the_log_has(
     servers: Pair, monkeypatch: pytest.MonkeyPatch, committed: bool
 ) -> None:
-    async with dying(servers, monkeypatch) as (proxy, leader), raw_client(proxy) as client:
+    async with dying(servers, monkeypatch, NO_REPLAY) as (proxy, leader), raw_client(proxy) as client:
         await fill(proxy)
         await client.query("BEGIN")
         await client.query("INSERT INTO n (v) VALUES ('x')")
@@ -249,7 +249,7 @@ async def test_ok_of_a_leader_that_is_replaced_is_checked_in_the_log(servers: Pa
 async def test_transaction_is_lost_where_its_statement_cannot_have_committed_it(
     servers: Pair, monkeypatch: pytest.MonkeyPatch, sql: str, errno: int, relayed: bool
 ) -> None:
-    async with dying(servers, monkeypatch) as (proxy, leader), raw_client(proxy) as client:
+    async with dying(servers, monkeypatch, NO_REPLAY) as (proxy, leader), raw_client(proxy) as client:
         await fill(proxy)
         for statement in (
             "CREATE OR REPLACE SEQUENCE numbers",

@@ -185,7 +185,9 @@ async def test_settings_and_variables_are_those_of_each_statement(servers: Pair)
         await run(client, "SET @a = 1", "SET TRANSACTION ISOLATION LEVEL READ COMMITTED", "BEGIN")
         await run(client, "UPDATE n SET v = CONCAT(@a / 3) WHERE id = 1", "SET @a = @a + 1, @u = UUID()")
         await run(client, "SET div_precision_increment = 1", "USE mysql")
-        await run(client, "UPDATE demo.n SET v = CONCAT(@a / 3) WHERE id = 2", "SELECT v FROM demo.n WHERE id = 3")
+        await run(
+            client, "UPDATE demo.n SET v = CONCAT(@a / 3) WHERE id = 2", "SELECT v FROM demo.n WHERE id = 3"
+        )
         await fail_over(proxy)
         drawn = (await client.query("SELECT @a, @u, DATABASE()"))[-2]
         servers.primary.execute("UPDATE demo.n SET v = 'z' WHERE id = 3")

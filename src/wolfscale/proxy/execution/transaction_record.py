@@ -172,7 +172,9 @@ class TransactionRecord:
         if transaction is None or payload[0] in _IGNORED:
             return
         is_plain = statement.relayable and (statement.kind is _READ or statement.kind is _WRITE)
-        if payload[0] not in _RECORDED or not (is_plain or _is_replayable(statement, facts)):
+        if payload[0] not in _RECORDED or not (
+            is_plain or _is_replayable(statement, payload if prepared is None else prepared.sql, facts)
+        ):
             self.discard()
             return
         self._response, self._checksum = b"", None
@@ -255,10 +257,12 @@ def may_log(statement: Statement) -> bool:
     return statement.kind not in _WITHOUT_TABLES
 
 
-def _is_replayable(statement: Statement, facts: RoutingFacts) -> bool:
+def _is_replayable(statement: Statement, sql: bytes, facts: RoutingFacts) -> bool:
     """Return whether a rollback undoes a statement, and a replay restores what it leaves in the session."""
     kind = statement.kind
     if kind is _TRANSACTION:
+        if statement.begins and b"SNAPSHOT" in sql.upper():
+            return False  # the client has chosen its moment, perhaps for several connections
         return statement.commit or not (statement.may_commit and facts.in_transaction)
     return not (
         statement.may_commit
