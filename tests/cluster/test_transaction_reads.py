@@ -2,7 +2,7 @@
 
 import itertools
 import time
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, nullcontext, suppress
 from types import SimpleNamespace
 
 import pymysql
@@ -332,4 +332,19 @@ async def test_transaction_continues_on_the_leader_when_its_replica_is_lost(clus
     await cluster.kill_server(scene.follower)
     assert [scene.read("a")[0], scene.read("a")] == [0, (0, False)]
     scene.run("COMMIT")
+    await cluster.wait_serving()
+
+
+@pytest.mark.parametrize("is_changed", [False, True])
+async def test_local_reads_are_part_of_the_replay(cluster, scene, is_changed):
+    leader = await cluster.wait_writable()
+    scene.split("a", "b")
+    rows(scene.other, f"UPDATE b SET n = {is_changed}")
+    cluster.kill_together([leader])
+    await cluster.wait_successor(leader)
+    with pytest.raises(pymysql.OperationalError, match="1213") if is_changed else nullcontext():
+        scene.run("UPDATE a SET n = n + 5")
+    scene.run("COMMIT")
+    assert scene.read("a")[0] == (0 if is_changed else 5)
+    cluster.launch(leader)
     await cluster.wait_serving()

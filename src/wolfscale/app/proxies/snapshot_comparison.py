@@ -69,7 +69,7 @@ class SnapshotComparison:
     async def _sources(self, table: TableName) -> list[TableName]:
         """Return an InnoDB table and all tables whose changes cascade to it; nothing for any other table.
 
-        The log names only the table at which a cascade begins.
+        MariaDB logs no rows for a cascade, and need not name the tables that it reaches.
         """
         sources, known = [table], self._parents
         for source in sources:

@@ -98,7 +98,7 @@ def proves_change(sql: bytes, end: bytes | bytearray, affected_rows: int, *, cou
 def begin_commit(writer: BackendConnection) -> bool:
     """Record that a COMMIT is about to be sent, and return whether `MARKER_COMMAND` must precede it."""
     # SHOW PROFILES would list the marker.
-    is_due = writer.has_changed_rows and not writer.profiles
+    is_due = writer.has_changed_rows and writer.needs_markers and not writer.profiles
     writer.marker = Marker.SENT if is_due else Marker.NONE
     return is_due
 

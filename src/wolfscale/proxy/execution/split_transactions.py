@@ -34,8 +34,8 @@ from wolfscale.proxy.state.split import Split
 
 APPLY_SECONDS = 0.05
 """A read waits this long for the replica; the leader has the transaction open and can run it at once."""
-BEGIN_COST, ROUND_TRIP_COST = 3, 1
-"""Beginning a split, and each round trip to the leader, cost about as much as this many short reads."""
+BEGIN_COST, LOCK_COST = 3, 1
+"""Beginning a split, and each query that locks tables, cost about as much as this many short reads."""
 READ_SECONDS = 0.005
 """A read counts as one more short read for each such time that it takes."""
 
@@ -135,6 +135,7 @@ class SplitTransactions:
         new = sorted(tables - split.locked)
         if not split.locked:
             new += sorted(split.profile.expected_tables(self._user) - tables)
+        split.gain -= LOCK_COST if new else 0
         if self._facts.isolation != REPEATABLE_READ:
             if not split.locked:
                 await split.reader.run((_BEGIN,))
@@ -170,7 +171,6 @@ class SplitTransactions:
     async def _ask_leader(self, split: Split, *commands: bytes) -> list[Rows]:
         """Run the proxy's queries in the leader's transaction, in one round trip."""
         writer = split.writer
-        split.gain -= ROUND_TRIP_COST
         # The server reports the values of SET STATEMENT, but not that it restores the old ones.
         variables = writer.variables.copy()
         try:

@@ -127,6 +127,7 @@ class TransactionReplay:
                 await self._check_nothing_logged(transaction)
         writer = await connections.leader()
         steps = ReplayedSteps(runner, transaction, writer)
+        writer.has_changed_rows = transaction.writer.has_changed_rows  # its COMMIT needs a marker here too
         transaction.writer, transaction.gtid_before, transaction.may_have_logged = writer, "", True
         transaction.committed_before = runner.views.progress.committed_sequence
         try:

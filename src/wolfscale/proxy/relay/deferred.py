@@ -107,7 +107,7 @@ class Deferral:
     def _is_possible(self, writer: BackendConnection) -> bool:
         """Return whether a deferred statement would end nothing, and its delay would go unnoticed."""
         facts = self._facts
-        if not facts.autocommit and writer.tracker.error is not None:
+        if not facts.autocommit and (facts.may_have_snapshot or writer.tracker.error is not None):
             return False  # the failed statement may have begun a transaction; errors carry no status
         return not (
             facts.in_transaction
