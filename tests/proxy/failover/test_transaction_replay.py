@@ -10,7 +10,7 @@ from tests.support.proxy.dying_leader import content, dying, fill, told
 from tests.support.proxy.pair import LIMITS, NO_REPLAY, Cluster, Pair, cluster
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, RawClient, execution, raw_client
 from tests.support.proxy.replays import errno_of, fail_over, lose_leader, run, until
-from wolfscale.mysql.constants import Command
+from wolfscale.mysql.constants import Capability, ColumnType, Command
 from wolfscale.proxy.session import replay_starter
 
 pytestmark = pytest.mark.mariadb
@@ -133,7 +133,7 @@ async def test_generated_ids_stay_the_same(servers: Pair, sql: str, binary: bool
             "CREATE OR REPLACE TABLE demo.audit (id INT AUTO_INCREMENT PRIMARY KEY, n INT)",
             "CREATE TRIGGER demo.a AFTER INSERT ON demo.n FOR EACH ROW INSERT INTO audit SET n = NEW.id",
         )
-        await run(client, "INSERT INTO n (v) VALUES ('before')", "BEGIN")
+        await run(client, "BEGIN", "INSERT INTO n (v) VALUES ('before')")
         assert not errno_of(
             await (client.execute(await client.prepare(sql)) if binary else client.query(sql))
         )
@@ -215,6 +215,18 @@ async def test_prepared_statements_keep_their_types_though_closed(
         assert content(proxy)[0] == (1, "a12345")
 
 
+async def test_bulk_execution_keeps_its_ids(servers: Pair) -> None:
+    capabilities = MODERN_CLIENT & ~Capability.MYSQL | Capability.MARIADB_STMT_BULK_OPERATIONS
+    async with session(servers, capabilities) as (proxy, client):
+        await run(client, "BEGIN")
+        statement = await client.prepare("INSERT INTO n (v) VALUES (?)")
+        head = struct.pack("<BIHH", Command.STMT_BULK_EXECUTE, statement, 128, ColumnType.VAR_STRING)
+        assert told(await client.command(head + b"\0\1x\0\1y"), client)[:2] == (2, 4)
+        await fail_over(proxy)
+        await run(client, "COMMIT")
+        assert content(proxy) == (*FILLED, (4, "x"), (5, "y"))
+
+
 @pytest.mark.parametrize("cursor", [False, True], ids=["long data", "cursor"])
 async def test_long_data_and_cursors_are_not_replayed(servers: Pair, cursor: bool) -> None:
     async with session(servers) as (proxy, client):
@@ -235,6 +247,8 @@ async def test_long_data_and_cursors_are_not_replayed(servers: Pair, cursor: boo
         (["BEGIN; DO 1; SET autocommit = 0"], 1213),
         (["BEGIN", "COMMIT AND CHAIN"], 1213),
         (["SET completion_type = CHAIN", "BEGIN", "COMMIT"], 1213),
+        (["DO LAST_INSERT_ID(7)", "BEGIN", "UPDATE n SET v = LAST_INSERT_ID() WHERE id = 2"], 1213),
+        (["DO NEXTVAL(numbers)", "BEGIN", "UPDATE n SET v = LASTVAL(numbers) WHERE id = 2"], 1213),
         (["XA START 'x'"], 1213),
         (["BEGIN", *[f"DO '{'x' * 400_000}'"] * 3], 1213),
         (["BEGIN", "DO GET_LOCK('l', 0)"], 1927),

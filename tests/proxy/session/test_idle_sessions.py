@@ -10,7 +10,7 @@ import pymysql
 import pytest
 import trio
 
-from tests.support.proxy.pair import PASSWORD, Pair, cluster, rows
+from tests.support.proxy.pair import NO_REPLAY, PASSWORD, Pair, cluster, rows
 from wolfscale.mysql.constants import Capability
 from wolfscale.proxy.backend.timeouts import Timeouts
 from wolfscale.proxy.session.idle import STEP_SECONDS, IdleSessions
@@ -283,7 +283,7 @@ async def test_what_lives_on_the_leader_lives_as_long_as_the_session(servers: Pa
 async def test_ping_fails_once_the_leader_has_lost_what_the_session_holds(
     servers: Pair, holds: tuple[str, ...]
 ) -> None:
-    async with cluster(servers) as proxy:
+    async with cluster(servers, limits=NO_REPLAY) as proxy:
 
         def hold() -> Any:
             connection = proxy.connect()

@@ -31,6 +31,10 @@ _SET_IDS = _QUERY + b"SET last_insert_id=%d, insert_id=%d"
 _keywords = re.compile(
     rb"(?:LAST_INSERT_ID|INSERT|REPLACE|IGNORE|DUPLICATE|INFILE|OUTFILE|DUMPFILE)\b"
 ).findall
+_reads_insert_id = re.compile(
+    rb"LAST_INSERT_ID\s*+\(\s*+\)|@@(?:\w++\.)?(?:LAST_INSERT_ID|IDENTITY)", re.IGNORECASE
+).search
+_reads_last_value = re.compile(rb"LASTVAL|\.CURRVAL|PREVIOUS\s++VALUE\s++FOR", re.IGNORECASE).search
 _HANDLE = -1
 """The replay prepares statements under this key, which no statement of the client has."""
 
@@ -52,6 +56,7 @@ class ReplayedSteps:
         self._journal = (transaction.settings or runner.journal).copy()
         self._prepared_for: Step | None = None
         self._lost = transaction.writer
+        self._has_generated_id = False
 
     async def restore_settings(self) -> None:
         """Give the connection the settings with which the transaction began."""
@@ -89,8 +94,7 @@ class ReplayedSteps:
         for step in transaction.steps:
             if not step.statement.begins:
                 self._check_open()
-            if {"INFILE", "OUTFILE", "DUMPFILE"} & self._words(step):
-                raise ReplayFailed("a statement has used a file")
+            self._check_inputs(step)
             expected = step.expected(writer.capabilities)
             if expected.insert_id and self._may_be_given_id(step, expected):
                 await self._give_id(step, expected.insert_id)
@@ -111,6 +115,16 @@ class ReplayedSteps:
     def _check_open(self) -> None:
         if self._writer.tracker.status & Status.AUTOCOMMIT and not self._writer.in_transaction:
             raise ReplayFailed("its beginning is not known")
+
+    def _check_inputs(self, step: Step) -> None:
+        """Refuse a step that may store what only the old leader had, since no response shows it."""
+        if {"INFILE", "OUTFILE", "DUMPFILE"} & self._words(step):
+            raise ReplayFailed("a statement has used a file")
+        # LAST_INSERT_ID() from before the transaction is known only as far as OK packets have shown it.
+        if (step.statement.may_write or step.statement.effects) and (
+            _reads_last_value(step.sql) or (_reads_insert_id(step.sql) and not self._has_generated_id)
+        ):
+            raise ReplayFailed("a statement has used an id from before the transaction")
 
     def _words(self, step: Step) -> frozenset[str]:
         """Return the keywords of a step that matter here; in doubt, those inside its literals count too."""
@@ -139,6 +153,7 @@ class ReplayedSteps:
         await self._run_step(step)
         [after] = await writer.run((_UNDO, _ASK_IDS))
         generates = after == (b"%d" % insert_id, b"0")
+        self._has_generated_id |= generates
         await writer.run((_SET_IDS % (before, insert_id if generates else 0),))
         if earlier.found_rows is writer:
             earlier.found_rows, earlier.only = self._lost, None  # these queries have overwritten it
