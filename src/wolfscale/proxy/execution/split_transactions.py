@@ -21,9 +21,11 @@ from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.literals import identifier
+from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.connection import ROLLBACK, Rows
 from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.cluster.confirmed_socket import heads_of
+from wolfscale.proxy.cluster.consistency import sequence_of
 from wolfscale.proxy.cluster.snapshot_calls import SnapshotCall, SnapshotCalls, SnapshotPair
 from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.runner import Runner
@@ -33,16 +35,19 @@ from wolfscale.proxy.state.facts import REPEATABLE_READ
 from wolfscale.proxy.state.split import Split
 
 APPLY_SECONDS = 0.05
-"""A read waits this long for the replica; the leader has the transaction open and can run it at once."""
+"""In READ COMMITTED a read waits this long for the replica, since the leader can run it at once."""
 BEGIN_COST, LOCK_COST = 3, 1
 """Beginning a split, and each query that locks tables, cost about as much as this many short reads."""
+CHANGED_COST = 6
+"""A changed table costs this much: a replica that is read cannot apply the table's changes in batches."""
 READ_SECONDS = 0.005
-"""A read counts as one more short read for each such time that it takes."""
+"""A read counts as one more for each such time that it takes; on a busy machine that time is longer."""
 
 _QUERY = bytes((Command.QUERY,))
 _BEGIN = _QUERY + b"START TRANSACTION"
 _BEGIN_SNAPSHOT = _BEGIN + b" WITH CONSISTENT SNAPSHOT"
 _BEGIN_AGAIN = _QUERY + b"ROLLBACK AND CHAIN NO RELEASE"
+_APPLIED = _QUERY + select("@@GLOBAL.gtid_slave_pos")
 _POSITION = _QUERY + b"SHOW STATUS LIKE 'binlog_snapshot%'"
 """Outside a consistent snapshot this reports the end of the newest group that InnoDB has committed."""
 _AT_ONCE = _QUERY + b"SET STATEMENT lock_wait_timeout=0,max_statement_time=0.1,sql_big_selects=1 FOR "
@@ -84,7 +89,7 @@ class SplitTransactions:
             if chosen.wait is Wait.SPLIT and not (is_neutral and self._facts.in_transaction):
                 await self._end()
             return False
-        is_first = split is None
+        is_first, arrived = split is None, monotonic()
         try:
             split = split or await self._begin(statement, sql)
             # A replayed transaction has another snapshot.
@@ -102,6 +107,8 @@ class SplitTransactions:
             if isinstance(error, ServerError) and error.errno == Errno.LOCK_DEADLOCK:
                 raise ProxyError(error.errno, error.sqlstate, error.message) from error  # rolls back
             return False
+        sent = split.reader.used
+        split.gain += int((monotonic() - sent) / max(READ_SECONDS, 2 * (sent - arrived)))
         failure = split.reader.tracker.error
         if is_first and failure is not None and failure.sqlstate.startswith("42"):
             # MariaDB takes no snapshot for a query that it rejects.
@@ -119,7 +126,7 @@ class SplitTransactions:
         if heads_of(writer.packets.stream) is None or shortest != longest or _reads_no_row(sql):
             raise _InDoubt
         reader = await connections.local()
-        if reader is None or writer.forbidden_changes:
+        if reader is None or writer.forbidden_changes or not self._runner.views.current.database_ready:
             raise _InDoubt
         for connection in (writer, reader):
             if connection.applied_settings != self._runner.journal.last_number:
@@ -154,9 +161,13 @@ class SplitTransactions:
     async def _take_snapshots(self, split: Split, tables: Sequence[TableName]) -> SnapshotPair:
         """Take the local snapshot and then the leader's, whose response so bounds both from above."""
         progress = self._runner.views.progress
-        await self._wait_applied(max(progress.committed_sequence, self._runner.consistency.bound))
         applied, visible, position = progress.applied_sequence, self._calls.visible, None
-        await split.reader.run((_BEGIN_SNAPSHOT,))
+        if applied >= progress.committed_sequence:
+            await split.reader.run((_BEGIN_SNAPSHOT,))
+        else:
+            # The node knows the position only roughly, and following it closely would slow the writers down.
+            [[gtid]], _ = await split.reader.run_all((_APPLIED, _BEGIN_SNAPSHOT))
+            applied = max(applied, sequence_of((gtid or b"").decode()))
         if visible >= applied:
             await self._ask_leader(split, _snapshot_query(tables))
         else:
@@ -192,6 +203,7 @@ class SplitTransactions:
         verdict = await self._calls.compare(call)
         if not (verdict.same | verdict.changed).issuperset(call.tables):
             raise _InDoubt
+        split.gain -= CHANGED_COST * len(verdict.changed)
         split.locked.update(tables)
         split.same.update(table for table in tables if names[table] in verdict.same)
 
@@ -216,7 +228,6 @@ class SplitTransactions:
             raise
         self._statistics.local_transaction_reads += 1
         split.note_read(read, reader)
-        split.gain += int((monotonic() - reader.used) / READ_SECONDS)
 
     async def _end(self) -> None:
         """End the local transaction, if one is open, and learn from it."""

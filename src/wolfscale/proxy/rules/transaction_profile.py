@@ -6,8 +6,8 @@ from wolfscale.mysql.changed_tables import TableName
 
 MAX_CREDIT = 32
 """Past gains make up for later losses up to this many statements."""
-FIRST_PAUSE_SECONDS, MAX_PAUSE_SECONDS = 0.02, 2.0
-"""Transactions go straight to the leader for this long after a loss; each further loss doubles the pause."""
+FIRST_PAUSE_SECONDS, MAX_PAUSE_SECONDS = 0.05, 10.0
+"""Transactions go straight to the leader for this long after a loss, and longer after each further one."""
 STREAK = 16
 """A table is expected once this many transactions in a row have read it."""
 MAX_USERS, MAX_TABLES = 4, 32
@@ -38,7 +38,7 @@ class TransactionProfile:
             self._credit = 0
             if now >= self.paused_until:
                 self.paused_until = now + self._pause_seconds
-                self._pause_seconds = min(2 * self._pause_seconds, MAX_PAUSE_SECONDS)
+                self._pause_seconds = min(4 * self._pause_seconds, MAX_PAUSE_SECONDS)
 
     def note_tables(self, user: str, tables: Set[TableName]) -> None:
         """Record the tables that a user's transaction has read."""
