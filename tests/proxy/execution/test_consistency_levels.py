@@ -9,6 +9,7 @@ import pymysql
 import pytest
 
 from tests.support.proxy.pair import LIMITS, PASSWORD, Cluster, Pair, cluster, rows
+from wolfscale.mariadb_versions import LOGS_CONNECTION_ID, parse_version
 from wolfscale.proxy.cluster.consistency import Level
 
 pytestmark = pytest.mark.mariadb
@@ -176,7 +177,9 @@ async def test_read_after_what_a_pool_sends_asks_the_leader_nothing(servers: Pai
                     rows(connection, text)
                 rows(connection, COUNT)
                 [(_, after)] = rows(connection, questions)
-                assert int(after) - int(before) == 6
+                [(version,)] = rows(connection, "SELECT VERSION()")
+                commit_markers = 0 if LOGS_CONNECTION_ID.is_in(parse_version(version)) else 1
+                assert int(after) - int(before) == 6 + commit_markers
                 rows(connection, "UPDATE t SET v = TRIM(TRAILING '!' FROM v)")
 
         await proxy.run(client)
@@ -269,6 +272,8 @@ async def test_explain_tells_where_a_statement_runs_and_why(servers: Pair) -> No
                 assert where == "nowhere"
                 assert "server_id" in why
                 rows(connection, "BEGIN")
+                assert "before the transaction's first write" in explain(connection, COUNT)[1]
+                rows(connection, "SELECT * FROM t FOR UPDATE")
                 assert explain(connection, COUNT)[:2] == ("leader", "a transaction is open")
                 rows(connection, "ROLLBACK")
                 assert ("Wolfscale_node", "n") in rows(connection, "SHOW WOLFSCALE STATUS")
