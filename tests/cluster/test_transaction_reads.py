@@ -218,6 +218,7 @@ def test_session_state_keeps_a_transaction_on_the_leader(scene, before):
         ("SELECT n FROM b LIMIT 0", 1),
         ("SELECT n FROM b WHERE 1 != 1", 1),
         ("SELECT missing FROM b", 1),
+        ("SELECT missing FROM a, aria", 1),
         ("SELECT n FROM b WHERE id = 9", 0),
         ("SELECT (SELECT n FROM viewed UNION SELECT 9)", 0),
     ],

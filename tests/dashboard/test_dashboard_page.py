@@ -198,7 +198,7 @@ async def test_long_list_of_events_is_cut_until_all_are_wanted(chromium: Chromiu
 async def test_statements_show_where_they_went(chromium: Chromium, node: FakeNode) -> None:
     async with shown(chromium, node) as page:
         shares = [text.split("\n")[-1] for text in await page.texts("#statements dl div")]
-        assert shares == ["750 (75 %)", "250 (25 %)", "3", "1", "0"]
+        assert shares == ["750 (75 %)", "250 (25 %)", "3", "1", "0", "0"]
         widths = await page.evaluate(
             "Array.from(document.querySelectorAll('.share span'), (part) => part.clientWidth)"
         )

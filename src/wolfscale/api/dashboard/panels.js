@@ -23,11 +23,11 @@ export function showStatements(statements) {
   const share = (count) => (total ? `${whole(count)} (${Math.round((100 * count) / total)} %)` : whole(count));
   showPairs(panel.querySelector("dl"), [
     ["On this node’s MariaDB", share(statements.local)],
-    ["Of these, reads in transactions", whole(statements.local_in_transactions)],
     ["On the leader", share(statements.leader)],
     ["Refused", whole(statements.refused)],
     ["Taken for reads, run on the leader after all", whole(statements.misjudged)],
     ["Reads sent to the leader for lag", whole(statements.stale)],
+    ["Local reads in transactions", whole(statements.local_in_transactions)],
   ]);
 }
 

@@ -20,7 +20,7 @@ from wolfscale.proxy.execution.read_only_transactions import LocalTransactions
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.split_transactions import SplitTransactions
 from wolfscale.proxy.routing import Route, Target, Wait, wait_for_replica
-from wolfscale.proxy.rules.statement import Kind, Statement
+from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.sql.set_statement import Scope
 from wolfscale.proxy.state.settings_journal import belongs_to_leader
 
@@ -129,12 +129,9 @@ class Executor:
         ):
             return
         chosen = self._runner.route(statement)
-        if chosen.wait is Wait.SPLIT or self._facts.split is not None:
-            if await self._splits.run(statement, request, sql, chosen):
-                return
-            if statement.kind is Kind.READ:
-                await self._runner.run_on_leader(statement, request, sql)
-                return
+        is_split = chosen.wait is Wait.SPLIT or self._facts.split is not None
+        if is_split and await self._splits.run(statement, request, sql, chosen):
+            return
         target = chosen.target
         if chosen.confirms:
             await self._runner.freshness.confirm()

@@ -44,6 +44,8 @@ READ_SECONDS = 0.005
 """A read counts as one more for each such time that it takes; on a busy machine that time is longer."""
 
 _QUERY = bytes((Command.QUERY,))
+_AS_WRITER = _QUERY + b"SET TRANSACTION READ WRITE"
+"""Without this, the status of each local response would tell the client that its transaction is read-only."""
 _BEGIN = _QUERY + b"START TRANSACTION"
 _BEGIN_SNAPSHOT = _BEGIN + b" WITH CONSISTENT SNAPSHOT"
 _BEGIN_AGAIN = _QUERY + b"ROLLBACK AND CHAIN NO RELEASE"
@@ -73,7 +75,7 @@ class SplitTransactions:
         self._statistics = runner.statistics
 
     async def run(self, statement: Statement, request: Request, sql: bytes, chosen: Route) -> bool:
-        """Run a read locally and respond; return False if the statement must run elsewhere.
+        """Run a read that may be local, and respond; return False if the caller must run the statement.
 
         Args:
             statement: the read that may begin a split, or any statement during one.
@@ -83,13 +85,26 @@ class SplitTransactions:
 
         Raises: see `Executor.execute`.
         """
-        split = self._facts.split
         if chosen.target is not Target.LOCAL:
             is_neutral = request.command == Command.STMT_PREPARE or statement.kind is Kind.DIAGNOSTICS
             if chosen.wait is Wait.SPLIT and not (is_neutral and self._facts.in_transaction):
                 await self._end()
             return False
-        is_first, arrived = split is None, monotonic()
+        is_first = self._facts.split is None
+        if not await self._run_locally(statement, request, sql):
+            await self._runner.run_on_leader(statement, request, sql)
+        failure, writer = self._runner.last.tracker.error, self._connections.writer
+        if is_first and failure is not None and failure.sqlstate.startswith("42") and writer is not None:
+            # MariaDB takes no snapshot for a query that it rejects.
+            await self._end()
+            if writer.in_transaction:
+                with contextlib.suppress(ConnectionLost, ServerError):
+                    await writer.run((_BEGIN_AGAIN,))
+        return True
+
+    async def _run_locally(self, statement: Statement, request: Request, sql: bytes) -> bool:
+        """Run a read on the local server and respond; return False if the leader must run it."""
+        split, arrived = self._facts.split, monotonic()
         try:
             split = split or await self._begin(statement, sql)
             # A replayed transaction has another snapshot.
@@ -109,12 +124,6 @@ class SplitTransactions:
             return False
         sent = split.reader.used
         split.gain += int((monotonic() - sent) / max(READ_SECONDS, 2 * (sent - arrived)))
-        failure = split.reader.tracker.error
-        if is_first and failure is not None and failure.sqlstate.startswith("42"):
-            # MariaDB takes no snapshot for a query that it rejects.
-            await self._end()
-            with contextlib.suppress(ConnectionLost, ServerError):
-                await split.writer.run((_BEGIN_AGAIN,))
         return True
 
     async def _begin(self, read: Statement, sql: bytes) -> Split:
@@ -145,7 +154,7 @@ class SplitTransactions:
         split.gain -= LOCK_COST if new else 0
         if self._facts.isolation != REPEATABLE_READ:
             if not split.locked:
-                await split.reader.run((_BEGIN,))
+                await split.reader.run((_AS_WRITER, _BEGIN))
             await self._ask_leader(split, _lock_query(new))
             split.locked.update(new)
             await self._wait_applied(split.writer.committed_sequence)
@@ -163,10 +172,10 @@ class SplitTransactions:
         progress = self._runner.views.progress
         applied, visible, position = progress.applied_sequence, self._calls.visible, None
         if applied >= progress.committed_sequence:
-            await split.reader.run((_BEGIN_SNAPSHOT,))
+            await split.reader.run((_AS_WRITER, _BEGIN_SNAPSHOT))
         else:
             # The node knows the position only roughly, and following it closely would slow the writers down.
-            [[gtid]], _ = await split.reader.run_all((_APPLIED, _BEGIN_SNAPSHOT))
+            [[gtid]], *_ = await split.reader.run_all((_APPLIED, _AS_WRITER, _BEGIN_SNAPSHOT))
             applied = max(applied, sequence_of((gtid or b"").decode()))
         if visible >= applied:
             await self._ask_leader(split, _snapshot_query(tables))
