@@ -50,11 +50,11 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
     write_wait: float
     read_wait: float
     consistency: str
-    local_transaction_reads: bool
     max_lag: int
     tls: TlsOptions | None
     log_format: LogFormat
     log_level: int
+    local_transaction_reads: bool = True
     transaction_replay: bool = True
     reuse_connections: bool = True
     max_staleness: int = 0
