@@ -95,12 +95,12 @@ def test_fact_26_and_27_leader_stopped_in_order_is_not_held_up_by_sessions(clust
     finally:
         writer.join(60)
     assert outcomes[0] == (0, "")
-    # Nobody was told of a commit that is not there; both transactions are gone.
+    # One transaction has ended with its node, and the other is replayed on the new leader.
     assert error_of(open_, "COMMIT")[0] != 0
-    assert error_of(mighty, "COMMIT")[0] != 0
+    assert error_of(mighty, "COMMIT") == (0, "")
     cluster.launch(old)
     cluster.settle()
-    assert cluster.same_everywhere("SELECT id FROM demo.t26") == ((3,),)
+    assert cluster.same_everywhere("SELECT id FROM demo.t26") == ((2,), (3,))
 
 
 def _write_when_possible(client: Any, outcomes: dict[int, tuple[int, str]]) -> None:
