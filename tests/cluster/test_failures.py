@@ -283,6 +283,8 @@ async def _session_of_the_relay_engine(cluster: ClusterUnderTest, node: int) -> 
     with trio.fail_after(60):
         while await _relayed(cluster, node) < before + 2:
             await trio.sleep(POLL_SECONDS)
+            # Just after a failover, the session's task may have taken the statements.
+            await trio.to_thread.run_sync(use)
     await cluster.wait_level()
     return connection
 

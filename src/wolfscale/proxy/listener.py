@@ -23,6 +23,7 @@ from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.entrance import accept_clients
 from wolfscale.proxy.errors import ProxyError
+from wolfscale.proxy.execution.head_start import HeadStart
 from wolfscale.proxy.execution.sequences import Sequences
 from wolfscale.proxy.login.admission import Admission
 from wolfscale.proxy.login.authentication import LoginRefused
@@ -98,6 +99,7 @@ class Listener:
             acknowledged=acknowledged or Acknowledged(),
             classifier=Classifier(node_account=backends.views.current.node_account),
             relay=Relay(backends.views),
+            head_start=HeadStart(),
             idle_sessions=IdleSessions(),
             held_connections=HeldConnections(self._share_of_connections),
             pool=ConnectionPool(),
@@ -135,7 +137,7 @@ class Listener:
                 nursery.start_soon(worker.held_connections.run)
             nursery.start_soon(Reaper(self._all_sessions, self._backends.views, worker.limits).run)
             if worker.limits.transaction_replay:
-                views, head_start = self._backends.views, worker.relay.head_start
+                views, head_start = self._backends.views, worker.head_start
                 nursery.start_soon(ReplayStarter(self._all_sessions, views, worker.limits, head_start).run)
             task_status.started()
             with self._accepting:

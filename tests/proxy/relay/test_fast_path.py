@@ -463,3 +463,15 @@ def test_other_account_of_the_node_forgets_what_was_known() -> None:
 @pytest.mark.parametrize("fields", [{"intent": True}, {"effects": Effect.HANDLERS}, {"source": (0, 1)}])
 def test_statement_that_takes_care_is_not_plain(kind: Kind, fields: dict[str, object]) -> None:
     assert not Statement(kind=kind, reason="", **fields).relayable  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize(
+    ("text", "has_seen_ids", "verdict"),
+    [(READ, True, Verdict.SEND), (WRITE, False, Verdict.SEND), (WRITE, True, Verdict.FALL_BACK)],
+)
+def test_head_start_takes_only_the_delayed_statements_from_the_relay(text, has_seen_ids, verdict):
+    session = following(TRACKING)
+    session.runner.head_start.has_seen_ids = has_seen_ids
+    session.runner.head_start.begin()
+    session.know(text)
+    assert session.query(text) is verdict

@@ -23,7 +23,6 @@ from wolfscale.mysql.session_track import SessionChanges, build_session_changes
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.net.channels import Handler
 from wolfscale.net.streams import NonblockingStream
-from wolfscale.proxy.execution.head_start import HeadStart
 from wolfscale.proxy.relay.relay import Arrival
 from wolfscale.proxy.relay.relayed_session import RelayedSession
 
@@ -81,7 +80,6 @@ class ScriptedEngine:
     def __init__(self) -> None:
         self.watched: dict[int, tuple[int, Handler]] = {}
         self.held: list[RelayedSession] = []
-        self.head_start = HeadStart()
 
     def watch(self, descriptor: int, mask: int, handler: Handler) -> None:
         self.watched[descriptor] = (mask, handler)

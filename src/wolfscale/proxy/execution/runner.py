@@ -75,6 +75,7 @@ class Runner:
         user_variable_reads: the reader of the session's user variables.
         outcomes: the object that applies the leader's responses to the session.
         record: the record of the open transaction, for its replay.
+        head_start: the head start of replayed transactions, which delays writes after a failover.
         last: the connection that ran the last statement.
         runs_again: whether the next statement may already have run on a leader that was lost.
         consistency: the writes that the session's reads must see.
@@ -108,9 +109,9 @@ class Runner:
         assert first is not None
         self.last: BackendConnection = first
         self.runs_again = False
-        self._head_start = head_start or HeadStart()
+        self.head_start = head_start or HeadStart()
         self.record = TransactionRecord(
-            connections, facts, self._head_start, enabled=limits.transaction_replay
+            connections, facts, self.head_start, enabled=limits.transaction_replay
         )
         self._rewrites = not client_capabilities & Capability.SESSION_TRACK
         self._deprecates_eof = bool(client_capabilities & Capability.DEPRECATE_EOF)
@@ -275,7 +276,7 @@ class Runner:
                 rollback=statement.rollback, read=read, pipelined=pipelined
             )
             pipelined = False  # a retry goes step by step, which shows what was refused
-            if self._head_start.delays(statement, self.facts):
+            if self.head_start.delays(statement, self.facts):
                 await self._wait_for_replays(writer)
                 continue
             if statement.intent:
@@ -354,7 +355,7 @@ class Runner:
         if writer.is_pending:
             await self.connections.drop_writer()  # its login expects a command at once
         with self.connections.waits.interruptible("Waiting for replayed transactions"):
-            await self._head_start.wait()
+            await self.head_start.wait()
 
     async def run_on(
         self,

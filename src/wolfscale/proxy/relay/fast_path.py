@@ -130,6 +130,7 @@ class FastPath(ResponsePath):
                 or facts.local_transaction
                 or connection.term != views.current.term
                 or connection.variables.get(b"completion_type") == b"RELEASE"
+                or runner.head_start.delays(statement, facts)
             ):
                 return None
         return connection if connection and connection.is_passable(runner.journal.last_number) else None

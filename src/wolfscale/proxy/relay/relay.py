@@ -26,7 +26,6 @@ from wolfscale.net.reactor import Descriptor, EventLoop
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.cluster.view import Views
-from wolfscale.proxy.execution.head_start import HeadStart
 
 CHUNK_BYTES = 1 << 15
 """One receive reads this much: at least a TLS record, so no decrypted bytes stay hidden from epoll."""
@@ -60,14 +59,9 @@ class Held(Protocol):
 
 
 class Relay:
-    """The relay serves the sockets of relayed sessions, and notifies held responses of new commits.
-
-    Attributes:
-        head_start: the head start of replayed transactions, during which the tasks take all commands.
-    """
+    """The relay serves the sockets of relayed sessions, and notifies held responses of new commits."""
 
     def __init__(self, views: Views) -> None:
-        self.head_start = HeadStart()
         self._views = views
         self._loop = EventLoop()
         self._held: dict[Held, None] = {}

@@ -235,7 +235,7 @@ class RelayedSession:
     def _take(self, command: bytes) -> bool:
         """Execute the verdict on a command; return whether it is finished, so that the next may follow."""
         fast_path = self._fast_path
-        verdict = FALL_BACK if self._relay.head_start.lasts else fast_path.request(command)
+        verdict = fast_path.request(command)
         if verdict is DONE:
             return self._deliver(done=True)
         self._command = command

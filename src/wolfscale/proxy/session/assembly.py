@@ -9,6 +9,7 @@ from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.execution.connections import Connections
+from wolfscale.proxy.execution.head_start import HeadStart
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.sequences import Sequences
@@ -41,6 +42,7 @@ class Worker(msgspec.Struct, frozen=True, kw_only=True):
         acknowledged: the newest writes that the proxy has acknowledged to clients.
         classifier: the statement classifier with its cache.
         relay: the relay, which forwards commands without a task if the client's stream allows that.
+        head_start: the head start of replayed transactions.
         idle_sessions: the timer that ends sessions that were idle for too long.
         held_connections: the limit on the backend connections that idle sessions hold.
         pool: the connections that ended sessions have left.
@@ -52,6 +54,7 @@ class Worker(msgspec.Struct, frozen=True, kw_only=True):
     acknowledged: Acknowledged
     classifier: Classifier
     relay: Relay
+    head_start: HeadStart
     idle_sessions: IdleSessions
     held_connections: HeldConnections
     pool: ConnectionPool
@@ -112,7 +115,7 @@ def assemble(
         limits=limits,
         statistics=statistics,
         acknowledged=worker.acknowledged,
-        head_start=worker.relay.head_start,
+        head_start=worker.head_start,
     )
     runner.settings.on_schema(logged_in.connection, logged_in.database)
     replay = TransactionReplay(runner, statistics)
