@@ -40,6 +40,7 @@ PROMISES = {
         "proxy/login/test_accounts.py",
         "proxy/login/test_client_tls.py",
         "proxy/session/test_session_isolation.py",
+        "proxy/session/test_statement_list.py",
     ],
     "A new node clones the data and joins": [
         "cluster/test_members.py::test_new_node_joins_a_cluster_with_data"

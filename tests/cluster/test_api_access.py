@@ -134,6 +134,7 @@ async def test_request_from_outside_needs_a_token_that_every_node_knows(opened: 
             "/status",
             "/cluster",
             "/cluster/nodes",
+            "/cluster/statements",
             "/metrics",
             "/ids",
             "/openapi.json",

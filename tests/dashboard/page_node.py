@@ -13,8 +13,9 @@ from tests.dashboard.dashboard_values import data, healthy_node
 from wolfscale.api.dashboard_models import DashboardData
 from wolfscale.api.models import NodeStatus
 from wolfscale.api.problems import ProblemBody
-from wolfscale.api.routes import dashboard
+from wolfscale.api.routes import dashboard, statements
 from wolfscale.api.services import Services
+from wolfscale.statement_report import StatementReport
 
 
 class FakeNode:
@@ -47,11 +48,15 @@ class FakeNode:
         """What the routes' services want; the page's files do not ask for it."""
         return healthy_node()
 
+    async def statements(self, _order, _limit, _user):
+        return StatementReport(statements=[], missing=[])
+
     @asynccontextmanager
     async def served(self) -> AsyncIterator[None]:
         """Answer within the block, always on the same port; nobody listens there after it."""
         app = FastAPI()
         app.include_router(dashboard.router(Services(status=self)))
+        app.include_router(statements.router(Services(status=self, statements=self)))
         app.add_api_route("/dashboard/data", self._answer, response_model=None)
         config = Config()
         config.bind = [f"127.0.0.1:{self.port}"]

@@ -11,7 +11,7 @@ from tests.support.browser.chromium import Chromium, Page
 from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo import ClusterPlan, DemoCluster, Part, running_cluster
 from wolfscale.demo.conditions import serving
-from wolfscale.demo.writers import CREATE_TABLE, Writers
+from wolfscale.demo.writers import CREATE_TABLE, Writers, connect
 
 pytestmark = [
     pytest.mark.cluster,
@@ -55,6 +55,29 @@ async def check_writes_are_shown(page: Page, cluster: DemoCluster) -> None:
         writers.stop()
 
 
+async def check_slow_query_is_found(page, cluster, number):
+    """Plant a slow query on another node than the page's, among quick ones, and find it by sorting."""
+
+    def plant():
+        with connect(cluster.node(number).mysql_port) as client, client.cursor() as cursor:
+            for column in range(8):
+                cursor.execute(f"SELECT 1 AS quick_{column}")
+            # The query must be the slowest however busy the machine has been.
+            cursor.execute("SHOW WOLFSCALE STATEMENTS ORDER BY P95_seconds LIMIT 1")
+            cursor.execute("SELECT SLEEP(%s) AS `<b>slow</b>`, 'hidden'", (cursor.fetchone()[5] + 2,))
+
+    await trio.to_thread.run_sync(plant)
+    first = "document.querySelector('#digests tbody code')?.innerText"
+    await page.evaluate("document.querySelector('#digests [data-field=calls] button').click()")
+    await page.wait_until(f"{first}?.startsWith('INSERT')")
+    await page.evaluate("document.querySelector('#digests [data-field=p95_seconds] button').click()")
+    await page.wait_until(f"{first} === 'SELECT SLEEP(?) AS `<b>slow</b>`, ?'")
+    assert "in demo on node-" in await page.text("#digests tbody tr")
+    assert await page.text("#digests [aria-sort]") == "95th percentile"
+    await page.evaluate("document.querySelector('#digests-more').click()")
+    await page.wait_until("document.querySelectorAll('#digests tbody tr').length > 8")
+
+
 async def url(page: Page) -> str:
     return str(await page.evaluate("location.href"))
 
@@ -70,6 +93,7 @@ async def play(cluster: DemoCluster, chromium: Chromium) -> None:
         await check_leader_is_shown(doomed, cluster, leader)
         assert len(await page.texts("#members tbody tr")) == 3
         await check_writes_are_shown(page, cluster)
+        await check_slow_query_is_found(page, cluster, other)
 
         cluster.kill(leader, Part.BOTH)
         await doomed.wait_until(f"{HEADLINE} === 'node-{leader} does not answer'")

@@ -78,8 +78,8 @@ async def test_page_has_landmarks_headings_and_a_table_that_can_be_read_out(
         roles = [item["role"]["value"] for item in tree if not item["ignored"]]
         assert {"main", "banner", "navigation", "contentinfo", "status"} <= set(roles)
         # The phone's cards are a table to whoever listens.
-        assert roles.count("table") == 1
-        assert roles.count("columnheader") == 8
+        assert roles.count("table") == 2
+        assert roles.count("columnheader") == 8 + 8
         assert roles.count("rowheader") == 3
         assert roles.count("cell") == 21
         levels = await page.evaluate(
@@ -127,17 +127,18 @@ async def test_keyboard_reaches_everything_in_order(chromium: Chromium, node: Fa
         await page.goto(node.url)
         await page.wait_until(LIVE)
         reached = []
-        for _ in range(13):
+        for _ in range(20):
             await page.press("Tab")
             reached.append(
                 await page.evaluate(
                     "(() => { const at = document.activeElement;"
-                    "return at.getAttribute('aria-label') ?? at.value ?? at.innerText; })()"
+                    "return at.getAttribute('aria-label') ?? (at.value || at.innerText); })()"
                 )
             )
         assert reached[:3] == ["node-2", "node-3", "10"]
         assert reached[3] == "Commits of the cluster, a second"
-        assert reached[9:] == ["/docs", "/status", "/cluster", "/metrics"]
+        assert (reached[9], reached[15]) == ("Load", "Errors")
+        assert reached[16:] == ["/docs", "/status", "/cluster", "/metrics"]
         outlines = "getComputedStyle(document.activeElement).outlineStyle"
         assert await page.evaluate(outlines) != "none"
 

@@ -122,8 +122,12 @@ async def test_token_is_asked_for_kept_in_the_tab_and_forgotten_on_request(
             "[Object.values(sessionStorage), localStorage.length, document.cookie, location.href]"
         )
         assert kept == [["correct-horse"], 0, "", node.url]
+        await page.wait_until("document.querySelector('#digests-note').innerText")
         sent = [request for request in page.requests if request.headers.get("authorization")]
-        assert {request.url for request in sent} == {f"{node.url}dashboard/data"}
+        assert {request.url.partition("?")[0] for request in sent} == {
+            f"{node.url}dashboard/data",
+            f"{node.url}cluster/statements",
+        }
         assert sent[-1].headers["authorization"] == "Bearer correct-horse"
 
         await page.goto(node.url)

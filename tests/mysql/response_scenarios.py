@@ -354,7 +354,7 @@ def check(tracker: ResponseTracker, says: Says, *, tracks: bool) -> None:
     errno = tracker.error.errno if tracker.error else 0
     assert errno == says.error, tracker.error
     if says.rows is not None:
-        assert tracker.rows is says.rows
+        assert bool(tracker.rows) is says.rows
     if says.columns is not None:
         assert tracker.columns == says.columns
     if says.affected is not None:

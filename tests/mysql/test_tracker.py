@@ -405,5 +405,5 @@ def test_runs_of_rows_end_where_they_do(
             chunk = (data + b"\x05\0\0\1behind")[position : position + step]
             position += tracker.feed(chunk)
         assert position == len(data)
-        assert tracker.rows is bool(rows)
+        assert tracker.rows == len(rows)
         assert tracker.error is None

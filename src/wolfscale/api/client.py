@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 
 import h11
 import trio
-from pydantic import BaseModel, ValidationError
+from pydantic import BaseModel, RootModel, ValidationError
 
 from wolfscale.api.dashboard_models import Finding
 from wolfscale.api.errors import (
@@ -27,7 +27,9 @@ from wolfscale.api.models import ClusterStatus, NodeStatus, Shown
 from wolfscale.api.removal import MemberRemoved, RemovalFailed
 from wolfscale.api.switching import ClusterChangeFailed, SwitchedOver, SwitchOverFailed
 from wolfscale.api.verification import VerifyFailed
+from wolfscale.statement_report import StatementOrder, StatementReport
 
+_STATEMENTS_SECONDS = 10.0
 _MAXIMUM_BODY_BYTES = 4 * 1024 * 1024
 _CHUNK_BYTES = 64 * 1024
 DEFAULT_TIMEOUT_SECONDS = 5.0
@@ -190,6 +192,15 @@ async def fetch_diagnosis(
     """Fetch a node's status and findings together; raise the errors of `ask`, or `TokenRefusedError`."""
     response = await ask(endpoint, "/dashboard/data", access=access, timeout_seconds=timeout_seconds)
     return _validated(Diagnosis, endpoint, response, access)
+
+
+async def fetch_statements(
+    endpoint: str, order: StatementOrder, limit: int, *, access: Access = Access()
+) -> StatementReport:
+    """Fetch the cluster's statistics by digest; raise the errors of `ask`, or `TokenRefusedError`."""
+    path = f"/cluster/statements?sort={order}&limit={limit}"
+    response = await ask(endpoint, path, access=access, timeout_seconds=_STATEMENTS_SECONDS)
+    return _changed(RootModel[StatementReport], ClusterChangeFailed, endpoint, response, access).root
 
 
 async def fetch_cluster(

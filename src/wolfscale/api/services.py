@@ -13,6 +13,7 @@ from wolfscale.api.removal import MemberRemover
 from wolfscale.api.serving.requests import RequestCounts
 from wolfscale.api.switching import LeaderSwitch
 from wolfscale.api.verification import DataVerifier
+from wolfscale.statement_report import StatementSource
 
 
 class StatusSource(Protocol):
@@ -72,6 +73,7 @@ class Services:
         leader: performs switchovers; None if there is no cluster.
         members: removes members; None if there is no cluster.
         verifier: compares and repairs the members' data; None if there is no cluster.
+        statements: the source of the statistics by digest; None if there is no cluster.
     """
 
     status: StatusSource
@@ -84,3 +86,4 @@ class Services:
     leader: LeaderSwitch | None = None
     members: MemberRemover | None = None
     verifier: DataVerifier | None = None
+    statements: StatementSource | None = None

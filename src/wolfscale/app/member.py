@@ -45,6 +45,7 @@ from wolfscale.app.proxies.node_queries import NodeQueries
 from wolfscale.app.proxies.peer_sessions import PeerSessions
 from wolfscale.app.proxies.session_calls import SessionCalls
 from wolfscale.app.proxies.snapshot_comparison import SnapshotComparison
+from wolfscale.app.proxies.statement_calls import StatementCalls
 from wolfscale.app.proxies.views import ViewPublisher
 from wolfscale.app.proxies.workers import Workers, bind_clients
 from wolfscale.config import Config, parse_address
@@ -54,6 +55,7 @@ from wolfscale.node.node import Node
 from wolfscale.node.options import NodeOptions
 from wolfscale.node.storage.raft_storage import RaftStorage
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
+from wolfscale.proxy.cluster.control_stream import Caller
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers, shared_memory
 from wolfscale.proxy.cluster.staleness import Staleness
 from wolfscale.raft.types import Suffrage
@@ -178,6 +180,8 @@ class _Member:
         self._switch_overs = SwitchOvers(node, parts.lifecycle if parts else None, publisher.views)
         self._removals = Removals(node, self._switch_overs)
         self._verifications = Verifications(node, parts.lifecycle if parts else None)
+        callers: set[Caller] = set()
+        self._statements = StatementCalls(node, callers)
         self._api_account = api_account(secret)
         logs.hide(self._api_account.password)
         self._staleness = Staleness(config.proxy.max_staleness_seconds if parts is not None else 0)
@@ -206,7 +210,8 @@ class _Member:
                     accounts=accounts,
                     intents=intents,
                     settings=GlobalSettingCalls(node, parts.lifecycle),
-                    sessions=SessionCalls(node, parts.lifecycle),
+                    sessions=SessionCalls(node, parts.lifecycle, callers),
+                    statements=self._statements,
                     snapshots=SnapshotComparison(node.log, parts.database.query),
                     ids=self._ids,
                     questions=NodeQueries(self._status.status, self._gateway.confirmed_sequence),
@@ -261,6 +266,7 @@ class _Member:
                 leader=self._switch_overs,
                 members=self._removals,
                 verifier=self._verifications,
+                statements=self._statements,
             )
             nursery.start_soon(self._gateway.run)
             nursery.start_soon(self._staleness.run, self._gateway.confirmed_sequence)

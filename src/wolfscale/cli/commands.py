@@ -24,6 +24,7 @@ COMMANDS: Final = {
     "start": "Run a node.",
     "proxy": "Run a proxy where there is no node.",
     "status": "Show the cluster's members.",
+    "top": "Show the statements that load the cluster.",
     "verify": "Compare the members' data, and repair it.",
     "switch-over": "Hand leadership to another member.",
     "remove": "Remove a member from the cluster.",

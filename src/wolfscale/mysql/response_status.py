@@ -35,7 +35,7 @@ class ResponseStatus:
         error: the error that ended this response, else None.
         changes: the changes that session tracking reported in this response, else None.
         columns: the number of columns of the latest result set; 0 if there was none.
-        rows: whether the response contained a row.
+        rows: the number of rows in the response.
         statement_id: the id from a successful STMT_PREPARE, after which `parameters` and `columns` count the
             statement's parameters and result columns.
     """
@@ -64,7 +64,7 @@ class ResponseStatus:
         self.changes: SessionChanges | None = None
         self.columns = 0
         self.parameters = 0
-        self.rows = False
+        self.rows = 0
         self.statement_id = 0
 
     @property

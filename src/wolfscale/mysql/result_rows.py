@@ -71,12 +71,13 @@ class ResultHead:
             self.end, self.end_status, self.end_warnings = bytes(data[last:end]), status, warnings
 
 
-def rows_end(data: bytes | bytearray, pos: int, end: int) -> int:
+def rows_end(data: bytes | bytearray, pos: int, end: int) -> tuple[int, int]:
     """Step over ordinary row packets, and stop at a packet that is empty, full, or may end the result.
 
     Returns:
-        The offset after the last row, which may lie beyond the data; `pos` if there is no such row.
+        The offset after the last row, which may lie beyond the data, and the number of rows.
     """
+    rows = 0
     while pos + 4 < end:
         header, first = read_start(data, pos)
         length = header & 0xFFFFFF
@@ -86,9 +87,12 @@ def rows_end(data: bytes | bytearray, pos: int, end: int) -> int:
         # Rows of one length often come in runs: numbers, dates, codes.
         last = after + (_RUN_ROWS - 1) * (length + 4)
         if last + 4 < end and data[pos] == data[after] == data[last]:
-            after = pos + _run_of_rows(data, pos, end, length + 4) * (length + 4)
+            run = _run_of_rows(data, pos, end, length + 4)
+            after = pos + run * (length + 4)
+            rows += run - 1
         pos = after
-    return pos
+        rows += 1
+    return pos, rows
 
 
 def _run_of_rows(data: bytes | bytearray, pos: int, end: int, step: int) -> int:

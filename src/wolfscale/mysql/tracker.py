@@ -144,7 +144,7 @@ class ResponseTracker(ResponseStatus):
         self.error = None
         self.changes = None
         self.columns = 0
-        self.rows = False
+        self.rows = 0
         self.awaiting_client = self.asked_for_file = False
 
     def packet(self, payload: bytes | bytearray | memoryview, length: int | None = None) -> bool:
@@ -204,7 +204,8 @@ class ResponseTracker(ResponseStatus):
                 and head.deprecates_eof is self._deprecates_eof
             ):
                 self.columns, self.status, self.warnings = head.columns, head.end_status, head.end_warnings
-                self.rows = self.done = True
+                self.rows += 1
+                self.done = True
                 self._state = _DONE
                 return len(data)
         size = len(data)
@@ -238,10 +239,8 @@ class ResponseTracker(ResponseStatus):
         while True:
             state = self._state
             if state == _ROWS and not self._continued:
-                behind = rows_end(data, pos, end)
-                if behind > pos:
-                    self.rows = True
-                    pos = behind
+                pos, rows = rows_end(data, pos, end)
+                self.rows += rows
                 if pos > end:
                     self._skip = pos - end
                     return end
@@ -259,7 +258,7 @@ class ResponseTracker(ResponseStatus):
             elif body == end:
                 break
             elif (first := data[body]) < 0xFE and state == _ROWS:
-                self.rows = True
+                self.rows += 1
                 self._continued = length == MAX_PACKET_PAYLOAD
             elif state == _COUNTED and first != 0xFF:
                 self._remaining -= 1
@@ -270,7 +269,7 @@ class ResponseTracker(ResponseStatus):
                 self._state = _DONE
                 self._continued = length == MAX_PACKET_PAYLOAD
             elif first == 0xFE and state in (_ROWS, _FIELDS) and not self._is_end(length):
-                self.rows = True
+                self.rows += 1
                 self._continued = length == MAX_PACKET_PAYLOAD
             elif state == _FIELDS and first < 0xFE:
                 pass
@@ -310,10 +309,8 @@ class ResponseTracker(ResponseStatus):
                 head.data, head.deprecates_eof = bytes(data[start:pos]), self._deprecates_eof
                 head.end = b""
                 head.columns, head.status, head.warnings = self.columns, self.status, self.warnings
-        behind = rows_end(data, pos, end)
-        if behind > pos:
-            self.rows = True
-            pos = behind
+        pos, rows = rows_end(data, pos, end)
+        self.rows += rows
         if pos + 9 <= end and not self._deprecates_eof:
             header, first, warnings, status = read_eof(data, pos)
             if first == 0xFE and header & 0xFFFFFF == 5:

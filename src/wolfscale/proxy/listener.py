@@ -21,6 +21,7 @@ from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.limits import SessionLimits
+from wolfscale.proxy.cluster.statement_totals import StatementTable
 from wolfscale.proxy.entrance import accept_clients
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.execution.head_start import HeadStart
@@ -96,6 +97,7 @@ class Listener:
         self._worker = Worker(
             limits=limits or SessionLimits(),
             statistics=self.statistics,
+            statements=StatementTable(),
             acknowledged=acknowledged or Acknowledged(),
             classifier=Classifier(node_account=backends.views.current.node_account),
             relay=Relay(backends.views),
@@ -176,6 +178,8 @@ class Listener:
             case "sessions":
                 rows = [session.described() for session in self._all_sessions()]
                 return rows + self._worker.pool.described()
+            case "statements":
+                return msgspec.msgpack.encode(list(self._worker.statements.entries.values()))
             case "uploads":
                 return sum(session.connections.passing_on for session in self._sessions.values())
         raise WolfScaleError(f"a proxy worker knows no request {name!r}: worker and node differ in version")

@@ -76,6 +76,7 @@ class Route(msgspec.Struct, frozen=True):
 # Looking a member up in its enum costs as much as evaluating a routing rule.
 LOCAL, LEADER, FALLBACK, PREVIOUS, EITHER = Target
 NO_WAIT = Wait.NOTHING
+NOT_A_PLAIN_READ = "only plain reads leave the leader"
 _READ = Kind.READ
 _PINNED = int(Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES | Effect.TABLE_LOCKS)
 _TOO_OLD = ", but the data of {here} may be too old (max_staleness_seconds)"
@@ -183,7 +184,7 @@ def _by_session(statement: Statement, facts: RoutingFacts) -> tuple[Target, str]
     if ends and facts.autocommit and not (facts.in_transaction or facts.next_transaction):
         # Pools send a ROLLBACK or COMMIT when a connection is returned. That must not need a leader.
         return EITHER, "no transaction is open that it could end"
-    return LEADER, "only plain reads leave the leader"
+    return LEADER, NOT_A_PLAIN_READ
 
 
 def _why_on_leader(read: Statement, facts: RoutingFacts) -> str:

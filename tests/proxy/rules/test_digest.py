@@ -24,7 +24,7 @@ MODES = [
         (b"SELECT `a1`, 'x' FROM `t`", b"SELECT `a1`, ? FROM `t`"),
         (b"SELECT `it's 1`, 'x' FROM `t'`", b"SELECT `it's 1`, ? FROM `t'`"),
         (b"SELECT '`', `1`, '`'", b"SELECT ?, `1`, ?"),
-        (b"SELECT 1, 2" + b" " * 200 + b"IN (1, 2 ,3,4)", b"SELECT ?, ?" + b" " * 200 + b"IN (?+?)"),
+        (b"SELECT 1, 2" + b" " * 200 + b"IN (1, 2 ,3,4)", b"SELECT ?, ?" + b" " * 200 + b"IN (?,?,?)"),
         (b"SELECT a FROM t WHERE b = 5 /*id='7f'*/", b"SELECT a FROM t WHERE b = ? /**/"),
         (b"-- name: it's 1\nSELECT a -- b\n, c # d", b"/**/\nSELECT a /**/\n, c /**/"),
         (b"SELECT '#1', 'a -- b', '/* c */', 5--6", b"SELECT ?, ?, ?, ?--?"),
@@ -107,7 +107,7 @@ def test_a_long_digest_is_known_by_its_hash() -> None:
     digests, statement = Digests(LexerMode()), Statement(kind=Kind.READ, reason="a plain read")
     names = b", ".join(b"`t`.`column_%d`" % number for number in range(1000))
     sql = b"SELECT " + names + b" FROM `t` WHERE `a` = '%d'"
-    digests.remember(digests.digest(sql % 1), statement, entries=2)
+    statement = digests.remember(digests.digest(sql % 1), statement, entries=2)
     assert digests.find(sql % 2) is statement
     assert digests.find(sql.replace(b"_999", b"_998") % 2) is None
     assert sum(map(len, digests.statements)) < 100
@@ -115,7 +115,7 @@ def test_a_long_digest_is_known_by_its_hash() -> None:
 
 def test_a_comment_to_the_proxy_is_not_passed_over() -> None:
     digests, statement = Digests(LexerMode()), Statement(kind=Kind.READ, reason="a plain read")
-    digests.remember(digests.digest(b"SELECT a FROM t /* request 1 */"), statement, entries=2)
+    statement = digests.remember(digests.digest(b"SELECT a FROM t /* request 1 */"), statement, entries=2)
     assert digests.find(b"SELECT a FROM t /* request 2 */") is statement
     assert digests.find(b"SELECT a FROM t /* WolfScale_consistency = strong */") is None
 
@@ -123,7 +123,7 @@ def test_a_comment_to_the_proxy_is_not_passed_over() -> None:
 @pytest.mark.parametrize("words", [b"SAVEPOINT", b"RELEASE SAVEPOINT", b"ROLLBACK TO SAVEPOINT"])
 def test_savepoint_is_known_whatever_its_name(words: bytes) -> None:
     digests, statement = Digests(LexerMode()), Statement(kind=Kind.TRANSACTION, reason="", savepoint=True)
-    digests.remember(digests.digest(words + b" `s1_x1`"), statement, entries=9)
+    statement = digests.remember(digests.digest(words + b" `s1_x1`"), statement, entries=9)
     assert digests.find(words + b" `s1_x2`") is statement
     assert digests.find(b"SAVEPOINT `a` `b`") is None
     assert len(digests.statements) == 1

@@ -15,7 +15,8 @@ from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import raw_client
 from wolfscale.mysql.constants import Command
 from wolfscale.proxy.cluster.limits import SessionLimits
-from wolfscale.proxy.session.admin.process_list import INFO_CHARACTERS, command_name, node_name, shown_text
+from wolfscale.proxy.cluster.view import node_name
+from wolfscale.proxy.session.admin.process_list import INFO_CHARACTERS, command_name, shown_text
 
 
 @pytest.mark.parametrize(

@@ -17,6 +17,7 @@ from wolfscale.proxy.session.admin.proxy_statements import (
     ShowMembers,
     ShowReplicas,
     ShowSettings,
+    ShowStatements,
     ShowStatus,
     is_like,
     may_address_proxy,
@@ -42,6 +43,8 @@ def parsed(sql: str) -> ProxyStatement | None:
         ("SHOW WOLFSCALE STATUS LIKE 'wolfscale_l%'", ShowStatus("wolfscale_l%")),
         ("SHOW WOLFSCALE MEMBERS", ShowMembers()),
         ("SHOW WOLFSCALE SETTINGS", ShowSettings()),
+        ("SHOW WOLFSCALE STATEMENTS", ShowStatements("total_seconds", 1000)),
+        ("show wolfscale statements order by `Load` desc limit 5;", ShowStatements("load", 5)),
         ("SHOW SLAVE HOSTS", ShowReplicas()),
         ("show replica  hosts;", ShowReplicas()),
         ("SET wolfscale_consistency = 'strong'", Choose(Level.STRONG)),
@@ -108,3 +111,13 @@ def test_pattern_without_wildcards_is_like_itself_only(name: str, other: str) ->
     assert is_like(name, "%")
     if other.lower() != name.lower() and other.upper() != name.upper():
         assert not is_like(other, pattern)
+
+
+@given(st.lists(st.sampled_from(["ORDER BY", "calls", "x", "ASC", "LIMIT", "0", "1001", "9" * 5000, "-"])))
+def test_clauses_of_show_statements_are_understood_or_explained(words):
+    clauses = " ".join(words)
+    if clauses in ("", "ORDER BY calls", "LIMIT 0", "ORDER BY calls LIMIT 0"):
+        assert parsed(f"SHOW WOLFSCALE STATEMENTS {clauses}").limit == (0 if "0" in words else 1000)
+    else:
+        with pytest.raises(ProxyError, match="at most 1000 rows"):
+            parse_proxy_statement(f"SHOW WOLFSCALE STATEMENTS {clauses}".encode(), MODE)

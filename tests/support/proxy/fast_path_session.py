@@ -9,6 +9,7 @@ import trio
 
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.framing import packet
+from wolfscale.mysql.handshake import HandshakeResponse
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.connection import BackendConnection
@@ -87,7 +88,7 @@ def following(
     reader, writer = _connection(capabilities, leader=False), _connection(capabilities, leader=True)
     backends = _Backends(views)
     credentials = Credentials(
-        response=None,  # type: ignore[arg-type]
+        response=HandshakeResponse(capabilities=client, user=b"app"),
         sha1_password=None,
         proxy_header=b"",
         client_capabilities=client,

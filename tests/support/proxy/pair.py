@@ -5,6 +5,7 @@ import contextlib
 import dataclasses
 import functools
 import socket
+import time
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
@@ -38,11 +39,14 @@ from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.processes import NodeProcesses, Processes, merged
 from wolfscale.proxy.cluster.snapshot_calls import SnapshotCalls
+from wolfscale.proxy.cluster.statement_rows import statement_rows
+from wolfscale.proxy.cluster.statement_totals import Entry
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.listener import Listener
 from wolfscale.proxy.login.client_tls import ClientTls
 from wolfscale.replication.mariadb.client_sessions import ClientSessions
+from wolfscale.statement_report import StatementReport
 
 PASSWORD = "secret"
 FIRST_ID = 117_000_000_000_000_000
@@ -401,6 +405,10 @@ class Cluster:
     async def sessions(self) -> list[dict[str, str]]:
         rows: list[dict[str, str]] = await self.listener.answer("sessions", {})
         return rows
+
+    async def statements(self, _order, _limit, user):
+        entries = msgspec.msgpack.decode(await self.listener.answer("statements", {}), type=list[Entry])
+        return StatementReport(statements=list(statement_rows(entries, user, time.time())), missing=[])
 
     async def processes(self) -> Processes:
         """As two nodes tell it: n, beside the local server, and m, whose server is the primary."""

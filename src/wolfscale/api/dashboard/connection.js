@@ -72,12 +72,15 @@ export class Connection {
   async #turn() {
     const started = performance.now();
     try {
-      this.#show(await this.#ask());
+      this.#show(await this.get(this.#url));
       this.#failures = 0;
       this.#reason = "";
       this.#lastAnswer = { date: new Date(), at: performance.now() };
     } catch (error) {
-      if (error instanceof TokenWanted) this.#lockedBecause = error.message;
+      if (error instanceof TokenWanted) {
+        sessionStorage.removeItem(TOKEN_KEY);
+        this.#lockedBecause = error.message;
+      }
       this.#reason = error.message;
       this.#failures += 1;
     }
@@ -94,9 +97,10 @@ export class Connection {
     }
   }
 
-  async #ask() {
+  /** Fetch JSON from the node, with this tab's token. */
+  async get(url) {
     const token = sessionStorage.getItem(TOKEN_KEY);
-    const response = await fetch(this.#url, {
+    const response = await fetch(url, {
       headers: token === null ? {} : { Authorization: `Bearer ${token}` },
       cache: "no-store",
       redirect: "error",
@@ -105,7 +109,6 @@ export class Connection {
       throw new Error(error.name === "TimeoutError" ? "it took too long" : "it cannot be reached");
     });
     if (response.status === 401 || response.status === 403) {
-      sessionStorage.removeItem(TOKEN_KEY);
       throw new TokenWanted(token === null ? "" : `The token was refused: ${await problem(response)}`);
     }
     if (!response.ok) throw new Error(await problem(response));

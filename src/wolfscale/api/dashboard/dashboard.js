@@ -1,6 +1,7 @@
 /** The page at `/` of a node: asks the node once a second and hands the answer to the parts that show it. */
 
 import { Connection } from "./connection.js";
+import { Digests } from "./digests.js";
 import { setAttribute, setText } from "./dom.js";
 import { clock, duration } from "./format.js";
 import { showMembers, showNodes } from "./members.js";
@@ -14,6 +15,7 @@ const show = (id, visible) => setAttribute(part(id), "hidden", visible ? null : 
 let data = null;
 const plots = new Plots(part("plots"));
 const connection = new Connection(new URL("../data", import.meta.url), { onData, onState });
+const digests = new Digests((url) => connection.get(url));
 
 function onData(answer) {
   if (data !== null && data.status.process.version !== answer.status.process.version) {
@@ -32,6 +34,7 @@ function onData(answer) {
   showNodes(data.status);
   plots.update(data.history);
   showStatements(data.statements);
+  digests.refresh();
   showNode(data.status);
   showEvents(data.events, Date.now() / 1000);
   announce(data.findings);
@@ -78,6 +81,7 @@ function linkText(state) {
 function forget() {
   data = null;
   part("nodes").replaceChildren();
+  digests.forget();
   showNothing();
 }
 

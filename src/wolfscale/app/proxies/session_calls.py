@@ -1,20 +1,19 @@
 """A node forwards KILL and process list requests between its proxy workers and all other nodes."""
 
 import contextlib
-from typing import TypeVar
 
 import msgspec
 import trio
 
+from wolfscale.app.proxies.member_calls import ask_others
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.node.errors import NodeError
 from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.control_stream import Caller
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.processes import COLUMNS, NodeProcesses, Processes, Row, merged
+from wolfscale.proxy.cluster.view import node_name
 from wolfscale.proxy.errors import ControlLost
-from wolfscale.proxy.session.admin.process_list import node_name
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 
@@ -31,8 +30,6 @@ SERVER_SECONDS = 1.0
 """MariaDB's threads are left out of the process list if the server does not report them within this time."""
 INTERRUPT_SECONDS = 3.0
 """This RPC timeout plus `proxy.session.interruption.COMMIT_SECONDS` stays below `KILL_SECONDS`."""
-
-_Answer = TypeVar("_Answer")
 
 
 class InterruptCall(msgspec.Struct, frozen=True, kw_only=True):
@@ -53,8 +50,8 @@ class SessionCalls:
             removes its caller.
     """
 
-    def __init__(self, node: Node, lifecycle: Lifecycle) -> None:
-        self.workers: set[Caller] = set()
+    def __init__(self, node: Node, lifecycle: Lifecycle, workers: set[Caller]) -> None:
+        self.workers = workers
         self._node = node
         self._lifecycle = lifecycle
         node.handle_rpc(KILL, self._on_kill)
@@ -72,7 +69,9 @@ class SessionCalls:
         found = [await self._kill_here(call)]
         if found[0].found and call.user is None:
             return found[0]
-        found += await self._ask_others(KILL, msgspec.msgpack.encode(call), Killed, timeout=KILL_SECONDS)
+        found += await ask_others(
+            self._node, KILL, msgspec.msgpack.encode(call), Killed, timeout=KILL_SECONDS
+        )
         return sum(found, Killed())
 
     async def interrupt(self, connection_id: int, *, leader: bool, term: int, connection: bool) -> bool:
@@ -95,7 +94,7 @@ class SessionCalls:
         A member that does not respond promptly is counted as having none.
         """
         here = await self._uploads_here()
-        return here + sum(await self._ask_others(UPLOADS, b"", int, timeout=UPLOADS_SECONDS))
+        return here + sum(await ask_others(self._node, UPLOADS, b"", int, timeout=UPLOADS_SECONDS))
 
     async def is_applying_blocked(self) -> bool:
         """Return whether this node's MariaDB cannot apply the log because a session holds a lock.
@@ -121,7 +120,7 @@ class SessionCalls:
     async def processes(self) -> Processes:
         """Return the process list of the whole cluster, merged from all nodes and their servers."""
         reports = [await self._processes_here()]
-        reports += await self._ask_others(PROCESSES, b"", NodeProcesses, timeout=PROCESSES_SECONDS)
+        reports += await ask_others(self._node, PROCESSES, b"", NodeProcesses, timeout=PROCESSES_SECONDS)
         known = {node.node for node in reports}
         silent = [node_name(member.id) for member in self._node.membership.members if member.id not in known]
         return merged(reports, silent)
@@ -158,25 +157,6 @@ class SessionCalls:
             return await self._lifecycle.interrupt(connection_id, connection=connection)
         except (ServerError, ConnectionLost) as error:
             raise DatabaseUnavailable(str(error)) from error
-
-    async def _ask_others(
-        self, method: str, payload: bytes, response_type: type[_Answer], *, timeout: float
-    ) -> list[_Answer]:
-        """Send an RPC to all other members concurrently, and return the responses that arrive in time."""
-        found: list[_Answer] = []
-
-        async def ask(address: str) -> None:
-            try:
-                response = await self._node.call(address, method, payload, timeout=timeout)
-            except (NodeError, WolfScaleError):
-                return
-            found.append(msgspec.msgpack.decode(response, type=response_type))
-
-        async with trio.open_nursery() as nursery:
-            for member in self._node.membership.members:
-                if member.id != self._node.id and self._node.connected(member.id):
-                    nursery.start_soon(ask, member.address)
-        return found
 
     async def _uploads_here(self) -> int:
         count = 0

@@ -42,6 +42,7 @@ from wolfscale.proxy.session.ids import WORKERS
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.written_groups import groups_written, is_written
 from wolfscale.replication.mariadb.children import Child, spawn
+from wolfscale.statement_report import StatementOrder, StatementSource
 
 log = logs.logger("wolfscale.app.workers")
 
@@ -90,6 +91,7 @@ class Workers:
         intents: the RPCs that set and clear the leader's intent mark.
         settings: the RPCs that replicate SET GLOBAL.
         sessions: the RPCs for KILL and the process list, which query the workers.
+        statements: the source of the cluster's statistics by digest.
         snapshots: the handler of calls about the two snapshots of a transaction.
         ids: the generator of unique ids.
         questions: the handler of queries for the commit position and the member list.
@@ -112,6 +114,7 @@ class Workers:
         intents: IntentCalls,
         settings: GlobalSettingCalls,
         sessions: SessionCalls,
+        statements: StatementSource,
         snapshots: SnapshotComparison,
         ids: NodeIds,
         questions: NodeQueries,
@@ -127,6 +130,7 @@ class Workers:
         self._intents = intents
         self._settings = settings
         self._sessions = sessions
+        self._statements = statements
         self._places: set[int] = set()
         self._snapshots = snapshots
         self._ids = ids
@@ -338,6 +342,9 @@ class Workers:
                 return await self._sessions.listed()
             case "processes":
                 return msgspec.to_builtins(await self._sessions.processes())
+            case "statements":
+                order = StatementOrder(arguments["order"])
+                return await self._statements.statements(order, int(arguments["limit"]), arguments["user"])
             case "settings":
                 return await self._settings.listed()
             case "members":

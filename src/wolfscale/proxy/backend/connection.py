@@ -379,11 +379,9 @@ class BackendConnection:
                 expected = tracker.columns
                 continue
             seen = tracker.rows
-            tracker.rows = False
             tracker.packet(payload)
-            if tracker.rows and tracker.columns and len(rows) < MAX_ROWS:
+            if tracker.rows > seen and tracker.columns and len(rows) < MAX_ROWS:
                 rows.append(parse_text_row(payload, tracker.columns))
-            tracker.rows = tracker.rows or seen
         self.note_changes()
         return rows
 

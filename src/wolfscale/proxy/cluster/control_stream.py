@@ -28,6 +28,7 @@ from wolfscale.proxy.cluster.snapshot_calls import SnapshotCalls
 from wolfscale.proxy.cluster.standing_marks import StandingMarks
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
+from wolfscale.statement_report import StatementOrder, StatementReport
 
 MAX_FRAME_BYTES = 1 << 24
 """A frame may be this long, which is far more than the list of a cluster's sessions and statements."""
@@ -280,6 +281,11 @@ class ControlClient:
     async def processes(self) -> Processes:
         """Return the sessions of the whole cluster, as information_schema.PROCESSLIST would show them."""
         return msgspec.convert(await self.request("processes"), Processes)
+
+    async def statements(self, order: StatementOrder, limit: int, user: str | None) -> StatementReport:
+        """Return the cluster's statistics by digest; see `StatementSource`."""
+        report = await self.request("statements", order=order, limit=limit, user=user)
+        return msgspec.convert(report, StatementReport)
 
     async def read_position(self) -> int:
         """Return the committed GTID sequence, after a majority has confirmed the leader."""

@@ -13,9 +13,10 @@ from wolfscale.proxy.cluster.accounts import Account
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.processes import Processes
 from wolfscale.proxy.cluster.snapshot_calls import SnapshotCalls
+from wolfscale.statement_report import StatementSource
 
 
-class NodeLink(Protocol):
+class NodeLink(StatementSource, Protocol):
     """A node link sends the proxy's RPCs to a node."""
 
     @property

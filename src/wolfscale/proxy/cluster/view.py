@@ -152,3 +152,8 @@ class Views:
         """Wait until a predicate on the applied position holds, and have the node poll it closely."""
         self.on_waits_for_server()
         await self.wait_until(predicate)
+
+
+def node_name(id: str) -> str:
+    """Return a node's name, which is its id without the unique suffix."""
+    return id.rpartition(".")[0] or id

@@ -61,7 +61,7 @@ def note_response(
     elif statement.kind is _WRITE and not writer.has_changed_rows:
         # Rows of a temporary table are not logged, and those of a non-transactional table are logged at once.
         writer.has_changed_rows = (
-            (tracker.affected_rows > 0 or tracker.rows)
+            (tracker.affected_rows > 0 or tracker.rows > 0)
             and tracker.gtid is None
             and not int(facts.effects) & _TEMPORARY_TABLES
             and proves_change(

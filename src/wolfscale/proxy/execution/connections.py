@@ -65,6 +65,7 @@ class Connections:
     Attributes:
         reader: the read-only connection to the local MariaDB, or None.
         writer: the connection to the leader's MariaDB, valid for one term, or None.
+        user_name: the name with which the client has logged in.
         phase: whether the session is open, or why it is ending.
         reusable: whether a reset undoes all that the session did, so that its connections may be pooled.
         passing_on: whether a command that cannot be resent is being streamed to the leader or runs there.
@@ -88,7 +89,7 @@ class Connections:
     ) -> None:
         self.reader = None if first.leader else first
         self.writer = first if first.leader else None
-        self.credentials = credentials
+        self.credentials, self.user_name = credentials, credentials.response.user_name
         self.phase = Phase.OPEN
         self.reusable = True
         self.passing_on = False
@@ -382,7 +383,7 @@ class Connections:
             await self._drop_reader()
         if connection is not self.writer:
             await self.drop_writer()
-        self.credentials = credentials
+        self.credentials, self.user_name = credentials, credentials.response.user_name
         self._refused_locally = False
 
     async def take_option(self, payload: bytes, done: BackendConnection) -> None:

@@ -12,6 +12,7 @@ import contextlib
 import functools
 import itertools
 from dataclasses import replace
+from time import monotonic
 
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
@@ -169,6 +170,7 @@ class PreparedStatements:
             upload: the rest of a long command, or None.
         """
         prepared = self._find(payload, "mysqld_stmt_execute")
+        self._runner.meter.begin(prepared.statement.digest, prepared.schema, monotonic())
         bulk = payload[0] == Command.STMT_BULK_EXECUTE
         if not bulk and len(payload) < EXECUTE_HEAD_BYTES:
             raise RemoteProtocolError("an execution that is cut short")

@@ -16,6 +16,7 @@ from wolfscale.proxy.execution.commit_markers import note_response
 from wolfscale.proxy.execution.connections import Connections, Phase
 from wolfscale.proxy.execution.diagnostics import Diagnostics
 from wolfscale.proxy.execution.outcomes import Outcomes
+from wolfscale.proxy.execution.statement_meter import StatementMeter
 from wolfscale.proxy.execution.transaction_record import TransactionRecord
 from wolfscale.proxy.rules.statement import Effect, Statement
 from wolfscale.proxy.state.facts import RoutingFacts
@@ -44,6 +45,7 @@ class Responses:
         outcomes: Outcomes,
         earlier: Diagnostics,
         record: TransactionRecord,
+        meter: StatementMeter,
         statistics: Statistics,
     ) -> None:
         self.misjudged: Statement | None = None
@@ -58,6 +60,7 @@ class Responses:
         self._outcomes = outcomes
         self._earlier = earlier
         self._record = record
+        self._meter = meter
         self._statistics = statistics
 
     async def finish(
@@ -122,6 +125,7 @@ class Responses:
         if self._rewrites and rewriter is None and request.command != Command.STMT_PREPARE:
             # The proxy's own queries may follow, and would overwrite this response in the tracker.
             data = without_tracking(connection, data, self._client_capabilities)
+        self._meter.note_response(connection)
         note_response(connection, statement, self._facts, sql, data)
         self._earlier.note(connection, statement, prepares=request.command == Command.STMT_PREPARE)
         if due.changes_session:

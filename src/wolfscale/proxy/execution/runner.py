@@ -26,6 +26,7 @@ from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.consistency import SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
+from wolfscale.proxy.cluster.statement_totals import StatementTable
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy.errors import NoLeader, RefusedStatement
 from wolfscale.proxy.execution.commit_markers import mark_commit
@@ -42,6 +43,7 @@ from wolfscale.proxy.execution.outcomes import Outcomes
 from wolfscale.proxy.execution.prepared_requests import ExecuteRequest
 from wolfscale.proxy.execution.responses import Responses, is_sent_once
 from wolfscale.proxy.execution.second_runs import may_write_twice, reading_only
+from wolfscale.proxy.execution.statement_meter import StatementMeter
 from wolfscale.proxy.execution.table_checks import TableChecks
 from wolfscale.proxy.execution.transaction_record import TransactionRecord
 from wolfscale.proxy.execution.user_variable_reads import UserVariableReads
@@ -76,6 +78,7 @@ class Runner:
         outcomes: the object that applies the leader's responses to the session.
         record: the record of the open transaction, for its replay.
         head_start: the head start of replayed transactions, which delays writes after a failover.
+        meter: the meter that counts the statements by digest.
         last: the connection that ran the last statement.
         runs_again: whether the next statement may already have run on a leader that was lost.
         consistency: the writes that the session's reads must see.
@@ -95,6 +98,7 @@ class Runner:
         statistics: Statistics,
         acknowledged: Acknowledged | None = None,
         head_start: HeadStart | None = None,
+        statements: StatementTable | None = None,
     ) -> None:
         self.connections = connections
         self.journal = journal
@@ -110,6 +114,7 @@ class Runner:
         self.last: BackendConnection = first
         self.runs_again = False
         self.head_start = head_start or HeadStart()
+        self.meter = StatementMeter(statements or StatementTable(), connections, backends)
         self.record = TransactionRecord(
             connections, facts, self.head_start, enabled=limits.transaction_replay
         )
@@ -161,6 +166,7 @@ class Runner:
             outcomes=self.outcomes,
             earlier=self.earlier,
             record=self.record,
+            meter=self.meter,
             statistics=self._statistics,
         )
 
@@ -203,7 +209,8 @@ class Runner:
 
     def route(self, statement: Statement) -> Route:
         """Decide where a statement of this session runs now."""
-        return route(statement, self.facts, self.consistency, self._backends.views, self.limits)
+        self.meter.route = route(statement, self.facts, self.consistency, self._backends.views, self.limits)
+        return self.meter.route
 
     async def run_locally(self, statement: Statement, request: Request, sql: bytes) -> bool:
         """Run a read on the local MariaDB; return False if the leader has to run it."""
@@ -396,6 +403,7 @@ class Runner:
         self.connections.reusable &= is_reusable_after(statement)
         connection.committed_before = self.views.progress.committed_sequence
         connection.used = monotonic()
+        self.meter.note_sent(statement, connection)
         with_cursor = opens_cursor(payload)
         prepared = request.repeatable if isinstance(request, ExecuteRequest) else None
         self.record.begin(statement, payload, prepared)

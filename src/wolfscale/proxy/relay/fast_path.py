@@ -19,6 +19,7 @@ from wolfscale.proxy.relay.response_path import DONE, FALL_BACK, SEND, ResponseP
 from wolfscale.proxy.routing import LOCAL, NO_WAIT, route
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import RUNS_PROGRAMS, Kind, Statement
+from wolfscale.proxy.sql.digest_text import DigestText
 from wolfscale.proxy.statistics import Statistics
 
 _QUERY = int(Command.QUERY)
@@ -92,7 +93,7 @@ class FastPath(ResponsePath):
             statement = preparing(statement)
         elif statement.kind is _TRANSACTION and self._defers(connection, statement, sql):
             return DONE
-        return self._send(code, statement, connection, sql, data)
+        return self._send(code, statement, connection, sql, data, self._runner.journal.schema)
 
     def _execute(self, data: bytes) -> Verdict:
         """Decide what the relay does with a COM_STMT_EXECUTE."""
@@ -105,7 +106,7 @@ class FastPath(ResponsePath):
         executed = executed_in_place(data, prepared, connection)
         if executed is None:
             return FALL_BACK
-        return self._send(_STMT_EXECUTE, statement, connection, prepared.sql, executed)
+        return self._send(_STMT_EXECUTE, statement, connection, prepared.sql, executed, prepared.schema)
 
     def _connection_for(self, statement: Statement) -> BackendConnection | None:
         """Return the connection that can take a statement at once, or None if the task has work first."""
@@ -116,7 +117,7 @@ class FastPath(ResponsePath):
         ):
             return None  # The proxy holds FOUND_ROWS() or the like, which this statement reads or replaces.
         facts, connections, views = runner.facts, runner.connections, runner.views
-        chosen = route(statement, facts, runner.consistency, views, runner.limits)
+        chosen = self._meter.route = route(statement, facts, runner.consistency, views, runner.limits)
         if chosen.wait is not NO_WAIT or chosen.confirms:
             return None
         if chosen.target is LOCAL:
@@ -142,6 +143,7 @@ class FastPath(ResponsePath):
         connection: BackendConnection,
         sql: bytes,
         data: bytes | bytearray,
+        schema: bytes,
     ) -> Verdict:
         if statement.kind is not _READ:
             # The leader's last response may have told of commits that this node has yet to hear of.
@@ -149,6 +151,8 @@ class FastPath(ResponsePath):
             connection.committed_before = max(known, connection.committed_sequence)
             connection.may_have_run_programs |= statement.kind in RUNS_PROGRAMS
         self.begin(code, statement, connection, sql)
+        self._meter.begin(statement.digest, schema, self.since)
+        self._meter.note_sent(statement, connection)
         if (split := self._runner.facts.split) is not None and code != _STMT_PREPARE:
             split.note_read(statement, connection)
             self._statistics.local_transaction_reads += not connection.leader
@@ -169,16 +173,21 @@ class FastPath(ResponsePath):
         """Respond to BEGIN, or to a COMMIT or ROLLBACK that ends nothing, if it can be deferred."""
         ok = self._deferral.control(writer, statement, sql)
         if ok is not None:
-            self._count(writer)
-            self._respond(ok)
+            self._respond_deferred(writer, statement.digest, ok)
         return ok is not None
 
     def _set_autocommit(self, sql: bytes) -> Verdict:
         writer = self._connection_for(_A_SETTING) if len(sql) < MAX_SET_BYTES else None
         if writer is None or (ok := self._deferral.set_autocommit(writer, sql)) is None:
             return FALL_BACK
+        self._respond_deferred(writer, self._classifier.digests(self._runner.settings.mode).describe(sql), ok)
+        return DONE
+
+    def _respond_deferred(self, writer: BackendConnection, digest: DigestText | None, ok: bytes) -> None:
         self._count(writer)
-        return self._respond(ok)
+        self._respond(ok)
+        self._meter.begin(digest, self._runner.journal.schema, self.since)
+        self._meter.end(self.since)
 
     def _ping(self) -> Verdict:
         """Respond to a ping, unless the session has state on the leader, whose server must respond then."""

@@ -64,6 +64,7 @@ class ResponsePath:
         "_capabilities",
         "_deferred_responses",
         "_deprecates_eof",
+        "_meter",
         "_prepared",
         "_preparing",
         "_record",
@@ -93,6 +94,7 @@ class ResponsePath:
         self._deprecates_eof = bool(client_capabilities & Capability.DEPRECATE_EOF)
         self._runner = runner
         self._record = runner.record
+        self._meter = runner.meter
         self._prepared = prepared
         self._statistics = statistics
         self._preparing: tuple[PrepareRequest, bytearray] | None = None
@@ -280,5 +282,7 @@ class ResponsePath:
         if connection is not earlier.only:
             earlier.note(connection, self.statement, prepares=prepares)
         self.since = monotonic()
+        self._meter.note_response(connection)
+        self._meter.end(self.since)
         self.connection, self.text = None, b""
         return DONE

@@ -71,8 +71,7 @@ class Classifier:
             return statement
         self.misses += 1
         statement = self.classify_uncached(sql, mode)
-        digests.remember(digest, statement, entries=self._entries)
-        return statement
+        return digests.remember(digest, statement, entries=self._entries)
 
     def find(self, sql: bytes, mode: LexerMode, *, prepared: bool) -> Statement | None:
         """Return a statement's classification if it is cached and the relay may use it."""
@@ -102,8 +101,7 @@ class Classifier:
             abandon_on_cancel=True,
             limiter=self._apart,
         )
-        digests.remember(digest, statement, entries=self._entries)
-        return statement
+        return digests.remember(digest, statement, entries=self._entries)
 
     def classify_uncached(self, sql: bytes, mode: LexerMode, *, character_set: str = "") -> Statement:
         """Classify SQL by the rules alone, bypassing the cache.

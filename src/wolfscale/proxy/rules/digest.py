@@ -3,9 +3,11 @@
 import functools
 import hashlib
 import re
+from dataclasses import replace
 
 from wolfscale.proxy.rules.statement import Statement
-from wolfscale.proxy.sql.lexer import ELSE_NOTHING, LexerMode
+from wolfscale.proxy.sql.digest_text import DigestText, digest_text
+from wolfscale.proxy.sql.lexer import ELSE_NOTHING, LexerMode, decode_sql, is_multibyte_unsafe, tokenize
 
 MAX_KEY_BYTES = 1024
 """A longer digest is cached under its hash."""
@@ -13,6 +15,8 @@ MAX_DIGESTED_BYTES = 64 * 1024
 """Longer SQL gets no digest, since computing one would noticeably block the event loop."""
 MAX_WHOLE_BYTES = 4 * 1024
 """SQL up to this length is classified as it is; `long_statements.shortened` shortens longer SQL first."""
+MAX_DESCRIBED_BYTES = 16 * 1024
+"""A digest text is made from this much of a digest."""
 
 _HASH, _SLASH, _DASH, _QUOTE, _DOUBLE_QUOTE, _BACKTICK, _BACKSLASH = b"#/-'\"`\\"
 
@@ -135,7 +139,7 @@ class Digests:
             digest = self._read_with_care(sql)
         else:
             digest = self._without_comment(sql)
-        return digest if len(digest) <= 200 else _LISTS.sub(b"?+", digest)
+        return digest if len(digest) <= 200 else _LISTS.sub(b"?,?,", digest)
 
     def _without_comment(self, sql: bytes) -> bytes:
         """Replace the literals in SQL that has no comment."""
@@ -189,19 +193,57 @@ class Digests:
             return self.get(self.digest(sql))
         digest = _substitute(b"?", sql)
         if len(digest) > 200:
-            return self.get(_LISTS.sub(b"?+", digest))
+            return self.get(_LISTS.sub(b"?,?,", digest))
         return self.statements.get(digest)
 
     def get(self, digest: bytes) -> Statement | None:
         """Return the cached classification for a digest, or None."""
         return self.statements.get(digest) or self.statements.get(_key(digest))
 
-    def remember(self, digest: bytes, statement: Statement, *, entries: int) -> None:
-        """Cache a classification if it holds for all SQL with this digest; evict the oldest at `entries`."""
+    def remember(self, digest: bytes, statement: Statement, *, entries: int) -> Statement:
+        """Cache a classification if it holds for all SQL with this digest; evict the oldest at `entries`.
+
+        Returns:
+            The classification as later lookups will find it.
+        """
         if digest and statement.cacheable and not _NEEDS_TASK.search(digest):
             if len(self.statements) >= entries:
                 del self.statements[next(iter(self.statements))]
-            self.statements[_key(digest)] = statement
+            statement = self.statements[_key(digest)] = replace(statement, digest=self._text(digest))
+        return statement
+
+    def describe(self, sql: bytes, character_set: str = "") -> DigestText:
+        """Return the digest text of any SQL, in a time that does not grow with its length."""
+        is_short, is_decoded = len(sql) <= MAX_WHOLE_BYTES, is_multibyte_unsafe(character_set)
+        if not is_decoded:
+            if not is_short and (len(sql) > MAX_DIGESTED_BYTES or not _is_query(sql)):
+                return _cached_text(self._before_literals(sql[:MAX_WHOLE_BYTES]), self._mode, False)
+            if digest := self.digest(sql):
+                known = self.get(digest)
+                return (known.digest if known is not None else None) or self._text(digest)
+        lexed = tokenize(decode_sql(sql[:MAX_WHOLE_BYTES], character_set), self._mode)
+        return digest_text(lexed, is_whole=is_short, is_decoded=is_decoded)
+
+    def _text(self, digest: bytes) -> DigestText:
+        return _cached_text(digest[:MAX_DESCRIBED_BYTES], self._mode, len(digest) <= MAX_DESCRIBED_BYTES)
+
+    def _before_literals(self, sql: bytes) -> bytes:
+        """Return SQL up to its first literal, which is the same for all bulk inserts into a table."""
+        mode = self._mode
+        pattern = _everything(
+            backslash_escapes=mode.backslash_escapes, ansi_quotes=mode.ansi_quotes, quoted_names=True
+        )
+        for found in pattern.finditer(sql):
+            # The opening of an executable comment and its version are left to the lexer.
+            is_comment = found[0][0] == _SLASH or sql.endswith(b"!", 0, found.start())
+            if not is_comment and self._replacement(found) in (b"?", _UNREADABLE):
+                return sql[: found.start()]
+        return sql
+
+
+@functools.lru_cache(maxsize=256)
+def _cached_text(sql: bytes, mode: LexerMode, is_whole: bool) -> DigestText:
+    return digest_text(tokenize(decode_sql(sql), mode), is_whole=is_whole)
 
 
 def _key(digest: bytes) -> bytes:

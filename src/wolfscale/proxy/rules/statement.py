@@ -11,6 +11,7 @@ from wolfscale.proxy.rules.global_variables import sets_globals
 from wolfscale.proxy.rules.refusals import Refusal
 from wolfscale.proxy.rules.table_definitions import LoggedTables
 from wolfscale.proxy.rules.transaction_profile import TransactionProfile
+from wolfscale.proxy.sql.digest_text import DigestText
 from wolfscale.proxy.sql.set_statement import Assignment
 
 
@@ -93,6 +94,7 @@ class Statement:
         shows_counters: whether it is a read that shows the next AUTO_INCREMENT values of tables.
         reads: the tables of a plain query, with "" for the default schema; None if they are not certain.
         profile: what transactions that began with this digest did; not part of the classification.
+        digest: its name in the statistics, if it is cached or prepared; not part of the classification.
         kill: whether it is a KILL, which the proxy executes itself.
         user_variables: the user variables that it may assign; None if the SQL does not show which.
         defines: whether it is DDL that creates, alters, renames or drops a table or an index and logs exactly
@@ -139,6 +141,7 @@ class Statement:
     asks: Asked = Asked.NOTHING
     keeps_found_rows: bool = False
     keeps_warnings: bool = False
+    digest: DigestText | None = field(default=None, repr=False, compare=False)
     sets_globals: bool = field(init=False)
     relayable: bool = field(init=False)
     head: ResultHead = field(init=False, repr=False, compare=False, default_factory=ResultHead)

@@ -8,6 +8,7 @@ from wolfscale.proxy.backend.pool import ConnectionPool
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.limits import SessionLimits
+from wolfscale.proxy.cluster.statement_totals import StatementTable
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.head_start import HeadStart
 from wolfscale.proxy.execution.prepared import PreparedStatements
@@ -39,6 +40,7 @@ class Worker(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         limits: the timeouts and staleness limits.
         statistics: the worker's counters.
+        statements: the worker's statistics by digest.
         acknowledged: the newest writes that the proxy has acknowledged to clients.
         classifier: the statement classifier with its cache.
         relay: the relay, which forwards commands without a task if the client's stream allows that.
@@ -51,6 +53,7 @@ class Worker(msgspec.Struct, frozen=True, kw_only=True):
 
     limits: SessionLimits
     statistics: Statistics
+    statements: StatementTable
     acknowledged: Acknowledged
     classifier: Classifier
     relay: Relay
@@ -116,6 +119,7 @@ def assemble(
         statistics=statistics,
         acknowledged=worker.acknowledged,
         head_start=worker.head_start,
+        statements=worker.statements,
     )
     runner.settings.on_schema(logged_in.connection, logged_in.database)
     replay = TransactionReplay(runner, statistics)

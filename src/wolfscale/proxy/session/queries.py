@@ -3,6 +3,7 @@
 import functools
 from collections.abc import Sequence
 from dataclasses import replace
+from time import monotonic
 
 import trio
 
@@ -45,12 +46,19 @@ from wolfscale.proxy.session.admin.proxy_statements import (
     Choose,
     ChooseSplits,
     Hint,
+    ShowStatements,
     may_address_proxy,
     parse_proxy_statement,
+)
+from wolfscale.proxy.session.admin.statement_list import (
+    STATEMENT_COLUMNS,
+    statement_values,
+    visible_statements,
 )
 from wolfscale.proxy.session.ids import with_session_id
 from wolfscale.proxy.session.one_by_one import run_one_by_one
 from wolfscale.proxy.session.stream_status import asked_stream_status, stream_status
+from wolfscale.proxy.sql.digest_text import DigestText
 from wolfscale.proxy.sql.kill_statement import first_kill
 from wolfscale.proxy.sql.lexer import tokenize
 from wolfscale.proxy.sql.scanner import LongStatementScanner
@@ -99,6 +107,7 @@ class QueryHandler:
         Raises: see `Executor.execute`.
         """
         sql = payload[1:]
+        self._runner.meter.begin(self._describe(sql), self._runner.journal.schema, monotonic())
         asked = asked_stream_status(sql) if self._stream_status else None
         if asked is not None and asked in self._stream_status:
             await self._send_strings(("Variable_name", "Value"), [(asked, self._stream_status[asked])])
@@ -111,6 +120,13 @@ class QueryHandler:
                 await self._run_query(payload, sql)
             finally:
                 self._runner.consistency.hint = None
+
+    def _describe(self, sql: bytes, *, prepared: bool = False) -> DigestText:
+        """Return the digest text of the client's own SQL; a rewrite may copy literals into column names."""
+        settings = self._runner.settings
+        return self._classifier.digests(settings.mode, prepared=prepared).describe(
+            sql, settings.character_set
+        )
 
     async def _run_query(self, payload: bytes, sql: bytes) -> None:
         """Rewrite a statement, classify it, and run it on the right server.
@@ -242,6 +258,11 @@ class QueryHandler:
             case ChooseSplits(on):
                 runner.facts.splits = on
                 await self._send_ok()
+            case ShowStatements(order, limit):
+                report = await visible_statements(runner, order, limit)
+                self._process_lists.missing = report.warning
+                rows = [statement_values(row) for row in report.statements]
+                await self._send_rows(STATEMENT_COLUMNS, rows, warnings=bool(report.missing))
             case question:
                 await self._send_strings(*await self._proxy_responses.answer(question))
         return True
@@ -382,6 +403,8 @@ class QueryHandler:
         statement, sql = _as_logged(statement, sql, settings)
         if may_be_unloggable(short) and not settings.character_set:
             sql = loggable(sql, settings.mode)
+        if (digest := self._describe(read, prepared=True)) != statement.digest:
+            statement = replace(statement, digest=digest)
         renewal = None
         if ids is not None:
             renewal = functools.partial(self._with_new_ids, ids)
@@ -400,6 +423,7 @@ class QueryHandler:
         """
         runner, settings = self._runner, self._runner.settings
         sql = upload.head[1:]
+        runner.meter.begin(self._describe(sql), runner.journal.schema, monotonic())
         if settings.character_set:
             return False
         scan = LongStatementScanner(settings.mode)

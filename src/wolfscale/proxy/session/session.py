@@ -95,6 +95,7 @@ class Session:
         except (ConnectionLost, ClientGone, PartlySent):
             pass
         finally:
+            self._runner.meter.end(time.monotonic(), Errno.QUERY_INTERRUPTED)
             self._lifetime.close()
             self._held_connections.forget(self)
             self.interruption.ended.set()
@@ -109,6 +110,7 @@ class Session:
                     self._activity.begin(command.head)
                     try:
                         await self._commands.run_long(command)
+                        self._runner.meter.end(time.monotonic())
                         # A leader that steps down lets the whole upload finish, including this query.
                         await self._runner.user_variable_reads.after_command()
                     finally:
@@ -120,6 +122,7 @@ class Session:
                         raise ProxyStopping
                     self._activity.begin(command)
                     await self._commands.run(command)
+                    self._runner.meter.end(time.monotonic())
                     if self.connections.phase is Phase.RELEASED:
                         return False
                 await self._runner.user_variable_reads.after_command()
@@ -170,7 +173,7 @@ class Session:
     @property
     def user(self) -> str:
         """Return the user name with which the client has logged in."""
-        return self.connections.credentials.response.user_name
+        return self.connections.user_name
 
     def is_meant(self, call: KillCall) -> bool:
         """Return whether a KILL targets this session."""
@@ -256,6 +259,7 @@ class Session:
                 command = relayed.take_resumed() if arrival is Arrival.RESPONSE else await client.read()
                 if not await self._finish_relayed(arrival):
                     return command
+                self._runner.meter.end(time.monotonic())
                 del command  # an idle session must not hold it
             elif arrival is Arrival.IDLE and self._replay.is_due:
                 self.connections.waits.begin_command()
@@ -285,6 +289,7 @@ class Session:
         return True
 
     async def _send_error(self, errno: int, sqlstate: str, message: str) -> None:
+        self._runner.meter.end(time.monotonic(), errno)
         await self._client.write(build_error(errno, sqlstate, message))
 
     async def _try_error(self, errno: int, sqlstate: str, message: str) -> None:

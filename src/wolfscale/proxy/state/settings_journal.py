@@ -24,7 +24,7 @@ from wolfscale.proxy.state.user_variable_values import KEPT_BYTES
 from wolfscale.proxy.state.user_variables import UserVariables
 
 MAX_ENTRIES = 500
-_SCHEMA = "SCHEMA"
+_SCHEMA = frozenset({"SCHEMA"})
 _ROLE = "ROLE"
 
 LEADER_ONLY_VARIABLES = frozenset({"TX_READ_ONLY", "TRANSACTION_READ_ONLY", "COMPLETION_TYPE"})
@@ -206,9 +206,9 @@ class SettingsJournal:
     def add_schema(self, schema: bytes) -> None:
         """Record the session's default schema, in UTF-8; b"" means that there is none."""
         if not schema:
-            self._entries.pop(frozenset({_SCHEMA}), None)
+            self._entries.pop(_SCHEMA, None)
             return
-        self._add(frozenset({_SCHEMA}), bytes((Command.INIT_DB,)) + schema, in_utf8=not schema.isascii())
+        self._add(_SCHEMA, bytes((Command.INIT_DB,)) + schema, in_utf8=not schema.isascii())
 
     def add_role(self, role: bytes | None) -> None:
         """Record the session's role, in UTF-8; None means that there is none."""
@@ -220,7 +220,7 @@ class SettingsJournal:
     @property
     def schema(self) -> bytes:
         """Return the default schema in UTF-8, or b"" if there is none."""
-        entry = self._entries.get(frozenset({_SCHEMA}))
+        entry = self._entries.get(_SCHEMA)
         return entry.payload[1:] if entry is not None else b""
 
     def add_settings(self, assignments: tuple[Assignment, ...], sql: bytes) -> None:
@@ -298,7 +298,7 @@ class SettingsJournal:
 
     def clear(self, *, was_reset: bool) -> None:
         """Forget all settings; after COM_RESET_CONNECTION the default schema and the role remain."""
-        kept = (frozenset({_SCHEMA}), frozenset({_ROLE})) if was_reset else ()
+        kept = (_SCHEMA, frozenset({_ROLE})) if was_reset else ()
         self._entries = {names: entry for names, entry in self._entries.items() if names in kept}
         self.user_variables = UserVariables()
         self.temporary_tables = TemporaryTables()

@@ -4,12 +4,12 @@ import time
 
 from wolfscale.mysql.constants import Command
 from wolfscale.proxy.backend.connection import BackendConnection
-from wolfscale.proxy.cluster.view import View
+from wolfscale.proxy.cluster.view import View, node_name
 from wolfscale.proxy.execution.outcomes import WAITS_FOR_MAJORITY
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.waits import Waits
 from wolfscale.proxy.relay.fast_path import FastPath
-from wolfscale.proxy.session.admin.process_list import SHOWN_BYTES, command_name, node_name, shown_text
+from wolfscale.proxy.session.admin.process_list import SHOWN_BYTES, command_name, shown_text
 from wolfscale.proxy.session.interruption import Interruption
 
 _TEXTS = frozenset({Command.QUERY, Command.STMT_PREPARE})

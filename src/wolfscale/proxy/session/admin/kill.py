@@ -185,6 +185,16 @@ async def may_see_others(runner: Runner) -> bool:
         return False
 
 
+async def account_user(runner: Runner) -> str:
+    """Return the user name of the client's account, which is empty for an anonymous account.
+
+    Raises:
+        ProxyError, ServerError: no server can be queried.
+    """
+    [(account,)] = await _ask(runner, select("CURRENT_USER()"))
+    return (account or b"").decode().rpartition("@")[0]
+
+
 async def _error_of(runner: Runner, query: bytes) -> int:
     try:
         await _ask(runner, query)

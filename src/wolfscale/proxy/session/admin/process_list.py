@@ -47,8 +47,3 @@ def shown_text(sql: bytes | bytearray) -> str:
     if secret is not None:
         text = text[: secret.end()] + " <hidden>"
     return text[:INFO_CHARACTERS]
-
-
-def node_name(id: str) -> str:
-    """Return a node's name, which is its id without the unique suffix."""
-    return id.rpartition(".")[0] or id

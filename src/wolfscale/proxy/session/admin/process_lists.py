@@ -10,12 +10,12 @@ from wolfscale.mysql.results import Column
 from wolfscale.proxy.backend.requests import TextRequest
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.processes import COLUMNS, SHORT_TEXT, Processes, Row
+from wolfscale.proxy.cluster.view import node_name
 from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.rewrites.process_tables import with_processes
 from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.session.admin.kill import may_see_others
-from wolfscale.proxy.session.admin.process_list import node_name
 
 _EXPLAINS = re.compile(
     rb"\s*(?:SHOW\s+(?:EXPLAIN|ANALYZE)|EXPLAIN)\s(?:\s*FORMAT\s*=\s*\w+\s)?"
@@ -27,7 +27,8 @@ _BINARY = 63
 _NOT_NULL = 1
 
 
-def _number(name: str, type: ColumnType, length: int, decimals: int = 0) -> Column:
+def number_column(name: str, type: ColumnType, length: int, decimals: int = 0) -> Column:
+    """Return the definition of a numeric column."""
     return Column(
         name=name.encode(),
         type=int(type),
@@ -39,15 +40,15 @@ def _number(name: str, type: ColumnType, length: int, decimals: int = 0) -> Colu
 
 
 SHOWN = (
-    _number("Id", ColumnType.LONGLONG, 11),
+    number_column("Id", ColumnType.LONGLONG, 11),
     Column(name=b"User", length=384, flags=_NOT_NULL),
     Column(name=b"Host", length=192, flags=_NOT_NULL),
     Column(name=b"db", length=192),
     Column(name=b"Command", length=48, flags=_NOT_NULL),
-    _number("Time", ColumnType.LONG, 7),
+    number_column("Time", ColumnType.LONG, 7),
     Column(name=b"State", length=192),
     Column(name=b"Info", length=65535),
-    _number("Progress", ColumnType.DOUBLE, 7, 3),
+    number_column("Progress", ColumnType.DOUBLE, 7, 3),
 )
 """SHOW PROCESSLIST returns these columns."""
 _PLACES = [COLUMNS.index(column.name.decode().upper()) for column in SHOWN]

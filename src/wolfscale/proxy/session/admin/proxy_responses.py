@@ -6,6 +6,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.node_link import NodeLink
 from wolfscale.proxy.cluster.processes import SPARE
+from wolfscale.proxy.cluster.view import node_name
 from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.rewrites.new_ids import id_template
@@ -14,7 +15,6 @@ from wolfscale.proxy.routing import Target, may_split
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.session.admin.kill import may_see_others
-from wolfscale.proxy.session.admin.process_list import node_name
 from wolfscale.proxy.session.admin.proxy_statements import (
     Explain,
     Question,

@@ -5,6 +5,7 @@
     SHOW WOLFSCALE MEMBERS                   the cluster's members
     SHOW WOLFSCALE SESSIONS                  the sessions of this node's proxy
     SHOW WOLFSCALE SETTINGS                  the global variables that clients have set for the cluster
+    SHOW WOLFSCALE STATEMENTS [ORDER BY <column> [DESC]] [LIMIT <rows>]
     SET [SESSION] wolfscale_consistency = session | eventual | strong | leader | DEFAULT
     SET [SESSION] wolfscale_local_transaction_reads = ON | OFF | DEFAULT
     SELECT @@wolfscale_consistency, or @@wolfscale_local_transaction_reads
@@ -22,12 +23,16 @@ from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, starts_with, tokenize
 from wolfscale.proxy.sql.set_statement import Scope, parse_assignments
+from wolfscale.statement_report import MAX_ROWS, StatementOrder
 
 _LEVEL, _SPLITS = _VARIABLES = "WOLFSCALE_CONSISTENCY", "WOLFSCALE_LOCAL_TRANSACTION_READS"
 _SWITCH = {"ON": True, "TRUE": True, "1": True, "OFF": False, "FALSE": False, "0": False}
 _MAX_BYTES = 1 << 16
 _MENTION = re.compile(rb"wolfscale[ _\s](?!id)|(?:slave|replica)\s+hosts")
 _HINT = re.compile(r"/\*\s*wolfscale_consistency\s*=\s*'?(\w*)'?\s*\*/", re.IGNORECASE)
+_ORDER_AND_LIMIT = re.compile(
+    rf"(?: order by ({'|'.join(StatementOrder)})(?: desc)?)?(?: limit ([0-9]{{1,9}}))?"
+)
 _SCOPE_WORDS = ("SESSION", "LOCAL", "GLOBAL")
 
 
@@ -58,6 +63,14 @@ class ShowSessions:
 @dataclass(frozen=True, slots=True)
 class ShowSettings:
     """SHOW WOLFSCALE SETTINGS asks for the global variables that clients have set for the cluster."""
+
+
+@dataclass(frozen=True, slots=True)
+class ShowStatements:
+    """SHOW WOLFSCALE STATEMENTS asks for the first rows of the cluster's statistics by digest."""
+
+    order: StatementOrder
+    limit: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +121,7 @@ Question = (
     Explain | ShowStatus | ShowMembers | ShowSessions | ShowSettings | ShowReplicas | ShowLevel | ShowSplits
 )
 """The proxy responds to these statements with a result set."""
-ProxyStatement = Question | Choose | ChooseSplits | Hint
+ProxyStatement = Question | ShowStatements | Choose | ChooseSplits | Hint
 
 
 def may_address_proxy(sql: bytes) -> bool:
@@ -156,6 +169,8 @@ def _show(tokens: Sequence[Token]) -> ProxyStatement:
         return ShowSessions()
     if starts_with(tokens, ("SETTINGS",)) and len(tokens) == 1:
         return ShowSettings()
+    if starts_with(tokens, ("STATEMENTS",)):
+        return _show_statements(tokens[1:])
     if starts_with(tokens, ("STATUS",)):
         if len(tokens) == 1:
             return ShowStatus(None)
@@ -164,8 +179,21 @@ def _show(tokens: Sequence[Token]) -> ProxyStatement:
     raise ProxyError(
         Errno.NOT_SUPPORTED_YET,
         "42000",
-        "Use SHOW WOLFSCALE STATUS [LIKE 'pattern'], or MEMBERS, SESSIONS or SETTINGS in its place",
+        "Use SHOW WOLFSCALE STATUS [LIKE 'pattern'], or MEMBERS, SESSIONS, SETTINGS or STATEMENTS instead",
     )
+
+
+def _show_statements(tokens: Sequence[Token]) -> ShowStatements:
+    clauses = _ORDER_AND_LIMIT.fullmatch("".join(f" {token.value.lower()}" for token in tokens))
+    if clauses is None or int(clauses[2] or 0) > MAX_ROWS:
+        raise ProxyError(
+            Errno.NOT_SUPPORTED_YET,
+            "42000",
+            f"Use SHOW WOLFSCALE STATEMENTS [ORDER BY column [DESC]] [LIMIT rows], with at most {MAX_ROWS} "
+            f"rows and one of the columns {', '.join(StatementOrder)}",
+        )
+    order = StatementOrder(clauses[1] or StatementOrder.TOTAL_SECONDS)
+    return ShowStatements(order, int(clauses[2] or MAX_ROWS))
 
 
 def _choice(tokens: Sequence[Token]) -> ProxyStatement | None:

@@ -1,0 +1,47 @@
+"""The entries of all proxies become one row for each digest and schema (pure)."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
+
+from wolfscale.proxy.cluster.statement_totals import Entry, Totals
+from wolfscale.statement_report import Share, StatementRow
+
+MAX_SERVERS = 10
+MAX_REASONS = 5
+
+
+def statement_rows(entries: Iterable[Entry], user: str | None, now: float) -> Iterator[StatementRow]:
+    """Yield the rows of one user's entries, or with None of all."""
+    groups: dict[tuple[str, str], list[Entry]] = defaultdict(list)
+    for entry in entries:
+        if user is None or entry.user == user:
+            groups[entry.digest, entry.schema].append(entry)
+    for group in groups.values():
+        yield _row(group, now)
+
+
+def _row(entries: list[Entry], now: float) -> StatementRow:
+    totals = Totals()
+    servers: Counter[str] = Counter()
+    reasons: Counter[str] = Counter()
+    for entry in entries:
+        totals.add(entry.totals)
+        if entry.reason:
+            servers[entry.server] += entry.totals.calls
+            reasons[entry.reason] += entry.totals.calls
+    return StatementRow(
+        digest=entries[0].digest,
+        schema=entries[0].schema,
+        text=entries[0].text,
+        calls=totals.calls,
+        total_seconds=totals.seconds,
+        p95_seconds=totals.percentile(0.95),
+        max_seconds=totals.max_seconds,
+        rows=totals.rows,
+        errors=totals.errors,
+        load=totals.load(now),
+        calls_per_second=totals.calls_per_second(now),
+        last_seen=totals.last_seen,
+        ran_on=[Share(name=name, calls=calls) for name, calls in servers.most_common(MAX_SERVERS)],
+        because=[Share(name=name, calls=calls) for name, calls in reasons.most_common(MAX_REASONS)],
+    )

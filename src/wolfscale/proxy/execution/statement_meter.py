@@ -1,0 +1,117 @@
+"""A meter times a session's statements, in the relay and in the task alike, for the statistics by digest."""
+
+from time import time
+
+from wolfscale.mysql.error_numbers import Errno
+from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.cluster.backends import Backends
+from wolfscale.proxy.cluster.statement_totals import Entry, StatementTable
+from wolfscale.proxy.cluster.view import node_name
+from wolfscale.proxy.execution.connections import Connections
+from wolfscale.proxy.routing import FALLBACK, LEADER, LOCAL, NOT_A_PLAIN_READ, Route
+from wolfscale.proxy.rules.statement import UNKNOWN, Statement
+from wolfscale.proxy.sql.digest_text import INVALID, DigestText
+
+MAX_REASON_CHARACTERS = 150
+_UNROUTED = Route(LOCAL, "a read-only transaction is open on this node")
+"""Only the statements that control such a transaction reach a server without a route."""
+_SYNTAX_ERRORS = (Errno.PARSE_ERROR, Errno.SYNTAX_ERROR)
+
+
+class StatementMeter:
+    """A meter counts each statement once, from its arrival to its response, however often it was sent.
+
+    Attributes:
+        route: the newest route of the current statement.
+    """
+
+    __slots__ = (
+        "_backends",
+        "_began",
+        "_connections",
+        "_digest",
+        "_errno",
+        "_leader",
+        "_node",
+        "_rows",
+        "_schema",
+        "_statement",
+        "_table",
+        "route",
+    )
+
+    def __init__(self, table: StatementTable, connections: Connections, backends: Backends) -> None:
+        self.route = _UNROUTED
+        self._table = table
+        self._connections = connections
+        self._backends = backends
+        self._digest: DigestText | None = None
+        self._schema = b""
+        self._began = 0.0
+        self._statement = UNKNOWN
+        self._node: str | None = None
+        self._leader = False
+        self._rows = self._errno = 0
+
+    def begin(self, digest: DigestText | None, schema: bytes, now: float) -> None:
+        """Begin to time a statement, unless the relay has begun it; without a digest nothing is counted."""
+        if self._digest is None:
+            self._digest, self._schema, self._began = digest, schema, now
+            self._node = None
+            self._rows = self._errno = 0
+
+    def note_sent(self, statement: Statement, connection: BackendConnection) -> None:
+        """Note which server gets the statement."""
+        view = self._backends.views.current
+        self._statement, self._leader = statement, connection.leader
+        self._node = (view.leader or "") if connection.leader else view.node
+
+    def note_response(self, connection: BackendConnection) -> None:
+        """Note the response that the client gets, before the proxy's own queries replace it."""
+        tracker = connection.tracker
+        self._rows += tracker.rows or tracker.affected_rows
+        if tracker.error is not None:
+            self._errno = tracker.error.errno
+
+    def end(self, now: float, errno: int = 0) -> None:
+        """Count the current statement, if there is one; `errno` is an error that the proxy reports itself."""
+        digest, chosen = self._digest, self.route
+        self._digest, self.route = None, _UNROUTED
+        if digest is None:
+            return
+        errno = errno or self._errno
+        if errno and errno in _SYNTAX_ERRORS:
+            digest, self._statement = INVALID, UNKNOWN
+        # The key consists of objects that exist already, since this runs for every statement.
+        user = self._connections.user_name
+        key = digest.id, user, self._schema, self._node, self._leader, chosen.reason, chosen.remark
+        entry = self._table.entries.get(key)
+        if entry is None:
+            entry = Entry(
+                digest=digest.id,
+                text=digest.text,
+                user=user,
+                schema=self._schema.decode(errors="replace"),
+                server=self._server(),
+                reason=self._reason(chosen)[:MAX_REASON_CHARACTERS],
+            )
+            self._table.insert(key, entry)
+        entry.totals.count(now - self._began, self._rows, time())
+        if errno:
+            entry.totals.errors += 1
+
+    def _server(self) -> str:
+        if self._node is None:
+            return "proxy"
+        return f"{node_name(self._node)} (leader)".lstrip() if self._leader else node_name(self._node)
+
+    def _reason(self, chosen: Route) -> str:
+        if self._node is None:
+            return "the proxy responded itself"
+        if chosen.target is FALLBACK:
+            return chosen.reason + chosen.remark.format(here="this node", lag="too many")
+        if chosen.target is LOCAL and self._leader:
+            return f"{chosen.reason}, but the local server lagged, failed or declined it"
+        if chosen.target is LEADER and chosen.reason == NOT_A_PLAIN_READ:
+            return self._statement.reason
+        return chosen.reason

@@ -1,0 +1,69 @@
+"""Totals by digest merge exactly, and stay within their memory."""
+
+import math
+
+import msgspec
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from wolfscale.node.peers.rpc import MAX_FRAME_BYTES
+from wolfscale.proxy.cluster.statement_rows import statement_rows
+from wolfscale.proxy.cluster.statement_totals import MAX_ENTRIES, Entry, StatementTable, Totals
+from wolfscale.proxy.execution.statement_meter import MAX_REASON_CHARACTERS
+from wolfscale.proxy.sql.digest_text import DigestText
+
+
+def totals_of(durations, now=0.0):
+    totals = Totals()
+    for seconds in durations:
+        totals.count(seconds, 1, now)
+    return totals
+
+
+@given(st.lists(st.floats(1e-5, 3600), min_size=1), st.integers(0, 20))
+def test_percentile_of_merged_totals_is_close_to_the_true_one(durations, cut):
+    totals = totals_of(durations[:cut])
+    totals.add(totals_of(durations[cut:]))
+    true = sorted(durations)[math.ceil(0.95 * len(durations)) - 1]
+    assert true <= totals.percentile(0.95) <= 1.19 * true
+    assert (totals.calls, totals.max_seconds) == (len(durations), max(durations))
+
+
+def test_recent_rates_follow_steady_calls_and_fade_after_them():
+    totals = Totals()
+    for tenth in range(6000):
+        totals.count(0.2, 0, tenth / 10)
+    assert (totals.calls_per_second(600), totals.load(600)) == pytest.approx((10, 2), rel=0.01)
+    assert totals.load(1200) < 0.001
+
+
+def test_flood_of_digests_evicts_neither_the_heavy_nor_the_busy_and_loses_no_call():
+    table = StatementTable(100)
+
+    def call(text, seconds, now):
+        table.merge([Entry(digest=text, text=text, user="app", totals=totals_of([seconds], now))])
+
+    call("heavy", 100, 0)
+    for number in range(2000):
+        call(f"once {number}", 0.01, number)
+        call("busy", 0.001, number)
+        assert len(table.entries) <= 100
+    calls = {row.text: row.calls for row in statement_rows(table.entries.values(), None, 0)}
+    assert (calls["heavy"], calls["busy"], sum(calls.values())) == (1, 2000, 4001)
+    own = {row.text for row in statement_rows(table.entries.values(), "app", 0)}
+    assert calls.keys() - own == {"(other statements)"}
+
+
+def test_full_table_fits_into_one_response():
+    digest = DigestText.of("表" * 5000)
+    entry = Entry(
+        digest=digest.id,
+        text=digest.text,
+        user="表" * 128,
+        schema="表" * 64,
+        server="n" * 80,
+        reason="r" * MAX_REASON_CHARACTERS,
+        totals=Totals(histogram=dict.fromkeys(range(121), 1 << 30)),
+    )
+    assert len(msgspec.msgpack.encode(entry)) * MAX_ENTRIES < MAX_FRAME_BYTES

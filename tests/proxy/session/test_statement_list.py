@@ -1,0 +1,108 @@
+"""SHOW WOLFSCALE STATEMENTS counts each statement once, whichever way it took through the proxy."""
+
+import contextlib
+
+import pymysql
+import pytest
+
+from tests.support.proxy.pair import PASSWORD, cluster, rows
+from tests.support.proxy.raw_client import raw_client
+
+pytestmark = pytest.mark.mariadb
+
+
+def listed(client):
+    with client.cursor(pymysql.cursors.DictCursor) as cursor:
+        cursor.execute("SHOW WOLFSCALE STATEMENTS")
+        return {row["Statement"]: row for row in cursor.fetchall()}
+
+
+def after(proxy, statements, **options):
+    with proxy.connect(**options) as client:
+        for sql in statements:
+            with contextlib.suppress(pymysql.MySQLError):
+                rows(client, sql)
+        return listed(client)
+
+
+def counts(row):
+    return row["Calls"], row["Rows"], row["Errors"]
+
+
+@pytest.mark.parametrize("leads", [False, True])
+async def test_calls_rows_and_errors_are_exact(servers, leads):
+    servers.change("CREATE OR REPLACE TABLE demo.counted (id INT PRIMARY KEY)")
+    expected = {
+        "INSERT INTO counted VALUES (1), (2)": ("INSERT INTO counted VALUES (...)", (5, 2, 4)),
+        "SELECT v FROM t WHERE id = 1": ("SELECT v FROM t WHERE id = ?", (5, 5, 0)),
+        "SELECT seq FROM seq_1_to_20000": ("SELECT seq FROM seq_1_to_20000", (5, 100_000, 0)),
+        "SELECT * FROM nothing": ("SELECT * FROM nothing", (5, 0, 5)),
+        "SET sql_log_bin = 0": ("SET sql_log_bin = ?", (5, 0, 5)),
+        "SET @a = 1": ("SET @a = ?", (5, 0, 0)),
+        "BEGIN": ("BEGIN", (5, 0, 0)),
+        "COMMIT": ("COMMIT", (5, 0, 0)),
+    }
+    async with cluster(servers, leads=leads) as proxy:
+        found = await proxy.run(after, proxy, [*expected] * 5)
+        assert proxy.listener.statistics.relayed_statements
+    assert {text: counts(found[text]) for text, _ in expected.values()} == dict(expected.values())
+    assert found["SET sql_log_bin = ?"]["Ran_on"] == "proxy"
+
+
+async def test_row_says_how_long_where_and_why(servers):
+    read = "SELECT v FROM t"
+    statements = [read] * 3 + ["CREATE TEMPORARY TABLE x (a INT)", read, "DO SLEEP(0.05)"]
+    async with cluster(servers) as proxy:
+        found = await proxy.run(after, proxy, statements)
+    assert found[read]["Db"] == "demo"
+    assert found[read]["Ran_on"].startswith("n 75%; ")
+    assert found[read]["Ran_on"].endswith("(leader) 25%")
+    assert found[read]["Because"] == (
+        "a plain read outside a transaction 75%; the session has, or may have, a temporary table 25%"
+    )
+    assert found["DO SLEEP(?)"]["P95_seconds"] == found["DO SLEEP(?)"]["Total_seconds"] >= 0.049
+
+
+async def test_executions_of_a_prepared_statement_count_like_its_text(servers):
+    sql = "SELECT v FROM t WHERE id < ?"
+    async with cluster(servers) as proxy, raw_client(proxy) as client:
+        for _ in range(2):
+            statement = await client.prepare(sql)
+            for _ in range(3):
+                await client.execute(statement, [b"3"])
+        found = await proxy.run(after, proxy, [sql.replace("?", "3")])
+    assert counts(found[sql]) == (7, 14, 0)
+
+
+async def test_no_literal_appears_through_rewrites_or_syntax_errors(servers):
+    statements = [
+        "SELECT CONCAT('hidden', CONNECTION_ID(), wolfscale_id())",
+        "SELECT 'a'hidden(1)'b' 'c' FROM",
+        "EXECUTE IMMEDIATE 'SELECT ''hidden'''",
+        f"UPDATE t SET v = LEFT('{'hidden' * 200_000}', 1) WHERE id = 0",
+    ]
+    async with cluster(servers) as proxy, raw_client(proxy) as client:
+        await client.execute(await client.prepare(statements[0]))
+        found = await proxy.run(after, proxy, statements * 2)
+    assert "hidden" not in repr(found).lower()
+    assert counts(found["SELECT CONCAT(?, CONNECTION_ID(), wolfscale_id())"]) == (3, 3, 0)
+    assert counts(found["(statements with a syntax error)"]) == (2, 0, 2)
+    assert counts(found["UPDATE t SET v = LEFT( ..."]) == (2, 0, 0)
+
+
+async def test_statements_of_other_users_need_process(servers):
+    for user in ("ann", "bob", "watcher"):
+        servers.create_account(user)
+    servers.change("GRANT PROCESS ON *.* TO watcher")
+    async with cluster(servers) as proxy:
+        await proxy.run(lambda: after(proxy, ["SELECT 1 AS anns", "SELECT 1"], user="ann"))
+        bobs = await proxy.run(lambda: after(proxy, ["SELECT 1"], user="bob"))
+        everybodys = await proxy.run(lambda: after(proxy, [], user="watcher"))
+        servers.change("DROP USER ann", f"CREATE USER ''@'%' IDENTIFIED BY '{PASSWORD}'")
+        try:
+            anonymous = await proxy.run(lambda: after(proxy, [], user="ann", database=None))
+        finally:
+            servers.change("DROP USER ''@'%'")
+    assert (bobs["SELECT ?"]["Calls"], everybodys["SELECT ?"]["Calls"]) == (1, 2)
+    assert "SELECT ? AS anns" in everybodys.keys() - bobs.keys()
+    assert anonymous == {}
