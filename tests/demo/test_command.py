@@ -6,10 +6,11 @@ import sys
 from pathlib import Path
 
 import pytest
+import trio
 
 from tests.support.paths import ROOT
 from wolfscale.demo.plan import free_ports
-from wolfscale.demo.processes import server_processes
+from wolfscale.demo.processes import kill_now, server_processes, with_descendants
 
 PROGRAM = """
 import sys
@@ -17,7 +18,7 @@ sys.path.insert(0, sys.argv.pop(1))
 import trio
 import wolfscale.app.admin
 from tests.demo.test_cluster import start_fake
-from wolfscale.demo import cluster
+from wolfscale.demo import cluster, restarts
 
 async def query(access, statements, database=None):
     await trio.lowlevel.checkpoint()
@@ -26,6 +27,7 @@ async def query(access, statements, database=None):
 wolfscale.app.admin.admin_connection_info = lambda data_dir: ("socket", "user", "password")
 cluster.start_node_process = start_fake
 cluster.query_server = query
+restarts.RESTART_SECONDS = 0
 from wolfscale.cli import main
 main()
 """
@@ -70,6 +72,30 @@ def test_demo_prints_how_to_connect_and_ends_cleanly_when_told_to(
     assert "Stopped." in told
     assert server_processes(directory) == []
     assert directory.exists() is keep
+
+
+def test_demo_restarts_a_killed_node_until_it_fails_by_itself(tmp_path: Path) -> None:
+    with demo(tmp_path) as process:
+        try:
+            told_until(process, "mysql+pymysql")
+            kill_now(with_descendants(process.pid)[1:])
+            assert "node-1 has ended; it starts again" in told_until(process, "starting node-1 again")
+            trio.run(_wait_for_server, tmp_path)
+            data = tmp_path / "node-1" / "data"
+            data.rename(tmp_path / "moved")
+            data.touch()  # the stand-in cannot make its data directory
+            kill_now(with_descendants(process.pid)[1:])
+            told_until(process, "node-1 has ended with exit code 1 and stays down")
+        finally:
+            process.terminate()
+            process.communicate()
+    assert server_processes(tmp_path) == []
+
+
+async def _wait_for_server(directory: Path) -> None:
+    with trio.fail_after(60):
+        while not server_processes(directory):
+            await trio.sleep(0.02)
 
 
 def test_demo_never_removes_a_directory_that_was_there(tmp_path: Path) -> None:

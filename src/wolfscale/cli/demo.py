@@ -17,6 +17,7 @@ from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.cluster import DemoCluster
 from wolfscale.demo.errors import DemoError
 from wolfscale.demo.plan import HTTP_PORT, LOOPBACK, MYSQL_PORT, PEER_PORT, ClusterPlan, taken_ports
+from wolfscale.demo.restarts import keep_running
 from wolfscale.demo.tour import Tour
 
 _REFRESH_SECONDS = 0.5
@@ -150,7 +151,10 @@ class _Show:
             self._console.print("Every step held." if held else "A step did not hold; see above.")
             return held
         self._console.print(connection_help(self._plan), markup=False)
-        await self._show_table(cluster)
+        async with trio.open_nursery() as nursery:
+            for number in cluster.numbers:
+                nursery.start_soon(keep_running, cluster, number, report)
+            await self._show_table(cluster)
         return True
 
     async def _show_table(self, cluster: DemoCluster) -> None:

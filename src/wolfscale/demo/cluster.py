@@ -195,6 +195,10 @@ class DemoCluster:
         process = self._processes.get(number)
         return process is not None and process.poll() is None
 
+    def exit_code(self, number: int) -> int | None:
+        """Return a node's exit code or the negated number of its fatal signal, or None while it runs."""
+        return self._processes[number].poll()
+
     def process_id(self, number: int) -> int:
         """Return the id of a node's main process."""
         return self._processes[number].pid
