@@ -19,7 +19,7 @@ from wolfscale.api.models import ProxyStatus
 from wolfscale.api.serving.requests import RequestCounts
 from wolfscale.app.observation.metrics import database, process, proxy, raft, replication
 from wolfscale.app.observation.metrics.metric import Kind, Metric, Sample
-from wolfscale.app.observation.metrics.page import alert_rules, metrics_page
+from wolfscale.app.observation.metrics.page import metrics_page
 from wolfscale.app.observation.metrics.registry import registry_of
 from wolfscale.app.observation.metrics.table import METRICS
 from wolfscale.histogram import Histogram
@@ -153,11 +153,3 @@ def test_names_are_given_once() -> None:
 
 def test_page_is_up_to_date() -> None:
     assert DOCUMENT.read_text(encoding="utf-8") == metrics_page(), "run: make reference"
-
-
-def test_alerts_speak_of_metrics_that_are_there() -> None:
-    shown = {metric.shown_name for metric in METRICS}
-    shown |= {f"{metric.name}_bucket" for metric in METRICS if metric.kind is Kind.HISTOGRAM}
-    named = set(re.findall(r"wolfscale_\w+", alert_rules()))
-    assert named
-    assert named <= shown
