@@ -36,6 +36,7 @@ RIGHTS: tuple[tuple[str, tuple[str, ...]], ...] = (
     ("SET GLOBAL rpl_semi_sync_master_enabled = @@rpl_semi_sync_master_enabled", (ALL,)),
     ("SET GLOBAL binlog_format = 'ROW'", (ALL,)),
     ("SET GLOBAL long_query_time = @@GLOBAL.long_query_time", (ALL,)),
+    ("SET GLOBAL init_connect = @@init_connect", (ADMINISTRATOR, ALL)),
     ("PURGE BINARY LOGS TO 'bin.000001'", (ALL,)),
     ("STOP ALL SLAVES", (OWNER, ADMINISTRATOR, DEMO, ALL)),
     ("RESET SLAVE", (ADMINISTRATOR, DEMO, ALL)),

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.proxy.errors import RefusedStatement
 from wolfscale.proxy.rules.global_variables import NESTED, why_not_global
+from wolfscale.proxy.rules.system_grants import why_not_granted
 from wolfscale.proxy.rules.table_changes import (
     counts_transactions,
     exchanges_file,
@@ -247,6 +248,8 @@ def refusal_of(tokens: Sequence[Token], node_account: str = "", *, nested: bool 
         return _FEDERATED
     if starts_with(tokens, ("PREPARE",)) or starts_with(tokens, ("EXECUTE", "IMMEDIATE")):
         return _literal_refusal(tokens, node_account)
+    if (reason := why_not_granted(tokens)) is not None:
+        return Refusal(reason)
     if node_account and any(starts_with(tokens, head) for head in _ACCOUNT_HEADS):
         return _NODE_ACCOUNT if _names_account(tokens, node_account) else None
     return None
