@@ -1,27 +1,24 @@
 """The demo creates a database, a table, and an account with all privileges outside the system schemas."""
 
+from wolfscale.mysql.privileges import ADMINISTRATOR_PRIVILEGES, SHIELDED
+
 ACCOUNT = "app"
 PASSWORD = "secret"
 DATABASE = "demo"
-
-# A grant on one schema overrides a grant on a pattern, whatever it allows (MariaDB's acl_get uses only the
-# most specific row of mysql.db). So grants on these schemas remove the pattern's privileges there.
-_SHIELDED = ("mysql", "wolfscale", "sys")
 
 
 def account_statements(user: str = ACCOUNT, password: str = PASSWORD) -> tuple[str, ...]:
     """Return the idempotent statements that create the demo's account.
 
-    The account has GRANT OPTION, so that users can try CREATE USER and GRANT. It could therefore grant the
-    pattern to a second account without the restrictions on system schemas, which is fine only for a demo.
+    The account is an administrator, so that users can try CREATE USER, GRANT and SET GLOBAL.
     """
     account = f"'{user}'@'%'"
     return (
         f"CREATE USER IF NOT EXISTS {account} IDENTIFIED VIA mysql_native_password "
         f"USING PASSWORD('{password}')",
-        "GRANT CREATE USER, PROCESS, RELOAD, SHOW DATABASES, BINLOG MONITOR, SLAVE MONITOR ON *.* "
-        f"TO {account}",
-        *(f"GRANT SELECT, SHOW VIEW, LOCK TABLES ON `{schema}`.* TO {account}" for schema in _SHIELDED),
+        f"GRANT {', '.join(ADMINISTRATOR_PRIVILEGES)}, SHOW DATABASES, BINLOG MONITOR, SLAVE MONITOR ON *.* "
+        f"TO {account} WITH GRANT OPTION",
+        *(f"GRANT SELECT, SHOW VIEW, LOCK TABLES ON `{schema}`.* TO {account}" for schema in SHIELDED),
         f"GRANT EXECUTE ON sys.* TO {account}",
         f"GRANT ALL PRIVILEGES ON `%`.* TO {account} WITH GRANT OPTION",
     )

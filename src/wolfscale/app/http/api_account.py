@@ -16,6 +16,7 @@ from wolfscale.mysql.auth import double_sha1, sha1_of_password, stored_hash
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
+from wolfscale.mysql.privileges import SHIELDED
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.password_rules import query_unchecked
@@ -31,9 +32,6 @@ _VERSION = "WolfScale's HTTP requests, 1"
 PURGE_SECONDS = 600.0
 RETRY_SECONDS = 1.0
 
-# A grant on one schema overrides a grant on a pattern, whatever it allows (MariaDB's acl_get uses only the
-# most specific row of mysql.db). So grants on these schemas cancel the pattern's privileges there.
-_SHIELDED = ("mysql", "wolfscale", "sys")
 _RIGHTS = (
     "SELECT, INSERT, UPDATE, DELETE, CREATE, DROP, REFERENCES, INDEX, ALTER, EXECUTE, CREATE VIEW, "
     "SHOW VIEW, CREATE ROUTINE, ALTER ROUTINE, EVENT, TRIGGER, DELETE HISTORY"
@@ -53,7 +51,7 @@ def account_statements(account: Account) -> list[str]:
         idempotency.table_statement(),
         f"CREATE USER IF NOT EXISTS {name} {identified}",
         f"ALTER USER {name} {identified}",
-        *(f"GRANT SHOW VIEW ON {identifier(schema)}.* TO {name}" for schema in _SHIELDED),
+        *(f"GRANT SHOW VIEW ON {identifier(schema)}.* TO {name}" for schema in SHIELDED),
         f"GRANT {_RIGHTS} ON `%`.* TO {name}",
         f"GRANT SELECT, INSERT, UPDATE, DELETE ON {idempotency.TABLE} TO {name}",
         f"ALTER TABLE {idempotency.TABLE} COMMENT={literal(_VERSION)}",

@@ -10,12 +10,14 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.node.errors import NodeError
 from wolfscale.node.node import Node
+from wolfscale.proxy.rules.delegated_variables import is_delegated
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 
 log = logs.logger("wolfscale.app.global_settings")
 
 RECORD = "settings.record"
+CHANGE = "settings.change"
 APPLY = "settings.apply"
 CALL_SECONDS = 8.0
 SPREAD_SECONDS = 2.0
@@ -28,6 +30,14 @@ class RecordCall(msgspec.Struct, frozen=True, kw_only=True):
     term: int
     names: list[str]
     defaults: list[str]
+    user: str
+
+
+class ChangeCall(msgspec.Struct, frozen=True, kw_only=True):
+    """This RPC request asks the leader to set global variables for an administrator, and to record them."""
+
+    term: int
+    values: dict[str, str]
     user: str
 
 
@@ -52,6 +62,7 @@ class GlobalSettingCalls:
         self._lifecycle = lifecycle
         if lifecycle is not None:
             node.handle_rpc(RECORD, self._on_record)
+            node.handle_rpc(CHANGE, self._on_change)
             node.handle_rpc(APPLY, self._on_apply)
 
     async def spread(self, *, term: int, names: Sequence[str], defaults: Sequence[str], user: str) -> None:
@@ -62,6 +73,18 @@ class GlobalSettingCalls:
         """
         call = RecordCall(term=term, names=list(names), defaults=list(defaults), user=user)
         await self._node.call(None, RECORD, msgspec.msgpack.encode(call), timeout=CALL_SECONDS)
+
+    async def change(self, call: ChangeCall) -> tuple[int, str, str] | None:
+        """Ask the leader's node to set global variables on all nodes.
+
+        Returns:
+            The error number, SQLSTATE and message if a value is refused, otherwise None.
+
+        Raises:
+            RpcUnavailable, RpcUncertain, RpcFailed: the values may not have been recorded.
+        """
+        refusal = await self._node.call(None, CHANGE, msgspec.msgpack.encode(call), timeout=CALL_SECONDS)
+        return msgspec.msgpack.decode(refusal, type=tuple[int, str, str]) if refusal else None
 
     async def listed(self) -> list[dict[str, str]]:
         """Return the cluster-wide global variables as this node's MariaDB has them.
@@ -76,11 +99,34 @@ class GlobalSettingCalls:
         except (ServerError, ConnectionLost) as error:
             raise DatabaseUnavailable(str(error)) from error
 
-    async def _on_record(self, payload: bytes) -> bytes:
-        call = msgspec.msgpack.decode(payload, type=RecordCall)
+    def _primary(self, term: int) -> Lifecycle:
         lifecycle = self._lifecycle
-        if lifecycle is None or not lifecycle.writable or lifecycle.tenure != call.term:
+        if lifecycle is None or not lifecycle.writable or lifecycle.tenure != term:
             raise DatabaseUnavailable("the leader has changed since")
+        return lifecycle
+
+    async def _on_change(self, payload: bytes) -> bytes:
+        call = msgspec.msgpack.decode(payload, type=ChangeCall)
+        # The values become part of the node's own SQL, and the proxy may be of another release.
+        if not all(is_delegated(name, value) for name, value in call.values.items()):
+            raise WolfScaleError("the leader's node does not make this setting for an administrator")
+        values = {name: value for name, value in call.values.items() if value != "DEFAULT"}
+        try:
+            await self._primary(call.term).settings.assign(values)
+        except ServerError as error:
+            return msgspec.msgpack.encode((error.errno, error.sqlstate, error.message))
+        except ConnectionLost as error:
+            raise DatabaseUnavailable(str(error)) from error
+        defaults = [name for name in call.values if name not in values]
+        await self._record(RecordCall(term=call.term, names=list(values), defaults=defaults, user=call.user))
+        return b""
+
+    async def _on_record(self, payload: bytes) -> bytes:
+        await self._record(msgspec.msgpack.decode(payload, type=RecordCall))
+        return b""
+
+    async def _record(self, call: RecordCall) -> None:
+        lifecycle = self._primary(call.term)
         try:
             await lifecycle.settings.record(call.names, call.defaults, call.user)
         except (ServerError, ConnectionLost) as error:
@@ -91,7 +137,6 @@ class GlobalSettingCalls:
                 for member in self._node.membership.members:
                     if member.id != self._node.id and self._node.connected(member.id):
                         nursery.start_soon(self._tell, member.address, apply)
-        return b""
 
     async def _tell(self, address: str, payload: bytes) -> None:
         try:

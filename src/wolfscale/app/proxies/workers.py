@@ -22,7 +22,7 @@ from wolfscale.app.node.ids import NodeIds
 from wolfscale.app.proxies.account_lookup import AccountLookup
 from wolfscale.app.proxies.client_tls import prepare
 from wolfscale.app.proxies.descriptor_passing import DescriptorPassing
-from wolfscale.app.proxies.global_settings import GlobalSettingCalls
+from wolfscale.app.proxies.global_settings import ChangeCall, GlobalSettingCalls
 from wolfscale.app.proxies.intent_calls import IntentCalls
 from wolfscale.app.proxies.node_queries import NodeQueries
 from wolfscale.app.proxies.session_calls import SessionCalls
@@ -326,6 +326,8 @@ class Workers:
                     defaults=arguments["defaults"],
                     user=str(arguments["user"]),
                 )
+            case "change_settings":
+                return await self._settings.change(msgspec.convert(arguments, ChangeCall))
             case "kill":
                 call = msgspec.convert(arguments["call"], KillCall)
                 return msgspec.to_builtins(await self._sessions.kill(call))

@@ -7,8 +7,8 @@ from wolfscale.config import Config
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.literals import literal
+from wolfscale.mysql.privileges import SHIELDED
 from wolfscale.replication.lifecycle.first_database import (
-    SHIELDED,
     administrator_statements,
     database_statement,
     owner_statement,

@@ -16,6 +16,7 @@ import trio
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.rows import WrittenGroup
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.errors import ServerError
 from wolfscale.net.frames import FrameError
 from wolfscale.net.rpc import CallStream, PendingCalls
 from wolfscale.proxy.cluster.accounts import Account, parse_accounts
@@ -42,6 +43,7 @@ _NEED_A_LEADER = frozenset(
         "groups_written",
         "groups_written_by_unknown",
         "spread_settings",
+        "change_settings",
         "intent_begin",
         "intent_end",
     }
@@ -251,6 +253,11 @@ class ControlClient:
         await self.request(
             "spread_settings", term=term, names=list(names), defaults=list(defaults), user=user
         )
+
+    async def change_settings(self, *, term: int, values: dict[str, str], user: str) -> None:
+        """Set global variables on every node for an administrator; see `NodeLink.change_settings`."""
+        if refusal := await self.request("change_settings", term=term, values=values, user=user):
+            raise ServerError(*refusal)
 
     async def settings(self) -> list[dict[str, str]]:
         """Return one row for each global variable that clients have set for the cluster."""

@@ -74,6 +74,15 @@ class NodeLink(StatementSource, Protocol):
         """
         ...
 
+    async def change_settings(self, *, term: int, values: dict[str, str], user: str) -> None:
+        """Set global variables on every node for an administrator; `values` has the SQL for each name.
+
+        Raises:
+            ServerError: a value is refused.
+            ControlLost: the cluster is not known to have stored the values.
+        """
+        ...
+
     async def settings(self) -> Sequence[Mapping[str, str]]:
         """Return one row of strings for each global variable that clients have set for the cluster.
 

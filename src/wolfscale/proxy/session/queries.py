@@ -39,6 +39,7 @@ from wolfscale.proxy.rules.refusals import NESTED_GLOBAL, NESTED_KILL
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.rules.table_definitions import LOSSLESS
 from wolfscale.proxy.rules.table_engines import with_engine
+from wolfscale.proxy.session.admin.delegation import delegate_globals
 from wolfscale.proxy.session.admin.kill import Killing
 from wolfscale.proxy.session.admin.process_lists import SHOWN, ProcessLists
 from wolfscale.proxy.session.admin.proxy_responses import ProxyResponses
@@ -175,6 +176,9 @@ class QueryHandler:
             raise statement.refusal.error()
         if statement.kill:
             await self._send_ok(affected_rows=await self._killing.run(sql))
+            return
+        if statement.sets_globals and await delegate_globals(runner, statement):
+            await self._send_ok()
             return
         if statement.source is not None:
             statement, sql = await self._resolve(statement, sql)

@@ -6,20 +6,15 @@ from wolfscale import logs
 from wolfscale.mysql.auth import double_sha1, sha1_of_password, stored_hash
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
+from wolfscale.mysql.privileges import ADMINISTRATOR_PRIVILEGES, SHIELDED
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.password_rules import query_unchecked
 from wolfscale.replication.recovery.open_intents import OpenIntents
 
 log = logs.logger("wolfscale.replication.application")
 
-# A grant on one schema beats a grant on a pattern, whatever it allows (MariaDB's acl_get takes the most
-# specific row of mysql.db alone). So these rows take the pattern's rights away where they apply.
-SHIELDED = ("mysql", "wolfscale", "sys")
-"""These are MariaDB's and the cluster's own schemas, in which no client account may change anything."""
 _ADMINISTRATOR_RIGHTS = (
-    "CREATE USER",
-    "PROCESS",
-    "RELOAD",
+    *ADMINISTRATOR_PRIVILEGES,
     "SHOW DATABASES",
     "CONNECTION ADMIN",  # KILL of other users' statements
     "BINLOG MONITOR",  # `mariadb-dump --master-data`, `mariadb-backup`
@@ -109,13 +104,13 @@ def owner_statement(user: str, native_hash: str, database: str) -> str:
 def administrator_statements(user: str, native_hash: str) -> list[str]:
     """Return the statements that create an account with all privileges outside the system schemas.
 
-    The account may create databases and accounts and grant its privileges, so it could give another account
-    privileges inside the system schemas, which it lacks itself. It is meant for the cluster's owner, and can
-    dump all schemas.
+    The account may create databases and accounts, grant its privileges and dump all schemas. It is meant for
+    the cluster's owner: only the proxy keeps it from opening the system schemas with a GRANT or REVOKE.
     """
     account = _account(user)
     return [
-        f"GRANT {', '.join(_ADMINISTRATOR_RIGHTS)} ON *.* TO {account} {_identified(native_hash)}",
+        f"GRANT {', '.join(_ADMINISTRATOR_RIGHTS)} ON *.* TO {account} {_identified(native_hash)} "
+        "WITH GRANT OPTION",
         *(
             f"GRANT SELECT, SHOW VIEW, EVENT, LOCK TABLES ON {identifier(schema)}.* TO {account}"
             for schema in SHIELDED

@@ -11,6 +11,7 @@ The node remembers the values that the server started with, so that a setting wh
 value that it will have at the next start.
 """
 
+import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
@@ -34,6 +35,7 @@ _NUMBERS = frozenset({"BOOLEAN", "INT", "INT UNSIGNED", "BIGINT", "BIGINT UNSIGN
 """Variables of these types (information_schema.SYSTEM_VARIABLES) take unquoted values."""
 _NO_VALUE = frozenset({"", "DEFAULT"})
 """information_schema shows these strings for an unset variable; some variables reject them in a SET."""
+_BUFFER_POOL = "innodb_buffer_pool_size"
 _NO_SUCH_TABLE = frozenset({Errno.NO_SUCH_TABLE, Errno.BAD_DB_ERROR})
 _ALL = (
     "SELECT LOWER(variable_name), global_value, variable_type FROM information_schema.system_variables "
@@ -130,6 +132,18 @@ class GlobalSettings:
                 await self._set(SNAPSHOT_ISOLATION, wanted)
             self._configured[SNAPSHOT_ISOLATION] = wanted
 
+    async def assign(self, values: Mapping[str, str]) -> None:
+        """Set global variables on this server alone, in one statement; `values` has trusted SQL by name."""
+        if not values:
+            return
+        assignments = ", ".join(f"GLOBAL {identifier(name)} = {sql}" for name, sql in values.items())
+        async with self._lock, await self._database.connect() as connection:
+            if _BUFFER_POOL in values:
+                await _check_buffer_pool(connection, values[_BUFFER_POOL])
+            # No client would see a warning, so a value that is out of range must be an error.
+            await connection.query("SET SESSION sql_mode = 'STRICT_ALL_TABLES'")
+            await connection.query(f"SET {assignments}")
+
     async def record(self, names: Sequence[str], defaults: Sequence[str], user: str) -> None:
         """Store the primary's current values of these variables for the whole cluster.
 
@@ -217,6 +231,18 @@ class GlobalSettings:
             for name in _gone(present, defaults):
                 await connection.query(f"DELETE FROM {SCHEMA}.global_settings WHERE name={literal(name)}")
             await connection.query("COMMIT")
+
+
+async def _check_buffer_pool(connection: Connection, size: str) -> None:
+    """Refuse a buffer pool beyond the machine's memory, which every server would get again at each start."""
+    memory_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    if (await connection.query(f"SELECT {size} >= {memory_bytes}")).value == "1":
+        raise ServerError(
+            Errno.WRONG_VALUE_FOR_VAR,
+            "42000",
+            f"{_BUFFER_POOL} exceeds the leader's memory of {memory_bytes} bytes: give a size that fits "
+            "every node",
+        )
 
 
 def _gone(present: Mapping[str, Value], defaults: Sequence[str]) -> list[str]:

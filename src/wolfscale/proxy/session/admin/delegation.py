@@ -1,0 +1,71 @@
+"""The proxy passes an administrator's SET GLOBAL to the leader's node, which has the privilege for it."""
+
+from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.own_queries import select
+from wolfscale.mysql.privileges import ADMINISTRATOR_PRIVILEGES
+from wolfscale.proxy.errors import ControlLost, ProxyError
+from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.rules.delegated_variables import DELEGATED, WITHOUT_SUPER, delegated_value
+from wolfscale.proxy.rules.statement import Statement
+from wolfscale.proxy.sql.set_statement import Scope
+
+# An account that may read the schema `mysql` gets the rows of all accounts.
+_ASK_PRIVILEGES = select(
+    "CURRENT_USER()",
+    "grantee",
+    "privilege_type",
+    rest="FROM information_schema.user_privileges WHERE is_grantable = 'YES'",
+    limit=1 << 20,
+    reads_tables=True,
+)
+
+
+async def delegate_globals(runner: Runner, statement: Statement) -> bool:
+    """Have the node run an administrator's SET GLOBAL; return false if the session must run it itself.
+
+    Raises:
+        ProxyError: the statement has a form that the node does not run, or the node did not confirm it.
+        ServerError: MariaDB refuses a value.
+    """
+    names = {item.name.lower() for item in statement.assignments if item.scope is Scope.GLOBAL} & DELEGATED
+    # A SET needs the intent mark only if it is malformed or comes with DDL; MariaDB responds to those.
+    if not names or statement.intent or not await _needs_node(runner):
+        return False
+    values: dict[str, str] = {}
+    for item in statement.assignments:
+        value = delegated_value(item)
+        if value is not None and statement.one_result:
+            values[item.name.lower()] = value
+        elif names <= WITHOUT_SUPER:
+            return False
+        else:
+            raise ProxyError(
+                Errno.SPECIFIC_ACCESS_DENIED_ERROR,
+                "42000",
+                f"Without SUPER, an administrator can set {min(names - WITHOUT_SUPER)} only to a constant: "
+                "send the SET GLOBAL as a statement of its own, with a literal value and no other variable",
+            )
+    connections = runner.connections
+    term, user = (await connections.leader()).term, connections.credentials.response.user_name
+    try:
+        await connections.backends.node.change_settings(term=term, values=values, user=user)
+    except ControlLost as error:
+        raise ProxyError(
+            Errno.UNKNOWN_ERROR,
+            "HY000",
+            f"The cluster has not confirmed the setting ({error}): run the statement again, after any "
+            "upgrade of the nodes is complete",
+        ) from error
+    return True
+
+
+async def _needs_node(runner: Runner) -> bool:
+    """Return whether the leader's MariaDB knows the session's account as an administrator without SUPER."""
+    rows = await runner.ask_leader(_ASK_PRIVILEGES)
+    held = {privilege for account, grantee, privilege in rows if grantee == _as_grantee(account or b"")}
+    return b"SUPER" not in held and all(name.encode() in held for name in ADMINISTRATOR_PRIVILEGES)
+
+
+def _as_grantee(account: bytes) -> bytes:
+    user, _, host = account.rpartition(b"@")
+    return b"'%b'@'%b'" % (user, host)
