@@ -294,6 +294,8 @@ def _statement_starts(tokens: Sequence[Token]) -> Iterator[int]:
     changes_rows = False
     for number, token in enumerate(tokens):
         word = token.word
+        if (body := _after_clause(tokens, number)) < len(tokens):
+            yield body
         if token.kind is TokenKind.SYMBOL:
             if word not in (";", ":", ")"):
                 continue
@@ -315,6 +317,22 @@ def _statement_starts(tokens: Sequence[Token]) -> Iterator[int]:
             changes_rows = False
         if number + 1 < len(tokens):
             yield number + 1
+
+
+def _after_clause(tokens: Sequence[Token], start: int) -> int:
+    """Return the end of a clause at `start` that a body may follow, or else the number of tokens."""
+    if tokens[start].word not in ("COMMENT", "SQL", "ROW", "HANDLER") or start + 1 == len(tokens):
+        return len(tokens)
+    match tokens[start].word, tokens[start + 1].word:
+        case "COMMENT", _ if tokens[start + 1].kind is TokenKind.STRING:
+            return start + 2
+        case ("SQL", "SECURITY") | ("ROW", "FOLLOWS" | "PRECEDES"):
+            return start + 3
+        case "HANDLER", "FOR":
+            for end in range(start + 3, len(tokens)):
+                if tokens[end].word != "," and tokens[end - 1].word not in (",", "NOT", "SQLSTATE", "VALUE"):
+                    return end
+    return len(tokens)
 
 
 def _set_refusal(tokens: Sequence[Token], node_account: str, *, nested: bool) -> Refusal | None:
