@@ -78,6 +78,7 @@ LOCAL, LEADER, FALLBACK, PREVIOUS, EITHER = Target
 NO_WAIT = Wait.NOTHING
 NOT_A_PLAIN_READ = "only plain reads leave the leader"
 _READ = Kind.READ
+_PLAIN_READ = Statement(kind=_READ, reason="a plain read")
 _PINNED = int(Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES | Effect.TABLE_LOCKS)
 _TOO_OLD = ", but the data of {here} may be too old (max_staleness_seconds)"
 _TOO_FAR = ", but this node's MariaDB is {lag} transactions behind (max_lag)"
@@ -166,6 +167,14 @@ def wait_for_leader(statement: Statement, facts: RoutingFacts, view: View) -> Wa
 def may_split(facts: RoutingFacts, limits: SessionLimits) -> bool:
     """Return the session's value of `wolfscale_local_transaction_reads`."""
     return limits.local_transaction_reads if facts.splits is None else facts.splits
+
+
+def why_reads_stay(facts: RoutingFacts, consistency: SessionConsistency) -> str:
+    """Return which state of a session ties its plain reads to the leader, or "" if none does."""
+    target, reason = _by_session(_PLAIN_READ, facts)
+    if target is LEADER:
+        return _why_pinned(facts) or reason  # the state that outlasts a transaction tells more
+    return "wolfscale_consistency is 'leader'" if consistency.level is Level.LEADER else ""
 
 
 def _by_session(statement: Statement, facts: RoutingFacts) -> tuple[Target, str]:

@@ -102,6 +102,7 @@ async def test_running_statement_is_shown_with_its_text_and_its_node(servers: Pa
             async with _watched(proxy, victim, run) as row_when:
                 row = await row_when(f"Running on {node}")
             assert (row["Command"], row["Info"], row["Runs_on"]) == ("Query", sql, place)
+            assert (row["Node"], row["Runs_on_node"]) == ("n", node)
             assert 0 <= int(row["Time"]) < 60
         victim.close()
 

@@ -410,7 +410,7 @@ class Cluster:
         entries = msgspec.msgpack.decode(await self.listener.answer("statements", {}), type=list[Entry])
         return StatementReport(statements=list(statement_rows(entries, user, time.time())), missing=[])
 
-    async def processes(self) -> Processes:
+    async def processes(self, *, described: bool = False) -> Processes:
         """As two nodes tell it: n, beside the local server, and m, whose server is the primary."""
         sessions: list[dict[str, str]] = await self.listener.answer("sessions", {})
         threads = {}

@@ -101,7 +101,7 @@ class OneServer:
     async def sessions(self) -> list[dict[str, str]]:
         return []
 
-    async def processes(self) -> Processes:
+    async def processes(self, *, described: bool = False) -> Processes:
         return Processes(rows=[])
 
     async def take_ids(self, count: int) -> list[int]:

@@ -117,13 +117,20 @@ class SessionCalls:
                 continue
         return sorted(rows, key=lambda row: int(row["Id"]))
 
-    async def processes(self) -> Processes:
-        """Return the process list of the whole cluster, merged from all nodes and their servers."""
+    async def processes(self, *, described: bool = False) -> Processes:
+        """Return the process list of the whole cluster, merged from all nodes and their servers.
+
+        Args:
+            described: return `Processes.sessions` instead of the rows.
+        """
         reports = [await self._processes_here()]
         reports += await ask_others(self._node, PROCESSES, b"", NodeProcesses, timeout=PROCESSES_SECONDS)
         known = {node.node for node in reports}
         silent = [node_name(member.id) for member in self._node.membership.members if member.id not in known]
-        return merged(reports, silent)
+        processes = merged(reports, silent)
+        if described:
+            return Processes(rows=[], silent=silent, sessions=processes.sessions)
+        return msgspec.structs.replace(processes, sessions=[])
 
     async def _processes_here(self) -> NodeProcesses:
         columns: tuple[str, ...] = COLUMNS

@@ -343,7 +343,8 @@ class Workers:
             case "sessions":
                 return await self._sessions.listed()
             case "processes":
-                return msgspec.to_builtins(await self._sessions.processes())
+                described = bool(arguments.get("described"))
+                return msgspec.to_builtins(await self._sessions.processes(described=described))
             case "statements":
                 order = StatementOrder(arguments["order"])
                 return await self._statements.statements(order, int(arguments["limit"]), arguments["user"])

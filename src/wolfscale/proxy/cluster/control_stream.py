@@ -23,7 +23,7 @@ from wolfscale.proxy.cluster.accounts import Account, parse_accounts
 from wolfscale.proxy.cluster.follow_requests import FollowRequests
 from wolfscale.proxy.cluster.id_requests import IdRequests
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
-from wolfscale.proxy.cluster.processes import Processes
+from wolfscale.proxy.cluster.processes import SPARE, Processes
 from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.snapshot_calls import SnapshotCalls
 from wolfscale.proxy.cluster.standing_marks import StandingMarks
@@ -280,14 +280,14 @@ class ControlClient:
         """Return whether a session's lock keeps the local MariaDB from applying the log."""
         return bool(await self.request("is_applying_blocked"))
 
-    async def sessions(self) -> list[dict[str, str]]:
-        """Return one row for each session of the node's proxies."""
-        result = await self.request("sessions")
-        return [{str(name): str(value) for name, value in row.items()} for row in result]
-
-    async def processes(self) -> Processes:
+    async def processes(self, *, described: bool = False) -> Processes:
         """Return the sessions of the whole cluster, as information_schema.PROCESSLIST would show them."""
-        return msgspec.convert(await self.request("processes"), Processes)
+        result = await self.request("processes", described=described)
+        if described and "sessions" not in result:
+            # A node of an older release describes only its own sessions.
+            result["sessions"] = [row for row in await self.request("sessions") if SPARE not in row]
+            result["silent"] = ["other nodes"]
+        return msgspec.convert(result, Processes)
 
     async def statements(self, order: StatementOrder, limit: int, user: str | None) -> StatementReport:
         """Return the cluster's statistics by digest; see `StatementSource`."""

@@ -121,16 +121,11 @@ class NodeLink(StatementSource, Protocol):
         """
         ...
 
-    async def sessions(self) -> Sequence[Mapping[str, str]]:
-        """Return one row for each session of this node's proxies, as strings by column name.
-
-        Raises:
-            ControlLost: the node cannot list the sessions.
-        """
-        ...
-
-    async def processes(self) -> Processes:
+    async def processes(self, *, described: bool = False) -> Processes:
         """Return the sessions of the whole cluster, as information_schema.PROCESSLIST would show them.
+
+        Args:
+            described: return `Processes.sessions` instead of the rows.
 
         Raises:
             ControlLost: the node cannot list the sessions.

@@ -63,11 +63,13 @@ class Processes(msgspec.Struct, frozen=True, kw_only=True):
         rows: the rows, ordered by id.
         silent: the names of the members that did not report their sessions.
         places: by session id, the node that runs the session's statement and the connection id there.
+        sessions: the sessions as their proxies describe them, ordered by id; empty unless asked for.
     """
 
     rows: list[Row]
     silent: list[str] = []
     places: dict[str, tuple[str, str]] = {}
+    sessions: list[dict[str, str]] = []
 
     def of(self, user: str) -> list[Row]:
         """Return the process list rows of one user."""
@@ -108,7 +110,9 @@ def merged(told: Sequence[NodeProcesses], silent: Sequence[str] = ()) -> Process
         if node == leader and (node, id) not in proxied:
             rows.setdefault(id, row)
     listed = _shortened([rows[id] for id in sorted(rows, key=int)])
-    return Processes(rows=listed, silent=list(silent), places=places)
+    sessions = [{"Node": node.node} | row for node in told for row in node.sessions if SPARE not in row]
+    sessions.sort(key=lambda session: int(session["Id"]))
+    return Processes(rows=listed, silent=list(silent), places=places, sessions=sessions)
 
 
 def _row(session: Mapping[str, str], thread: Row | None) -> Row:

@@ -140,7 +140,11 @@ def assemble(
     killing = Killing(runner=runner, backends=backends, session_id=session_id)
     process_lists = ProcessLists(runner, backends)
     proxy_responses = ProxyResponses(
-        runner=runner, classifier=classifier, backends=backends, statistics=statistics
+        runner=runner,
+        process_lists=process_lists,
+        classifier=classifier,
+        backends=backends,
+        statistics=statistics,
     )
     queries = QueryHandler(
         client,

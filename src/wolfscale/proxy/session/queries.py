@@ -279,6 +279,7 @@ class QueryHandler:
         await self._send_rows(
             [Column(name=name.encode()) for name in columns],
             [[value.encode() for value in row] for row in rows],
+            warnings=bool(self._process_lists.missing),
         )
 
     async def _send_rows(

@@ -30,7 +30,8 @@ from wolfscale.proxy.execution.release import ConnectionRelease
 from wolfscale.proxy.login.compression import CompressedStream
 from wolfscale.proxy.login.login import LoggedIn
 from wolfscale.proxy.relay.relay import Arrival
-from wolfscale.proxy.session.admin.proxy_responses import SESSION_COLUMNS
+from wolfscale.proxy.routing import why_reads_stay
+from wolfscale.proxy.session.admin.session_list import STANDALONE
 from wolfscale.proxy.session.assembly import Worker, assemble
 from wolfscale.proxy.session.client import Client
 from wolfscale.proxy.session.idle import Lifetime
@@ -224,9 +225,9 @@ class Session:
             self._relayed.call_idle_task()
 
     def described(self) -> dict[str, str]:
-        """Return the session's row of SHOW WOLFSCALE SESSIONS, plus the ids of its read connection."""
-        leader_id = self._leader_id
-        activity = self._activity.columns(self._backends.views.current)
+        """Describe the session for the process list and for SHOW WOLFSCALE SESSIONS."""
+        leader_id, view = self._leader_id, self._backends.views.current
+        activity = self._activity.columns(view)
         row = {
             "Id": str(self.id),
             "User": self.user,
@@ -235,12 +236,14 @@ class Session:
             **activity,
             "Connected_seconds": str(int(time.monotonic() - self._began)),
             "Leader_id": "" if leader_id is None else str(leader_id),
+            "Pinned_because": why_reads_stay(self._facts, self._runner.consistency),
+            "Held_on_leader": self._journal.lost_with_leader(),
         }
-        reader = self.connections.reader
-        known = {name: row[name] for name in SESSION_COLUMNS}
-        if reader is not None:
-            known |= {"Server": self._backends.views.current.node, "Reader_id": str(reader.connection_id)}
-        return known
+        if view.elsewhere:
+            row["Node"] = STANDALONE
+        if (reader := self.connections.reader) is not None:
+            row |= {"Server": view.node, "Reader_id": str(reader.connection_id)}
+        return row
 
     async def _next_command(self) -> bytes | Upload:
         """Let the relay run until a command needs the task, and return that command or its `Upload`.

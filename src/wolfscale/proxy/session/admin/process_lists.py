@@ -1,6 +1,7 @@
-"""The proxy runs SHOW PROCESSLIST and SHOW EXPLAIN FOR over the sessions of the whole cluster."""
+"""The proxy runs SHOW PROCESSLIST, SHOW WOLFSCALE SESSIONS and SHOW EXPLAIN FOR over the whole cluster."""
 
 import re
+from collections.abc import Sequence
 
 from wolfscale.mysql.constants import ColumnType, Command
 from wolfscale.mysql.error_numbers import Errno
@@ -16,6 +17,7 @@ from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.rewrites.process_tables import with_processes
 from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.session.admin.kill import may_see_others
+from wolfscale.proxy.session.admin.session_list import session_row
 
 _EXPLAINS = re.compile(
     rb"\s*(?:SHOW\s+(?:EXPLAIN|ANALYZE)|EXPLAIN)\s(?:\s*FORMAT\s*=\s*\w+\s)?"
@@ -78,6 +80,20 @@ class ProcessLists:
             for row in shown
         ]
 
+    async def sessions(self) -> list[Sequence[str]]:
+        """Return the rows of SHOW WOLFSCALE SESSIONS: the user's own, or all if the client may see them.
+
+        Raises:
+            ProxyError: the node cannot list the sessions.
+        """
+        processes = await self._processes(described=True)
+        user = self._runner.connections.credentials.response.user_name
+        shown = [session for session in processes.sessions if session["User"] == user]
+        self._note_missing(processes)
+        if len(shown) < len(processes.sessions) and await may_see_others(self._runner):
+            shown = processes.sessions
+        return [session_row(session, self._runner.views.current.leader or "") for session in shown]
+
     async def fill(self, sql: bytes) -> bytes:
         """Fill the current process list into a statement that `with_process_table` has rewritten.
 
@@ -113,9 +129,9 @@ class ProcessLists:
             )
         return None
 
-    async def _processes(self) -> Processes:
+    async def _processes(self, *, described: bool = False) -> Processes:
         try:
-            return await self._backends.node.processes()
+            return await self._backends.node.processes(described=described)
         except ControlLost as error:
             raise ProxyError(
                 Errno.UNKNOWN_ERROR, "HY000", f"The node cannot tell which sessions there are: {error}"
@@ -125,12 +141,15 @@ class ProcessLists:
         """Return the process list rows of the client's user, or of all users if the client may see them."""
         processes = await self._processes()
         own = processes.of(self._runner.connections.credentials.response.user_name)
-        if processes.silent:
-            names = ", ".join(processes.silent)
-            self.missing = f"The sessions of {names} are missing: no answer came in time"
+        self._note_missing(processes)
         if len(own) < len(processes.rows) and await may_see_others(self._runner):
             return processes.rows
         return own
+
+    def _note_missing(self, processes: Processes) -> None:
+        if processes.silent:
+            names = ", ".join(processes.silent)
+            self.missing = f"The sessions of {names} are missing: no answer came in time"
 
     def explains(self, sql: bytes) -> bool:
         """Return whether a statement asks for the query plan of another session."""

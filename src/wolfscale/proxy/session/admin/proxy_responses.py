@@ -5,7 +5,6 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.node_link import NodeLink
-from wolfscale.proxy.cluster.processes import SPARE
 from wolfscale.proxy.cluster.view import node_name
 from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.runner import Runner
@@ -14,7 +13,7 @@ from wolfscale.proxy.rewrites.process_tables import judged, mentions_processes, 
 from wolfscale.proxy.routing import Target, may_split
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Kind, Statement
-from wolfscale.proxy.session.admin.kill import may_see_others
+from wolfscale.proxy.session.admin.process_lists import ProcessLists
 from wolfscale.proxy.session.admin.proxy_statements import (
     Explain,
     Question,
@@ -27,13 +26,9 @@ from wolfscale.proxy.session.admin.proxy_statements import (
     ShowStatus,
     is_like,
 )
+from wolfscale.proxy.session.admin.session_list import SESSION_COLUMNS
 from wolfscale.proxy.statistics import Statistics
 
-SESSION_COLUMNS = (
-    *("Id", "User", "Host", "Db", "Command", "Time", "State", "Info"),
-    *("Runs_on", "Connected_seconds", "Leader_id"),
-)
-"""SHOW WOLFSCALE SESSIONS has the columns of SHOW PROCESSLIST, followed by the proxy's own."""
 Rows = tuple[Sequence[str], list[Sequence[str]]]
 """A result consists of column names, and of rows with one value per column."""
 
@@ -54,11 +49,13 @@ class ProxyResponses:
         self,
         *,
         runner: Runner,
+        process_lists: ProcessLists,
         classifier: Classifier,
         backends: Backends,
         statistics: Statistics,
     ) -> None:
         self._runner = runner
+        self._process_lists = process_lists
         self._classifier = classifier
         self._backends = backends
         self._statistics = statistics
@@ -80,7 +77,7 @@ class ProxyResponses:
             case ShowMembers():
                 return await self._table(("Name",), lambda node: node.members(), "who is in the cluster")
             case ShowSessions():
-                return await self._sessions()
+                return SESSION_COLUMNS, await self._process_lists.sessions()
             case ShowSettings():
                 columns = ("Name", "Value", "Set_by", "Changed_at")
                 return await self._table(columns, lambda node: node.settings(), "what is set for the cluster")
@@ -109,21 +106,6 @@ class ProxyResponses:
             raise ProxyError(Errno.UNKNOWN_ERROR, "HY000", f"The node cannot tell {what}: {error}") from error
         names = list(reported[0]) if reported else list(columns)
         return names, [[row.get(name, "") for name in names] for row in reported]
-
-    async def _sessions(self) -> Rows:
-        """Return the sessions of the client's user, or of all users if the client may see them."""
-
-        async def sessions(node: NodeLink) -> Sequence[Mapping[str, str]]:
-            return [row for row in await node.sessions() if SPARE not in row]
-
-        reported, rows = await self._table(SESSION_COLUMNS, sessions, "which sessions there are")
-        columns = [name for name in reported if name in SESSION_COLUMNS]
-        rows = [[value for name, value in zip(reported, row, strict=True) if name in columns] for row in rows]
-        user = self._runner.connections.credentials.response.user_name
-        own = [row for row in rows if row[1] == user]
-        if len(own) < len(rows) and await may_see_others(self._runner):
-            return columns, rows
-        return columns, own
 
     def _explain(self, sql: bytes) -> Rows:
         settings = self._runner.settings

@@ -3,7 +3,7 @@
     WOLFSCALE EXPLAIN <statement>            where the statement would run, and why
     SHOW WOLFSCALE STATUS [LIKE '<pattern>'] the status of this session, this node and its proxy
     SHOW WOLFSCALE MEMBERS                   the cluster's members
-    SHOW WOLFSCALE SESSIONS                  the sessions of this node's proxy
+    SHOW WOLFSCALE SESSIONS                  the sessions of the whole cluster
     SHOW WOLFSCALE SETTINGS                  the global variables that clients have set for the cluster
     SHOW WOLFSCALE STATEMENTS [ORDER BY <column> [DESC]] [LIMIT <rows>]
     SET [SESSION] wolfscale_consistency = session | eventual | strong | leader | DEFAULT
@@ -57,7 +57,7 @@ class ShowMembers:
 
 @dataclass(frozen=True, slots=True)
 class ShowSessions:
-    """SHOW WOLFSCALE SESSIONS asks for the sessions of this node's proxy, with the ids that KILL takes."""
+    """SHOW WOLFSCALE SESSIONS asks for the sessions of the whole cluster, with the ids that KILL takes."""
 
 
 @dataclass(frozen=True, slots=True)
