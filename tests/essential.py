@@ -36,6 +36,7 @@ PROMISES = {
         "proxy/execution/test_consistency_levels.py",
         "proxy/execution/test_read_only_transactions.py",
     ],
+    "A diagnostic runs on the node that the client chooses": ["cluster/test_chosen_node.py::test_ch"],
     "Nothing leaks between accounts": [
         "proxy/login/test_accounts.py",
         "proxy/login/test_client_tls.py",

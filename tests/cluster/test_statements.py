@@ -36,6 +36,13 @@ async def test_statements_of_all_proxies_are_counted_once(cluster):
         report = json.loads(printed)
         assert (report["statements"][0]["calls"], report["missing"]) == (61, [])
 
+    hint = f"/* wolfscale_node = node-{lost} */ "
+    _, listed = await run(cluster, other, [hint + "SHOW GLOBAL STATUS", "SHOW WOLFSCALE STATEMENTS"])
+    places = {row[2]: row[-2:] for row in listed}
+    assert places["SHOW GLOBAL STATUS"] == (f"node-{lost}", "wolfscale_node chooses it")
+    with pytest.raises(pymysql.NotSupportedError, match="wolfscale_node is set"):
+        await run(cluster, other, [hint + "SET GLOBAL long_query_time = 1"])
+
     cluster.kill(lost, Part.BOTH)
     _, [(_, _, warning)] = await run(cluster, other, ["SHOW WOLFSCALE STATEMENTS", "SHOW WARNINGS"])
     assert f"through node-{lost} are missing" in warning

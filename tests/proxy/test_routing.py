@@ -8,7 +8,9 @@ from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.routing import Target, Wait, route
+from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Kind, Statement
+from wolfscale.proxy.sql.lexer import LexerMode
 from wolfscale.proxy.state.facts import RoutingFacts, Snapshot
 
 FOLLOWER = View(term=1, writable=True, database_ready=True, committed_sequence=9, applied_sequence=5)
@@ -73,3 +75,32 @@ def test_local_transaction_stays_local_and_waits_until_it_has_its_snapshot(snaps
 )
 def test_leader_that_steps_down_gets_no_new_transaction(statement, facts, wait):
     assert routed(statement, facts=facts, ending=True).wait is wait
+
+
+WITH_CHOSEN_NODE = {
+    Target.CHOSEN: (
+        *("SELECT * FROM t", "SELECT @@GLOBAL.server_id", "SELECT * FROM performance_schema.threads"),
+        *("SHOW /*!50002 GLOBAL */ STATUS", "SHOW ALL SLAVES STATUS", "SHOW PROCEDURE STATUS"),
+        *("SHOW VARIABLES WHERE Variable_name IN ('a')", "EXPLAIN SELECT * FROM mysql.user"),
+        *("ANALYZE FORMAT=JSON SELECT 1", "CHECKSUM TABLE t", "SET NAMES utf8mb4", "USE a", "ROLLBACK"),
+    ),
+    Target.NOWHERE: (
+        *("INSERT INTO t VALUES (1)", "DROP TABLE t", "CALL p()", "BEGIN", "FLUSH STATUS", "SET @a = 1"),
+        *("ANALYZE TABLE t", "ANALYZE DELETE FROM t", "ANALYZE INSERT t SELECT 1", "ANALYZE"),
+        *("SELECT @@hostname, f()", "SELECT * FROM mysql.user FOR UPDATE", "SELECT GET_LOCK('a', 1)"),
+        *("SELECT @@hostname INTO OUTFILE 'a'", "SHOW STATUS WHERE f()", "SHOW STATUS; DELETE FROM t"),
+        *("WITH a AS (SELECT 1) DELETE FROM t", "SET STATEMENT tx_read_only = 0 FOR SELECT 1"),
+        *("SET GLOBAL long_query_time = 1", "SET sql_mode = ''; SELECT 1", "SELECT NEXTVAL(s)"),
+    ),
+    Target.EITHER: ("SET tx_read_only = 0",),
+    Target.LEADER: ("SET sql_mode = CONCAT(@@sql_mode, ',ANSI')",),
+}
+
+
+@pytest.mark.parametrize(
+    ("sql", "target"), [(sql, target) for target, texts in WITH_CHOSEN_NODE.items() for sql in texts]
+)
+def test_chosen_node_takes_only_what_reads_whatever_its_lag(sql, target):
+    statement = Classifier().classify(sql.encode(), LexerMode())
+    chosen = routed(statement, facts=RoutingFacts(node="b"), level=Level.STRONG, max_lag=1, writable=False)
+    assert (chosen.target, chosen.confirms) == (target, False)

@@ -97,7 +97,7 @@ PROXY: Final = (
     Row(
         Errno.UNKNOWN_ERROR,
         "no majority confirms what a `strong` read needs, or a `SET GLOBAL`; `wolfscale_id()` has no value; "
-        "`KILL` waited 5 s for a commit; the node cannot list sessions",
+        "`KILL` waited 5 s for a commit; the node cannot list sessions; a chosen node is unavailable",
         "try again; the message says what was not done",
     ),
     Row(

@@ -255,5 +255,29 @@ class BackendUnavailable(ProxyError):
         super().__init__(Errno.SERVER_SHUTDOWN, "08S01", message, fatal=True)
 
 
+class NodeUnavailable(ProxyError):
+    """The node that `wolfscale_node` names cannot run the statement, and no other node may (1105)."""
+
+    def __init__(self, node: str, why: str) -> None:
+        super().__init__(
+            Errno.UNKNOWN_ERROR,
+            "HY000",
+            f"The node '{node}' (wolfscale_node) cannot run the statement: {why}. See SHOW WOLFSCALE "
+            "MEMBERS, and try again or choose another node",
+        )
+
+
+class NotOnChosenNode(ProxyError):
+    """The statement is refused while the client has chosen a node (1235)."""
+
+    def __init__(self, why: str) -> None:
+        super().__init__(
+            Errno.NOT_SUPPORTED_YET,
+            "42000",
+            f"The statement was not executed, since wolfscale_node is set and {why}. For the usual routing, "
+            "leave out the hint or SET wolfscale_node = ''",
+        )
+
+
 class ControlLost(WolfScaleError):
     """The node at the other end of the control stream is gone or did not respond."""

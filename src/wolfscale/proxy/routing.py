@@ -13,7 +13,9 @@ from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
+from wolfscale.proxy.sql.set_statement import Scope
 from wolfscale.proxy.state.facts import READ_COMMITTED, REPEATABLE_READ, SERIALIZABLE, RoutingFacts, Snapshot
+from wolfscale.proxy.state.settings_journal import belongs_to_leader
 from wolfscale.proxy.state.split import Split
 
 
@@ -33,6 +35,10 @@ class Target(Enum):
 
     Settings are replayed on the other connection later.
     """
+    CHOSEN = auto()
+    """The server of the node that `wolfscale_node` names runs the statement, or no server does."""
+    NOWHERE = auto()
+    """The statement is refused, since the chosen node cannot run it."""
 
 
 class Wait(Enum):
@@ -51,6 +57,8 @@ class Wait(Enum):
     """The next leader must take over: this one is stepping down, and the statement is hard to repeat."""
     SPLIT = auto()
     """The local part of the transaction must first begin, take further tables, or end."""
+    NODE = auto()
+    """The session's task must first check the connection to the chosen node."""
 
 
 class Route(msgspec.Struct, frozen=True):
@@ -74,7 +82,7 @@ class Route(msgspec.Struct, frozen=True):
 
 
 # Looking a member up in its enum costs as much as evaluating a routing rule.
-LOCAL, LEADER, FALLBACK, PREVIOUS, EITHER = Target
+LOCAL, LEADER, FALLBACK, PREVIOUS, EITHER, CHOSEN, NOWHERE = Target
 NO_WAIT = Wait.NOTHING
 NOT_A_PLAIN_READ = "only plain reads leave the leader"
 _READ = Kind.READ
@@ -104,6 +112,8 @@ def route(
         views: the current leader, and the local server's applied position.
         limits: how far the local server may lag.
     """
+    if (facts.node or facts.node_hint) and (chosen := _on_chosen_node(statement, facts)) is not None:
+        return chosen
     view = views.current
     if facts.split is not None:
         return _in_split(statement, facts, facts.split, consistency, view)
@@ -171,10 +181,43 @@ def may_split(facts: RoutingFacts, limits: SessionLimits) -> bool:
 
 def why_reads_stay(facts: RoutingFacts, consistency: SessionConsistency) -> str:
     """Return which state of a session ties its plain reads to the leader, or "" if none does."""
+    if facts.node and not facts.in_transaction:
+        return ""
     target, reason = _by_session(_PLAIN_READ, facts)
     if target is LEADER:
         return _why_pinned(facts) or reason  # the state that outlasts a transaction tells more
     return "wolfscale_consistency is 'leader'" if consistency.level is Level.LEADER else ""
+
+
+def _on_chosen_node(statement: Statement, facts: RoutingFacts) -> Route | None:
+    """Route a statement while a node is chosen; return None for one that the session's usual servers need."""
+    is_open = facts.in_transaction or facts.local_transaction
+    refusal = ""
+    if statement.kind is Kind.SETTINGS or statement.commit or statement.rollback:
+        may_be_open = is_open or facts.next_transaction or (facts.may_have_snapshot and not facts.autocommit)
+        if may_be_open or belongs_to_leader(statement.assignments):
+            return None
+    elif statement.one_result and _sets_session_only(statement):
+        return None  # Drivers compute sql_mode when they connect.
+    elif not statement.inspects:
+        refusal = (
+            "a chosen node runs only SHOW, EXPLAIN and queries, one at a time and without locks, cursors, "
+            "user variables or stored functions"
+        )
+    elif is_open:
+        refusal = "a transaction is open, which must end first"
+    elif facts.isolation == SERIALIZABLE and not facts.autocommit:
+        refusal = "reads lock rows in a SERIALIZABLE session without autocommit"
+    else:
+        refusal = facts.foreign_syntax
+    if refusal:
+        return Route(NOWHERE, refusal, Wait.NODE)
+    return Route(CHOSEN, "wolfscale_node chooses it", Wait.NODE)
+
+
+def _sets_session_only(statement: Statement) -> bool:
+    scopes = {assignment.scope for assignment in statement.assignments}
+    return bool(scopes) and scopes <= {Scope.SESSION, Scope.CHARACTER_SET}
 
 
 def _by_session(statement: Statement, facts: RoutingFacts) -> tuple[Target, str]:

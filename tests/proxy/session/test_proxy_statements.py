@@ -10,6 +10,7 @@ from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.session.admin.proxy_statements import (
     Choose,
+    ChooseNode,
     Explain,
     Hint,
     ProxyStatement,
@@ -43,6 +44,10 @@ def parsed(sql: str) -> ProxyStatement | None:
         ("SHOW WOLFSCALE STATUS LIKE 'wolfscale_l%'", ShowStatus("wolfscale_l%")),
         ("SHOW WOLFSCALE MEMBERS", ShowMembers()),
         ("SHOW WOLFSCALE SETTINGS", ShowSettings()),
+        ("SET wolfscale_node = 'Node-2'", ChooseNode("Node-2")),
+        ("SET wolfscale_node = local", ChooseNode("local")),
+        ("SET wolfscale_node = ''", ChooseNode("")),
+        ("SET wolfscale_node = DEFAULT", ChooseNode(None)),
         ("SHOW WOLFSCALE STATEMENTS", ShowStatements("total_seconds", 1000)),
         ("show wolfscale statements order by `Load` desc limit 5;", ShowStatements("load", 5)),
         ("SHOW SLAVE HOSTS", ShowReplicas()),
@@ -83,6 +88,8 @@ def test_other_statement_is_left_alone(sql: str) -> None:
         ("SET wolfscale_consistency = 'strong', autocommit = 1", "by itself"),
         ("SELECT @@wolfscale_consistency, 1", "by itself"),
         ("SELECT /* wolfscale_consistency = always */ 1", "use one of"),
+        ("SET wolfscale_node = node-2", "in quotes"),
+        ("SET GLOBAL wolfscale_node = 'a'", "session variable"),
         ("SHOW WOLFSCALE STATE", "SHOW WOLFSCALE STATUS"),
         ("WOLFSCALE EXPLAIN", "needs a statement"),
     ],
@@ -99,7 +106,12 @@ def test_what_cannot_be_meant_is_not_looked_at(sql: bytes) -> None:
 
 @given(st.text())
 def test_any_text_is_read_or_refused(text: str) -> None:
-    for sql in (text, f"SET wolfscale_consistency {text}", f"SELECT @@wolfscale_consistency {text}"):
+    for sql in (
+        text,
+        f"SET wolfscale_node = {text}",
+        f"SET wolfscale_consistency {text}",
+        f"SELECT @@wolfscale_consistency {text}",
+    ):
         with contextlib.suppress(ProxyError):
             parse_proxy_statement(sql.encode(errors="replace"), MODE)
 

@@ -1,7 +1,8 @@
-"""A proxy opens dedicated streams to a node to reach the leader's MariaDB or the committed log."""
+"""A proxy opens dedicated streams to a node to reach its MariaDB or the committed log."""
 
 import trio
 
+from wolfscale.net.streams import NonblockingStream
 from wolfscale.node.errors import NodeError
 from wolfscale.node.peers.dialer import Dialer
 from wolfscale.proxy.cluster.view import View
@@ -21,6 +22,18 @@ async def open_leader_session(dialer: Dialer, view: View, proxy_header: bytes) -
         raise OSError("no leader takes writes now")
     try:
         return await dialer.open_nonblocking_stream(address, "session", proxy_header)
+    except NodeError as error:
+        raise OSError(str(error)) from error
+
+
+async def open_read_session(dialer: Dialer, address: str, proxy_header: bytes) -> NonblockingStream:
+    """Open a stream to the MariaDB of any node that serves, for a read-only connection.
+
+    Raises:
+        OSError: the node cannot be reached.
+    """
+    try:
+        return await dialer.open_nonblocking_stream(address, "read-session", proxy_header)
     except NodeError as error:
         raise OSError(str(error)) from error
 

@@ -19,6 +19,7 @@ from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 
 KILL = "sessions.kill"
 INTERRUPT = "sessions.interrupt"
+INTERRUPT_READ = "sessions.interrupt_read"
 UPLOADS = "sessions.uploads"
 PROCESSES = "sessions.processes"
 KILL_SECONDS = 9.0
@@ -56,6 +57,7 @@ class SessionCalls:
         self._lifecycle = lifecycle
         node.handle_rpc(KILL, self._on_kill)
         node.handle_rpc(INTERRUPT, self._on_interrupt)
+        node.handle_rpc(INTERRUPT_READ, self._on_interrupt_read)
         node.handle_rpc(UPLOADS, self._on_uploads)
         node.handle_rpc(PROCESSES, self._on_processes)
         lifecycle.count_uploads = self.uploads
@@ -87,6 +89,14 @@ class SessionCalls:
             None, INTERRUPT, msgspec.msgpack.encode(call), timeout=INTERRUPT_SECONDS
         )
         return response == b"\x01"
+
+    async def interrupt_at(self, address: str, connection_id: int, *, connection: bool) -> bool:
+        """Interrupt a connection on the MariaDB of the member at a peer address; see `interrupt`."""
+        member = self._node.member
+        if member is not None and member.address == address:
+            return await self._interrupt_here(connection_id, connection=connection)
+        call = msgspec.msgpack.encode((connection_id, connection))
+        return await self._node.call(address, INTERRUPT_READ, call, timeout=INTERRUPT_SECONDS) == b"\x01"
 
     async def uploads(self) -> int:
         """Return how many commands the proxies of all nodes are streaming to the leader and cannot resend.
@@ -181,6 +191,10 @@ class SessionCalls:
     async def _on_kill(self, payload: bytes) -> bytes:
         killed = await self._kill_here(msgspec.msgpack.decode(payload, type=KillCall))
         return msgspec.msgpack.encode(killed)
+
+    async def _on_interrupt_read(self, payload: bytes) -> bytes:
+        connection_id, connection = msgspec.msgpack.decode(payload, type=tuple[int, bool])
+        return b"\x01" if await self._interrupt_here(connection_id, connection=connection) else b"\x00"
 
     async def _on_interrupt(self, payload: bytes) -> bytes:
         call = msgspec.msgpack.decode(payload, type=InterruptCall)

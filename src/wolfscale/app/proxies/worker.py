@@ -7,13 +7,14 @@ import os
 import signal
 import socket
 import sys
+from functools import partial
 
 import trio
 
 from wolfscale import logs
 from wolfscale.app.proxies.client_tls import client_tls
 from wolfscale.app.proxies.leader_links import LeaderLinks
-from wolfscale.app.proxies.leader_session import open_log
+from wolfscale.app.proxies.leader_session import open_log, open_read_session
 from wolfscale.app.proxies.peer_sessions import PeerSessions, serve_passed_on
 from wolfscale.app.proxies.priority import raise_priority
 from wolfscale.app.proxies.worker_options import WorkerOptions, decoded
@@ -88,7 +89,13 @@ async def _run(options: WorkerOptions) -> None:
             await nursery.start(control.run)
             nursery.start_soon(leader_links.run)
             listener = Listener(
-                ControlledBackends(control, open_leader, open_own_log, leader_links.request_login),
+                ControlledBackends(
+                    control,
+                    open_leader,
+                    open_own_log,
+                    leader_links.request_login,
+                    partial(open_read_session, dialer),
+                ),
                 limits=SessionLimits(
                     replica_seconds=options.read_wait,
                     leader_seconds=options.write_wait,

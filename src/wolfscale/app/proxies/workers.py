@@ -338,6 +338,12 @@ class Workers:
                     term=int(arguments["term"]),
                     connection=bool(arguments["connection"]),
                 )
+            case "interrupt_at":
+                return await self._sessions.interrupt_at(
+                    str(arguments["address"]),
+                    int(arguments["connection_id"]),
+                    connection=bool(arguments["connection"]),
+                )
             case "is_applying_blocked":
                 return await self._sessions.is_applying_blocked()
             case "sessions":

@@ -10,11 +10,10 @@ from contextlib import contextmanager
 import msgspec
 import trio
 
-from wolfscale.app.proxies.leader_session import open_log
+from wolfscale.app.proxies.leader_session import open_log, open_read_session
 from wolfscale.app.standalone_proxy.followed_cluster import FollowedCluster, FollowedNode
 from wolfscale.mysql.binlog.log_request import LogRequest
 from wolfscale.net.streams import NonblockingStream
-from wolfscale.node.errors import NodeError
 from wolfscale.proxy.cluster.control_stream import ControlClient
 from wolfscale.proxy.cluster.node_backends import open_in_term
 from wolfscale.proxy.cluster.view import Views
@@ -124,17 +123,16 @@ class SessionBackends:
         node = self._node
         if node is None:
             return await self.open_leader(proxy_header)
-        try:
-            stream = await self._cluster.dialer.open_nonblocking_stream(
-                node.address, "read-session", proxy_header
-            )
-        except NodeError as error:
-            raise OSError(str(error)) from error
+        stream = await open_read_session(self._cluster.dialer, node.address, proxy_header)
         if node.lost.is_set():
             stream.close()
             raise OSError(f"the node {node.id} has just been lost")
         self._stream = stream
         return stream
+
+    async def open_member(self, address: str, proxy_header: bytes) -> trio.abc.Stream:
+        """Open a stream to the MariaDB of the member at a peer address, and send the PROXY header."""
+        return await open_read_session(self._cluster.dialer, address, proxy_header)
 
     async def open_log(self, request: LogRequest) -> trio.abc.Stream:
         """Open a stream of the committed log from the session's read node, or else from the leader."""

@@ -18,6 +18,7 @@ class Credentials(msgspec.Struct, frozen=True, kw_only=True):
         tls: the account requires TLS, so its backend connections need TLS too.
         leader_only: why the session runs on the leader alone; empty if it does not.
         challenge: the newest 20-byte mysql_native_password challenge that the client was sent.
+        node: the default of `wolfscale_node`, which the client has appended to its user name; or "".
     """
 
     response: HandshakeResponse
@@ -29,3 +30,4 @@ class Credentials(msgspec.Struct, frozen=True, kw_only=True):
     tls: bool = False
     leader_only: str = ""
     challenge: bytes = b""
+    node: str = ""

@@ -66,6 +66,14 @@ class Backends(Protocol):
         """
         ...
 
+    async def open_member(self, address: str, proxy_header: bytes) -> trio.abc.Stream:
+        """Open a stream to the MariaDB of the member at a peer address, and send the PROXY header.
+
+        Raises:
+            OSError: the member cannot be reached.
+        """
+        ...
+
     async def open_log(self, request: LogRequest) -> trio.abc.Stream:
         """Open a stream of the committed log, in the format in which MariaDB sends its binary log.
 

@@ -276,6 +276,14 @@ class ControlClient:
             )
         )
 
+    async def interrupt_at(self, address: str, connection_id: int, *, connection: bool) -> bool:
+        """Interrupt a connection on the MariaDB of the member at a peer address; see `interrupt`."""
+        return bool(
+            await self.request(
+                "interrupt_at", address=address, connection_id=connection_id, connection=connection
+            )
+        )
+
     async def is_applying_blocked(self) -> bool:
         """Return whether a session's lock keeps the local MariaDB from applying the log."""
         return bool(await self.request("is_applying_blocked"))

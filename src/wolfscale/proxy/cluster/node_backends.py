@@ -58,12 +58,14 @@ class ControlledBackends:
         leader: the opener for the leader's MariaDB, through a peer link.
         log: the opener for the node's log, which takes an encoded `LogRequest`.
         login: the function that asks the leader's node for a login.
+        member: the function that implements `open_member`.
     """
 
     node: ControlClient
     leader: StreamOpener
     log: StreamOpener
     login: LoginRequester
+    member: Callable[[str, bytes], Awaitable[trio.abc.Stream]]
     local: StreamOpener = open_local_socket
 
     @property
@@ -87,6 +89,10 @@ class ControlledBackends:
     async def open_local(self, proxy_header: bytes) -> trio.abc.Stream:
         """Open a stream to the local MariaDB."""
         return await self.local(self.views.current, proxy_header)
+
+    async def open_member(self, address: str, proxy_header: bytes) -> trio.abc.Stream:
+        """Open a stream to the MariaDB of the member at a peer address, and send the PROXY header."""
+        return await self.member(address, proxy_header)
 
     async def open_log(self, request: LogRequest) -> trio.abc.Stream:
         """Open a stream of the node's committed log."""

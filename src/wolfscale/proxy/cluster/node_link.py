@@ -113,6 +113,10 @@ class NodeLink(StatementSource, Protocol):
         """
         ...
 
+    async def interrupt_at(self, address: str, connection_id: int, *, connection: bool) -> bool:
+        """Interrupt a connection on the MariaDB of the member at a peer address; see `interrupt`."""
+        ...
+
     async def is_applying_blocked(self) -> bool:
         """Return whether a session's lock keeps the local MariaDB from applying the log.
 

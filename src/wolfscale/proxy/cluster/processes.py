@@ -9,6 +9,8 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
+from wolfscale.proxy.cluster.view import node_name
+
 COLUMNS = (
     *("ID", "USER", "HOST", "DB", "COMMAND", "TIME", "STATE", "INFO", "TIME_MS", "STAGE", "MAX_STAGE"),
     *("PROGRESS", "MEMORY_USED", "MAX_MEMORY_USED", "EXAMINED_ROWS", "SENT_ROWS", "QUERY_ID", "TID"),
@@ -24,6 +26,8 @@ ALL_TEXTS = 1 << 20
 SHORT_TEXT = 100
 SPARE = "Spare"
 """This key marks a session row that stands for a pooled connection to the leader."""
+ON_CHOSEN = "chosen node"
+"""A session has this `Runs_on` while the node that `wolfscale_node` names runs its statement."""
 
 Row = list[str | None]
 """A process list row has one value for each of `COLUMNS`."""
@@ -94,15 +98,19 @@ def merged(told: Sequence[NodeProcesses], silent: Sequence[str] = ()) -> Process
     leader = next((node.node for node in told if node.leads), "")
     rows: dict[str, Row] = {}
     places = {}
+    ids = {node_name(node.node): node.node for node in told}
     proxied = set()
     for session in (session for node in told for session in node.sessions):
         on_leader = (leader, session["Leader_id"])
         reading = (session.get("Server", ""), session.get("Reader_id", ""))
-        proxied |= {on_leader, reading}
+        chosen = (ids.get(session.get("Chosen_node", ""), ""), session.get("Chosen_id", ""))
+        proxied |= {on_leader, reading, chosen}
         if SPARE in session:
             continue
         runs_on_leader = session["Runs_on"] == "leader" or reading not in threads
         place = on_leader if runs_on_leader else reading
+        if session["Runs_on"] == ON_CHOSEN:
+            place = chosen
         rows[session["Id"]] = _row(session, threads.get(place))
         if session["Runs_on"]:
             places[session["Id"]] = place

@@ -1,10 +1,11 @@
-"""A session has two backend connections: a local one for reads, and one to the leader, opened on demand."""
+"""A session has backend connections to the local server, the leader and a chosen node, opened on demand."""
 
 import contextlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from enum import Enum, auto
 
+import msgspec
 import trio
 from msgspec.structs import replace
 
@@ -59,12 +60,29 @@ class Phase(Enum):
     """Another session has killed this session, so its statement must not be retried elsewhere."""
 
 
+class ChosenNode(msgspec.Struct, frozen=True, kw_only=True):
+    """A session keeps its connection to the node that `wolfscale_node` named last.
+
+    Attributes:
+        asked: the value of `wolfscale_node`.
+        name: the node's name.
+        address: the node's peer address; "" for the proxy's own node.
+        connection: the read-only connection to the node's server.
+    """
+
+    asked: str
+    name: str
+    address: str
+    connection: BackendConnection
+
+
 class Connections:
     """This class opens, keeps and closes the backend connections of one session.
 
     Attributes:
         reader: the read-only connection to the local MariaDB, or None.
         writer: the connection to the leader's MariaDB, valid for one term, or None.
+        chosen: the chosen node with its connection, or None.
         user_name: the name with which the client has logged in.
         phase: whether the session is open, or why it is ending.
         reusable: whether a reset undoes all that the session did, so that its connections may be pooled.
@@ -89,6 +107,7 @@ class Connections:
     ) -> None:
         self.reader = None if first.leader else first
         self.writer = first if first.leader else None
+        self.chosen: ChosenNode | None = None
         self.credentials, self.user_name = credentials, credentials.response.user_name
         self.phase = Phase.OPEN
         self.reusable = True
@@ -111,6 +130,12 @@ class Connections:
         if writer is not None and not writer.closed and writer.term == self.backends.views.current.term:
             return writer
         return self.reader
+
+    @property
+    def held(self) -> list[BackendConnection]:
+        """Return all connections that the session has, the leader's first; some may be closed."""
+        held = [connection for connection in (self.writer, self.reader) if connection is not None]
+        return held if self.chosen is None else [*held, self.chosen.connection]
 
     def check_alive(self) -> None:
         """Raise an error if the session has been killed.
@@ -368,6 +393,12 @@ class Connections:
         if reader is not None:
             await reader.abort()
 
+    async def drop_chosen(self) -> None:
+        """Close the connection to the chosen node."""
+        chosen, self.chosen = self.chosen, None
+        if chosen is not None:
+            await chosen.connection.quit()
+
     async def drop(self, connection: BackendConnection) -> None:
         """Close the given connection, whether it is the local or the leader connection."""
         if connection is self.writer:
@@ -378,7 +409,8 @@ class Connections:
             await connection.abort()
 
     async def keep_only(self, connection: BackendConnection, credentials: Credentials) -> None:
-        """Continue the session as another user on this connection, and close the other connection."""
+        """Continue the session as another user on this connection, and close the other connections."""
+        await self.drop_chosen()
         if connection is not self.reader:
             await self._drop_reader()
         if connection is not self.writer:
@@ -400,8 +432,8 @@ class Connections:
         # 0 turns multi-statements on and 1 turns them off; MariaDB treats a missing value as 0.
         capabilities = response.capabilities & ~several | (0 if payload[1:2] == b"\1" else several)
         self.credentials = replace(self.credentials, response=replace(response, capabilities=capabilities))
-        for connection in (self.reader, self.writer):
-            if connection is not None and connection is not done:
+        for connection in self.held:
+            if connection is not done:
                 with contextlib.suppress(ConnectionLost):
                     await connection.run((payload,))
 
@@ -416,8 +448,8 @@ class Connections:
 
     def end_silent(self) -> None:
         """End the session's connections to machines that have stopped responding."""
-        for connection in (self.writer, self.reader):
-            if connection is not None and isinstance(connection.packets.stream, NonblockingStream):
+        for connection in self.held:
+            if isinstance(connection.packets.stream, NonblockingStream):
                 end_if_silent(connection.packets.stream)
 
     async def cut_local(self) -> None:
@@ -432,7 +464,7 @@ class Connections:
             last_insert_id: LAST_INSERT_ID() on the leader connection, or 0 if there is nothing to restore.
         """
         self._opening.last_insert_id = last_insert_id or self._opening.last_insert_id
-        held = (self.writer is not None) + (self.reader is not None)
+        held = len(self.held)
         await self.aclose()
         self.writer = self.reader = None
         self._statistics.released_connections += held
@@ -443,6 +475,7 @@ class Connections:
         Args:
             spare: whether to pool the connections for other sessions if they hold no state.
         """
+        await self.drop_chosen()
         spare = spare and self.reusable
         for connection in (self.writer, self.reader):
             if connection is not None and not (

@@ -135,7 +135,7 @@ class Diagnostics:
 
     def _is_gone(self, connection: BackendConnection) -> bool:
         connections = self._connections
-        if connection.closed or connection not in (connections.reader, connections.writer):
+        if connection.closed or connection not in connections.held:
             return True
         if not connection.leader:
             return False

@@ -14,7 +14,8 @@ from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.cluster.consistency import SessionConsistency
-from wolfscale.proxy.errors import DataTooOld, NoLeader
+from wolfscale.proxy.errors import DataTooOld, NoLeader, NotOnChosenNode
+from wolfscale.proxy.execution.chosen_node import run_on_chosen_node
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.read_only_transactions import LocalTransactions
 from wolfscale.proxy.execution.runner import Runner
@@ -122,6 +123,14 @@ class Executor:
             ClientGone: the client has disconnected.
             PartlySent: the client has received part of a response, so the session cannot continue.
         """
+        if self._facts.chosen_node:
+            chosen = self._runner.route(statement)
+            if chosen.target is Target.NOWHERE:
+                self._runner.statistics.refused_statements += 1
+                raise NotOnChosenNode(chosen.reason)
+            if chosen.target is Target.CHOSEN:
+                await run_on_chosen_node(self._runner, statement, request, sql)
+                return
         if (
             self._facts.local_transaction
             and request.command != Command.STMT_PREPARE
@@ -179,7 +188,7 @@ class Executor:
     async def _ask_local(self, statement: Statement, request: Request, sql: bytes) -> bool:
         """Run a diagnostics statement locally; return False if the local connection lacks the values."""
         knows = self._runner.earlier.who_knows(statement.asks)
-        if knows.leader or knows is not self._connections.reader or knows.closed:
+        if knows.leader or knows not in self._connections.held or knows.closed:
             return False
         try:
             if knows is not self._runner.last:

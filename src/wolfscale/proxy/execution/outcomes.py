@@ -162,11 +162,12 @@ class Outcomes:
         elif error is None or not statement.one_result:
             had_schema = bool(self._journal.schema)
             await self._settings.on_statement(writer, statement, sql)
-            reader = self._connections.reader
-            if had_schema and not self._journal.schema and reader is not None:
+            if had_schema and not self._journal.schema:
                 # The default schema was dropped, and no command unsets only the default schema of a
                 # connection.
-                await self._connections.drop(reader)
+                for connection in self._connections.held:
+                    if connection is not writer:
+                        await self._connections.drop(connection)
         else:
             self._settings.on_failed(writer, statement)
 

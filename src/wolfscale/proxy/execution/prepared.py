@@ -115,9 +115,8 @@ class PreparedStatements:
                 "42000",
                 f"Can't create more than {MAX_STATEMENTS} prepared statements in one session; close some",
             )
-        return PrepareRequest(
-            Prepared(sql, statement, self._next_handle(), self._runner.journal, renewal, level)
-        )
+        journal, node = self._runner.journal, self._runner.facts.node_hint
+        return PrepareRequest(Prepared(sql, statement, self._next_handle(), journal, renewal, level, node))
 
     def finish(self, request: PrepareRequest, connection: BackendConnection) -> None:
         """Register a prepared statement if the server has accepted its COM_STMT_PREPARE."""
@@ -126,7 +125,7 @@ class PreparedStatements:
             prepared.note_context(connection)
             self._statements[prepared.handle] = prepared
             self._last = prepared.handle
-            if prepared.renewal is None and prepared.level is None:
+            if prepared.renewal is None and prepared.level is None and not prepared.node:
                 self.passable[prepared.handle.to_bytes(4, "little")] = prepared
 
     def _next_handle(self) -> int:
@@ -199,13 +198,15 @@ class PreparedStatements:
             kind = statement.kind if statement.kind is not Kind.READ else Kind.OTHER
             if upload is not None and kind is not Kind.WRITE:
                 kind = Kind.OTHER  # a streamed command cannot be retried on another server
-            statement = replace(statement, kind=kind, one_result=statement.one_result and not bulk)
-        consistency = self._runner.consistency
-        consistency.hint = prepared.level
+            statement = replace(
+                statement, kind=kind, one_result=statement.one_result and not bulk, inspects=False
+            )
+        consistency, facts = self._runner.consistency, self._runner.facts
+        consistency.hint, facts.node_hint = prepared.level, prepared.node
         try:
             await self._execute_with_counts(statement, prepared, payload, upload, long_data)
         finally:
-            consistency.hint = None
+            consistency.hint, facts.node_hint = None, ""
         prepared.cursor = self._runner.last if cursor else None
 
     async def _execute_with_counts(
@@ -298,9 +299,9 @@ class PreparedStatements:
         prepared = self._statements.get(number)
         if prepared is None:
             return True
-        for connection in (self._runner.connections.writer, self._runner.connections.reader):
-            own = connection.statement_ids.get(prepared.handle) if connection is not None else None
-            if connection is None or own is None or connection.closed:
+        for connection in self._runner.connections.held:
+            own = connection.statement_ids.get(prepared.handle)
+            if own is None or connection.closed:
                 continue
             if not connection.send_at_once(bytes((Command.STMT_CLOSE,)) + own.to_bytes(4, "little")):
                 return False
@@ -312,9 +313,8 @@ class PreparedStatements:
 
     async def _forget(self, prepared: Prepared) -> None:
         number = prepared.handle
-        connections = self._runner.connections
-        for connection in (connections.writer, connections.reader):
-            if connection is None or connection.closed:
+        for connection in self._runner.connections.held:
+            if connection.closed:
                 continue
             connection.types_sent.pop(number, None)
             own = connection.statement_ids.pop(number, None)
@@ -332,10 +332,9 @@ class PreparedStatements:
         prepared = self._find(payload, "mysqld_stmt_reset")
         prepared.long_data = None
         prepared.failure = prepared.cursor = None
-        connections = self._runner.connections
-        for connection in (connections.writer, connections.reader):
-            own = connection.statement_ids.get(prepared.handle) if connection is not None else None
-            if connection is not None and own is not None and not connection.closed:
+        for connection in self._runner.connections.held:
+            own = connection.statement_ids.get(prepared.handle)
+            if own is not None and not connection.closed:
                 with contextlib.suppress(ConnectionLost):
                     await connection.run((with_statement_id(payload[:5], own),))
 
@@ -343,15 +342,16 @@ class PreparedStatements:
 def preparing(statement: Statement) -> Statement:
     """Return the classification for preparing a statement, as opposed to executing it."""
     kind = statement.kind if statement.kind in _PREPARED_ANYWHERE else Kind.OTHER
-    return _preparing(kind, statement.asks, statement.keeps_warnings)
+    return _preparing(kind, statement.asks, statement.keeps_warnings, statement.inspects)
 
 
 @functools.cache
-def _preparing(kind: Kind, asks: Asked, keeps_warnings: bool) -> Statement:
+def _preparing(kind: Kind, asks: Asked, keeps_warnings: bool, inspects: bool) -> Statement:
     return Statement(
         kind=kind,
         reason="prepares a statement",
         asks=asks,
+        inspects=inspects,
         keeps_found_rows=True,
         keeps_warnings=keeps_warnings,
     )

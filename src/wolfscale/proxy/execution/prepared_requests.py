@@ -40,6 +40,7 @@ class Prepared:
             `renewal` an id for the latest execution.
         renewal: a function that returns the SQL for one execution; None if the SQL never changes.
         level: the statement's consistency level, or None for the session's level.
+        node: the node that the statement's hint chooses, or "".
         parameters: the number of parameters.
         types: the parameter types that the client bound last, two bytes each; b"" before the first execution.
         long_data: the leader connection that has received long data for the next execution, or None.
@@ -56,6 +57,7 @@ class Prepared:
     journal: SettingsJournal
     renewal: Renewal | None = None
     level: Level | None = None
+    node: str = ""
     parameters: int = 0
     types: bytes = b""
     long_data: BackendConnection | None = None

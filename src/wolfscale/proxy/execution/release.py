@@ -71,7 +71,7 @@ class ConnectionRelease:
         last_insert_id = 0
         # After an error, the connection's next use deals with the consequences.
         with contextlib.suppress(ConnectionLost, RemoteProtocolError, ServerError):
-            for connection in self._open_ones:
+            for connection in connections.held:
                 warnings, insert_id, next_insert_id = await connection.ask(_ASK)
                 if (connection is earlier.warnings and warnings != b"0") or next_insert_id != b"0":
                     return True
@@ -107,14 +107,9 @@ class ConnectionRelease:
         names = {(name or b"").decode() for (name,) in changed} - _SET_BY_LOGIN
         return created != b"0" or not all(is_tracked(name) or journal.sets(name) for name in names)
 
-    @property
-    def _open_ones(self) -> list[BackendConnection]:
-        both = self._connections.writer, self._connections.reader
-        return [connection for connection in both if connection is not None]
-
     def _is_possible(self) -> bool:
         runner, facts = self._runner, self._runner.facts
-        open_ones = self._open_ones
+        open_ones = self._connections.held
         return (
             bool(open_ones)
             and self._connections.credentials.reopens

@@ -196,6 +196,7 @@ class Runner:
         self.connections.forget_insert_id()
         self.journal.clear(was_reset=was_reset)
         self.facts.begin_anew()
+        self.facts.node = self.connections.credentials.node
 
     @property
     def statistics(self) -> Statistics:

@@ -62,9 +62,12 @@ class StatementMeter:
 
     def note_sent(self, statement: Statement, connection: BackendConnection) -> None:
         """Note which server gets the statement."""
-        view = self._backends.views.current
+        view, chosen = self._backends.views.current, self._connections.chosen
         self._statement, self._leader = statement, connection.leader
-        self._node = (view.leader or "") if connection.leader else view.node
+        if chosen is not None and connection is chosen.connection:
+            self._node = f"{chosen.name}."  # an id is the name, a dot and a suffix
+        else:
+            self._node = (view.leader or "") if connection.leader else view.node
 
     def note_response(self, connection: BackendConnection) -> None:
         """Note the response that the client gets, before the proxy's own queries replace it."""

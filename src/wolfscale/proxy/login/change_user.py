@@ -1,5 +1,6 @@
 """COM_CHANGE_USER is a login in the middle of a session, and is relayed like the first login."""
 
+import dataclasses
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 
@@ -24,6 +25,7 @@ from wolfscale.proxy.login.authentication import (
 )
 from wolfscale.proxy.login.client_tls import is_secure
 from wolfscale.proxy.login.restrictions import leader_only, refuse_node_account
+from wolfscale.proxy.sql.node_choice import user_and_node
 from wolfscale.proxy.sql.set_statement import role_command
 
 _IN_UTF8 = bytes((Command.QUERY,)) + b"SET NAMES utf8mb4"
@@ -58,6 +60,10 @@ async def relay_change_user(
         LoginRefused: the server refused, and the client has been sent the error.
         ProxyError: the proxy refuses the login, which ends the session.
     """
+    account, node = user_and_node(command.user)
+    if node:
+        command = dataclasses.replace(command, user=account)
+        payload = command.build()
     response = replace(
         before.response, user=command.user, collation=command.collation or before.response.collation
     )
@@ -89,6 +95,7 @@ async def relay_change_user(
     credentials = replace(
         before,
         response=response,
+        node=node,
         sha1_password=proven.sha1_password,
         clear_password=proven.clear_password,
         reopens=proven.reopens,

@@ -64,6 +64,7 @@ from wolfscale.proxy.login.login_server import (
 )
 from wolfscale.proxy.login.recent_accounts import RecentAccounts
 from wolfscale.proxy.login.restrictions import leader_only, refuse_node_account
+from wolfscale.proxy.sql.node_choice import user_and_node
 
 MAX_LOGIN_BYTES = 1 << 17
 """A packet from a client that is not logged in yet may be at most this long."""
@@ -108,6 +109,7 @@ class _Handshake(msgspec.Struct, frozen=True, kw_only=True):
         compresses: the client has asked for compression.
         fingerprint: the SHA-256 of the certificate that the client was shown; empty without TLS.
         proxy_header: the PROXY header that gives a server the client's address.
+        node: the node that the client has chosen in its user name, or "".
     """
 
     greeting: Greeting
@@ -116,6 +118,7 @@ class _Handshake(msgspec.Struct, frozen=True, kw_only=True):
     compresses: bool
     fingerprint: bytes
     proxy_header: bytes
+    node: str
 
     def proof(self) -> AuthResponse:
         """Return the client's first auth response, which an exchange with the server later updates."""
@@ -270,13 +273,15 @@ async def _shake_hands(
     elif tls is not None and tls.required:
         raise InsecureTransport
     response = parse_handshake_response(payload)
+    user, node = user_and_node(response.user)
     shared = int(response.capabilities & (offered | Capability.MYSQL | Capability.CONNECT_WITH_DB))
     return _Handshake(
         greeting=greeting,
-        response=replace(response, capabilities=int(shared | Capability.SESSION_TRACK)),
+        response=replace(response, user=user, capabilities=int(shared | Capability.SESSION_TRACK)),
         client_capabilities=shared,
         compresses=bool(response.capabilities & Capability.COMPRESS),
         fingerprint=fingerprint,
+        node=node,
         proxy_header=proxy_header,
     )
 
@@ -337,6 +342,7 @@ def _credentials(
         clear_password=proven.clear_password,
         reopens=proven.reopens,
         tls=tls_account,
+        node=handshake.node,
         leader_only=leader_only(proven, proof, connection),
         challenge=proof.salt if proof.plugin == NATIVE_PASSWORD else handshake.greeting.salt,
     )

@@ -14,6 +14,7 @@ from wolfscale.proxy.rules.ddl import classify_ddl
 from wolfscale.proxy.rules.descriptions import classify_explain, classify_show
 from wolfscale.proxy.rules.diagnostics import Asked, asked_by, keeps_found_rows, keeps_warnings
 from wolfscale.proxy.rules.expression_effects import expression_effects, with_user_variables
+from wolfscale.proxy.rules.inspections import is_inspection
 from wolfscale.proxy.rules.queries import classify_query, may_call_a_writer
 from wolfscale.proxy.rules.refusals import NESTED_KILL, Refusal, compound_refusal, passes_by_value, refusal_of
 from wolfscale.proxy.rules.replica_safe import SYSTEM_SCHEMAS
@@ -49,9 +50,16 @@ def classify_tokens(tokens: Tokens, mode: LexerMode, node_account: str) -> State
     if tokens.executable_comment or not tokens.complete:
         statement = _never_local(statement, tokens)
     tables = _tables(parts, classified)
+    inspects = statement.kind in (Kind.READ, Kind.DIAGNOSTICS) or (
+        len(parts) == 1
+        and tokens.complete
+        and not statement.intent
+        and is_inspection(parts[0], executable_comment=tokens.executable_comment)
+    )
     return replace(
         statement,
         tables=tables,
+        inspects=inspects,
         cacheable=statement.cacheable and tables is None,
         asks=functools.reduce(operator.or_, map(asked_by, parts), Asked.NOTHING),
         keeps_found_rows=all(map(keeps_found_rows, parts)),

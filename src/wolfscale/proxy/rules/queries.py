@@ -127,7 +127,16 @@ def _reads_counters(tokens: Sequence[Token]) -> bool:
     )
 
 
-def _check_tokens(tokens: Sequence[Token]) -> bool:
+def only_reads(tokens: Sequence[Token]) -> bool:
+    """Return whether tokens would be a plain read if all system tables and variables were safe."""
+    try:
+        _check_tokens(tokens, same_everywhere=False)
+    except _LeaderOnly:
+        return False
+    return True
+
+
+def _check_tokens(tokens: Sequence[Token], *, same_everywhere: bool = True) -> bool:
     """Return whether a query reads the previous statement's diagnostics; raise `_LeaderOnly` if unsafe."""
     # Parsing such a query would cost more than the round trip to the leader.
     if len(tokens) > MAX_QUERY_TOKENS:
@@ -146,7 +155,8 @@ def _check_tokens(tokens: Sequence[Token]) -> bool:
             nesting += word in _NESTING_WORDS
             joins += (word in ("JOIN", "STRAIGHT_JOIN")) - (word in ("ON", "USING"))
         if token.kind in (TokenKind.WORD, TokenKind.QUOTED):
-            _check_schema(tokens, number)
+            if same_everywhere:
+                _check_schema(tokens, number)
             if following is not None and following.kind is TokenKind.SYMBOL and following.word == "(":
                 about_previous |= _check_call(tokens, number)
         elif token.kind is TokenKind.SYMBOL:
@@ -159,7 +169,7 @@ def _check_tokens(tokens: Sequence[Token]) -> bool:
                     raise _LeaderOnly("assigns a user variable", effects=Effect.USER_VARIABLES)
                 case "@":
                     raise _LeaderOnly("reads a user variable", effects=_variable_effects(tokens))
-                case "@@":
+                case "@@" if same_everywhere:
                     about_previous |= _check_variable(tokens, number)
                 case "-" | "~" | "!" | "+":
                     signs += 1

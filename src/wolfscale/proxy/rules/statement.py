@@ -92,6 +92,7 @@ class Statement:
         prepares: whether it prepares an XA transaction, which outlives the connection.
         read_only_start: whether it is START TRANSACTION READ ONLY.
         shows_counters: whether it is a read that shows the next AUTO_INCREMENT values of tables.
+        inspects: whether a node that the client has chosen may run it; see `inspections`.
         reads: the tables of a plain query, with "" for the default schema; None if they are not certain.
         profile: what transactions that began with this digest did; not part of the classification.
         digest: its name in the statistics, if it is cached or prepared; not part of the classification.
@@ -132,6 +133,7 @@ class Statement:
     prepares: bool = False
     read_only_start: bool = False
     shows_counters: bool = False
+    inspects: bool = False
     reads: frozenset[TableName] | None = None
     kill: bool = False
     user_variables: frozenset[str] | None = None

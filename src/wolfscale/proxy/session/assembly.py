@@ -96,7 +96,7 @@ def assemble(
     """Build the parts of a new session."""
     classifier, statistics, limits = worker.classifier, worker.statistics, worker.limits
     credentials = logged_in.credentials
-    journal, facts = SettingsJournal(), RoutingFacts()
+    journal, facts = SettingsJournal(), RoutingFacts(node=credentials.node)
     facts.log_in = credentials.leader_only
     connections = Connections(
         logged_in.connection,

@@ -36,7 +36,7 @@ _SCHEMA_CHANGE = Statement(
     keeps_found_rows=True,
     keeps_warnings=True,
 )
-_FIELD_LIST = Statement(kind=Kind.READ, reason="describes a table")
+_FIELD_LIST = Statement(kind=Kind.READ, reason="describes a table", inspects=True)
 _EITHER = Statement(kind=Kind.SETTINGS, reason="asks for what either server can say")
 _FLUSHING = Statement(kind=Kind.OTHER, reason="flushes what the leader's server keeps")
 _DEBUG = Statement(kind=Kind.OTHER, reason="has the leader's server describe itself in its own log")
@@ -203,6 +203,7 @@ class Commands:
         self._runner.begin_anew(was_reset=True)
         self._runner.facts.autocommit = True
         connections = self._connections
+        await connections.drop_chosen()
         if connections.any is None:
             # Only a server can report the initial settings of a session.
             await connections.local() or await connections.leader()

@@ -45,8 +45,8 @@ class Interruption:
     @property
     def running_on(self) -> BackendConnection | None:
         """Return the connection that is running the session's statement, or None."""
-        for connection in (self._connections.writer, self._connections.reader):
-            if connection is not None and not connection.closed and not connection.tracker.done:
+        for connection in self._connections.held:
+            if not connection.closed and not connection.tracker.done:
                 return connection
         return None
 
@@ -106,11 +106,19 @@ class Interruption:
         done = False
         # If the leader is being lost, the statement ends with it.
         with contextlib.suppress(ControlLost):
-            node = self._backends.node if running.leader else self._backends.reading_node
-            done = node is not None and await node.interrupt(
-                running.connection_id, leader=running.leader, term=running.term, connection=connection
-            )
+            done = await self._send_kill(running, connection=connection)
         return done or await self._has_ended(command, COMMIT_SECONDS)
+
+    async def _send_kill(self, running: BackendConnection, *, connection: bool) -> bool:
+        backends, chosen = self._backends, self._connections.chosen
+        if chosen is not None and running is chosen.connection and chosen.address:
+            return await backends.node.interrupt_at(
+                chosen.address, running.connection_id, connection=connection
+            )
+        node = backends.node if running.leader else backends.reading_node
+        return node is not None and await node.interrupt(
+            running.connection_id, leader=running.leader, term=running.term, connection=connection
+        )
 
     def _command(self) -> _Command | None:
         running = self.running_on

@@ -1,7 +1,7 @@
 """This module rewrites and classifies a client's SQL, and then responds to it or sends it to a server."""
 
 import functools
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from time import monotonic
 
@@ -45,6 +45,7 @@ from wolfscale.proxy.session.admin.process_lists import SHOWN, ProcessLists
 from wolfscale.proxy.session.admin.proxy_responses import ProxyResponses
 from wolfscale.proxy.session.admin.proxy_statements import (
     Choose,
+    ChooseNode,
     ChooseSplits,
     Hint,
     ShowStatements,
@@ -62,6 +63,7 @@ from wolfscale.proxy.session.stream_status import asked_stream_status, stream_st
 from wolfscale.proxy.sql.digest_text import DigestText
 from wolfscale.proxy.sql.kill_statement import first_kill
 from wolfscale.proxy.sql.lexer import tokenize
+from wolfscale.proxy.sql.node_choice import hinted_node
 from wolfscale.proxy.sql.scanner import LongStatementScanner
 from wolfscale.proxy.state.tracking import SettingsTracker
 from wolfscale.proxy.statistics import Statistics
@@ -107,12 +109,22 @@ class QueryHandler:
 
         Raises: see `Executor.execute`.
         """
-        sql = payload[1:]
+        await self._with_hinted_node(self._query, payload)
+
+    async def _with_hinted_node(self, run: Callable[[bytes, bytes], Awaitable[None]], payload: bytes) -> None:
+        sql, facts = payload[1:], self._runner.facts
+        facts.node_hint = hinted_node(sql, self._runner.settings.mode)
+        try:
+            await run(payload, sql)
+        finally:
+            facts.node_hint = ""
+
+    async def _query(self, payload: bytes, sql: bytes) -> None:
         self._runner.meter.begin(self._describe(sql), self._runner.journal.schema, monotonic())
         asked = asked_stream_status(sql) if self._stream_status else None
         if asked is not None and asked in self._stream_status:
             await self._send_strings(("Variable_name", "Value"), [(asked, self._stream_status[asked])])
-        elif (full := self._shows_processes(sql)) is not None:
+        elif not self._runner.facts.chosen_node and (full := self._shows_processes(sql)) is not None:
             await self.send_process_list(full=full)
         elif not may_address_proxy(sql):
             await self._run_query(payload, sql)
@@ -137,7 +149,7 @@ class QueryHandler:
             sql: the command's SQL.
         """
         runner, settings, received = self._runner, self._runner.settings, sql
-        if self._process_lists.explains(sql):
+        if self._process_lists.explains(sql) and not runner.facts.chosen_node:
             explained = await self._process_lists.explain(sql)
             if explained is None:
                 return
@@ -177,7 +189,11 @@ class QueryHandler:
         if statement.kill:
             await self._send_ok(affected_rows=await self._killing.run(sql))
             return
-        if statement.sets_globals and await delegate_globals(runner, statement):
+        if (
+            statement.sets_globals
+            and not runner.facts.chosen_node
+            and await delegate_globals(runner, statement)
+        ):
             await self._send_ok()
             return
         if statement.source is not None:
@@ -224,7 +240,7 @@ class QueryHandler:
         runner, mode = self._runner, self._runner.settings.mode
         if runner.settings.character_set:
             return sql, False
-        lists = mentions_processes(sql)
+        lists = mentions_processes(sql) and not runner.facts.chosen_node
         in_schema = lists and runner.journal.schema.upper() == b"INFORMATION_SCHEMA"
         lists = lists and with_process_table(sql, mode, in_schema=in_schema) is not None
         sql = with_session_id(sql, mode, self._session_id, lists_sessions=lists)
@@ -261,6 +277,9 @@ class QueryHandler:
                 await self._send_ok()
             case ChooseSplits(on):
                 runner.facts.splits = on
+                await self._send_ok()
+            case ChooseNode(name):
+                runner.facts.node = runner.connections.credentials.node if name is None else name
                 await self._send_ok()
             case ShowStatements(order, limit):
                 report = await visible_statements(runner, order, limit)
@@ -382,7 +401,9 @@ class QueryHandler:
 
         Raises: see `Executor.execute`.
         """
-        sql = payload[1:]
+        await self._with_hinted_node(self._prepare, payload)
+
+    async def _prepare(self, _payload: bytes, sql: bytes) -> None:
         runner = self._runner
         addressed = parse_proxy_statement(sql, runner.settings.mode) if may_address_proxy(sql) else None
         if addressed is not None and not isinstance(addressed, Hint):
@@ -429,7 +450,7 @@ class QueryHandler:
         runner, settings = self._runner, self._runner.settings
         sql = upload.head[1:]
         runner.meter.begin(self._describe(sql), runner.journal.schema, monotonic())
-        if settings.character_set:
+        if settings.character_set or hinted_node(sql, settings.mode):
             return False
         scan = LongStatementScanner(settings.mode)
         for piece in text_pieces(sql):

@@ -202,8 +202,7 @@ class Session:
         """Return how many backend connections the session holds, or 0 if it cannot release them."""
         if self._relayed is None:
             return 0
-        connections = self.connections
-        return (connections.reader is not None) + (connections.writer is not None)
+        return len(self.connections.held)
 
     @property
     def idle_since(self) -> float | None:
@@ -227,7 +226,7 @@ class Session:
     def described(self) -> dict[str, str]:
         """Describe the session for the process list and for SHOW WOLFSCALE SESSIONS."""
         leader_id, view = self._leader_id, self._backends.views.current
-        activity = self._activity.columns(view)
+        activity = self._activity.columns(view, self.connections.chosen)
         row = {
             "Id": str(self.id),
             "User": self.user,
@@ -243,6 +242,8 @@ class Session:
             row["Node"] = STANDALONE
         if (reader := self.connections.reader) is not None:
             row |= {"Server": view.node, "Reader_id": str(reader.connection_id)}
+        if (chosen := self.connections.chosen) is not None:
+            row |= {"Chosen_node": chosen.name, "Chosen_id": str(chosen.connection.connection_id)}
         return row
 
     async def _next_command(self) -> bytes | Upload:

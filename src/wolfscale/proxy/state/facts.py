@@ -37,6 +37,8 @@ class RoutingFacts:
         snapshot: the snapshot state of the local transaction.
         split: the local part of the leader's transaction, which serves its reads until the first write.
         splits: the value of `wolfscale_local_transaction_reads`; None until the session sets it.
+        node: the value of `wolfscale_node`; "" if the session has chosen no node.
+        node_hint: the node that the current statement's hint chooses, or "".
         may_have_snapshot: whether the leader has run a statement since its last known status, which may
             have begun a transaction: one that failed, or one of the proxy's own.
         next_transaction: the SET TRANSACTION commands that are pending on the leader.
@@ -61,6 +63,8 @@ class RoutingFacts:
     snapshot: Snapshot = Snapshot.TAKEN
     split: Split | None = None
     splits: bool | None = None
+    node: str = ""
+    node_hint: str = ""
     may_have_snapshot: bool = False
     next_transaction: tuple[bytes, ...] = ()
     effects: Effect = Effect.NONE
@@ -102,6 +106,11 @@ class RoutingFacts:
         self.split = self.splits = None
         self.next_transaction = ()
         self.profiles = False
+
+    @property
+    def chosen_node(self) -> str:
+        """Return the node that must run the current statement, or "" if the client has chosen none."""
+        return self.node_hint or self.node
 
     @property
     def is_pinned_by_transaction(self) -> bool:

@@ -4,7 +4,9 @@ import time
 
 from wolfscale.mysql.constants import Command
 from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.cluster.processes import ON_CHOSEN
 from wolfscale.proxy.cluster.view import View, node_name
+from wolfscale.proxy.execution.connections import ChosenNode
 from wolfscale.proxy.execution.outcomes import WAITS_FOR_MAJORITY
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.waits import Waits
@@ -51,7 +53,7 @@ class Activity:
         """Return when the current command began or the last one ended, by the monotonic clock."""
         return max(self._since, self._fast_path.since)
 
-    def columns(self, view: View) -> dict[str, str]:
+    def columns(self, view: View, chosen: ChosenNode | None) -> dict[str, str]:
         """Return the session's activity columns.
 
         Time counts from the command's start, or from the last end.
@@ -64,6 +66,8 @@ class Activity:
             code, sql = self._current_command()
             command, info = command_name(code), shown_text(sql)
             state, where = self._state(view, running, held=relayed), _place(view, running)
+            if chosen is not None and running is chosen.connection:
+                state, where = f"Running on {chosen.name}", ON_CHOSEN
         return {
             "Command": command,
             "Time": str(int(time.monotonic() - self.since)),

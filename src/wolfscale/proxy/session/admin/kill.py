@@ -65,6 +65,14 @@ class Killing:
             if killed.found:
                 self._check(killed, number)
                 return
+        if self._runner.facts.chosen_node:
+            # The id may be from that node's process list, and another session may have it on the leader.
+            raise ProxyError(
+                Errno.NO_SUCH_THREAD,
+                "HY000",
+                f"Unknown thread id: {number}. While wolfscale_node is set, KILL takes only the Id of "
+                "SHOW WOLFSCALE SESSIONS",
+            )
         await self._kill_on_leader(Kill(connection=connection), number, number)
 
     @property

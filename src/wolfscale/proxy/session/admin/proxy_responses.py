@@ -19,6 +19,7 @@ from wolfscale.proxy.session.admin.proxy_statements import (
     Question,
     ShowLevel,
     ShowMembers,
+    ShowNode,
     ShowReplicas,
     ShowSessions,
     ShowSettings,
@@ -86,6 +87,8 @@ class ProxyResponses:
                 return ("Server_id", "Host", "Port", "Master_id"), []
             case ShowLevel(column):
                 return (column,), [(self._runner.consistency.level.value,)]
+            case ShowNode(column):
+                return (column,), [(self._runner.facts.node,)]
             case ShowSplits(column):
                 return (column,), [("ON" if may_split(self._runner.facts, self._runner.limits) else "OFF",)]
 
@@ -126,8 +129,14 @@ class ProxyResponses:
         if statement.refusal is not None:
             return "nowhere", str(statement.refusal.error())
         chosen, view = self._runner.route(statement), self._backends.views.whole()
+        if chosen.target is Target.NOWHERE:
+            return "nowhere", chosen.reason
+        if chosen.target is Target.CHOSEN:
+            return self._runner.facts.chosen_node, chosen.reason
         if chosen.target is Target.PREVIOUS:
             knows = self._runner.earlier.who_knows(statement.asks)
+            if (node := self._runner.connections.chosen) is not None and knows is node.connection:
+                return node.name, chosen.reason
             return ("leader" if knows.leader else self._here), chosen.reason
         if chosen.target is Target.EITHER:
             return "both" if statement.kind is Kind.SETTINGS else "either", chosen.reason

@@ -8,7 +8,8 @@
     SHOW WOLFSCALE STATEMENTS [ORDER BY <column> [DESC]] [LIMIT <rows>]
     SET [SESSION] wolfscale_consistency = session | eventual | strong | leader | DEFAULT
     SET [SESSION] wolfscale_local_transaction_reads = ON | OFF | DEFAULT
-    SELECT @@wolfscale_consistency, or @@wolfscale_local_transaction_reads
+    SET [SESSION] wolfscale_node = '<name>' | 'local' | '' | DEFAULT
+    SELECT @@wolfscale_consistency, @@wolfscale_local_transaction_reads or @@wolfscale_node
     SHOW SLAVE HOSTS, SHOW REPLICA HOSTS     no rows: tools must not manage members as replicas
 
 The comment `/* wolfscale_consistency = strong */` in a query sets the level for that query alone.
@@ -22,10 +23,15 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, starts_with, tokenize
-from wolfscale.proxy.sql.set_statement import Scope, parse_assignments
+from wolfscale.proxy.sql.node_choice import checked_node
+from wolfscale.proxy.sql.set_statement import Assignment, Scope, parse_assignments
 from wolfscale.statement_report import MAX_ROWS, StatementOrder
 
-_LEVEL, _SPLITS = _VARIABLES = "WOLFSCALE_CONSISTENCY", "WOLFSCALE_LOCAL_TRANSACTION_READS"
+_LEVEL, _SPLITS, _NODE = _VARIABLES = (
+    "WOLFSCALE_CONSISTENCY",
+    "WOLFSCALE_LOCAL_TRANSACTION_READS",
+    "WOLFSCALE_NODE",
+)
 _SWITCH = {"ON": True, "TRUE": True, "1": True, "OFF": False, "FALSE": False, "0": False}
 _MAX_BYTES = 1 << 16
 _MENTION = re.compile(rb"wolfscale[ _\s](?!id)|(?:slave|replica)\s+hosts")
@@ -111,6 +117,20 @@ class ShowSplits:
 
 
 @dataclass(frozen=True, slots=True)
+class ChooseNode:
+    """SET wolfscale_node chooses a node by its name; "" chooses none, and None restores the login's."""
+
+    name: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class ShowNode:
+    """SELECT @@wolfscale_node asks for the chosen node, in a column of the given name."""
+
+    column: str
+
+
+@dataclass(frozen=True, slots=True)
 class Hint:
     """A hint comment gives one statement for MariaDB its own consistency level."""
 
@@ -118,10 +138,18 @@ class Hint:
 
 
 Question = (
-    Explain | ShowStatus | ShowMembers | ShowSessions | ShowSettings | ShowReplicas | ShowLevel | ShowSplits
+    Explain
+    | ShowStatus
+    | ShowMembers
+    | ShowSessions
+    | ShowSettings
+    | ShowReplicas
+    | ShowLevel
+    | ShowSplits
+    | ShowNode
 )
 """The proxy responds to these statements with a result set."""
-ProxyStatement = Question | ShowStatements | Choose | ChooseSplits | Hint
+ProxyStatement = Question | ShowStatements | Choose | ChooseSplits | ChooseNode | Hint
 
 
 def may_address_proxy(sql: bytes) -> bool:
@@ -159,6 +187,8 @@ def parse_proxy_statement(sql: bytes, mode: LexerMode) -> ProxyStatement | None:
             return ShowLevel(column)
         if (column := _selected(_SPLITS, tokens[1:], text)) is not None:
             return ShowSplits(column)
+        if (column := _selected(_NODE, tokens[1:], text)) is not None:
+            return ShowNode(column)
     return _hint(text, lexed.tokens)
 
 
@@ -209,6 +239,8 @@ def _choice(tokens: Sequence[Token]) -> ProxyStatement | None:
             "42000",
             f"SET {name} must come by itself, since it is the proxy's",
         )
+    if chosen[0].name == _NODE:
+        return _node(chosen[0])
     if chosen[0].scope is Scope.GLOBAL:
         raise ProxyError(
             Errno.NOT_SUPPORTED_YET,
@@ -226,6 +258,21 @@ def _choice(tokens: Sequence[Token]) -> ProxyStatement | None:
         message = f"Variable '{name}' can't be set to the value of '{named}': use ON or OFF"
         raise ProxyError(Errno.WRONG_VALUE_FOR_VAR, "42000", message)
     return ChooseSplits(_SWITCH[named.upper()])
+
+
+def _node(assignment: Assignment) -> ChooseNode:
+    value = assignment.tokens[0]
+    if assignment.scope is Scope.GLOBAL or len(assignment.tokens) > 1:
+        raise ProxyError(
+            Errno.NOT_SUPPORTED_YET,
+            "42000",
+            "wolfscale_node is a session variable and takes a name in quotes: SET wolfscale_node = 'node-2'",
+        )
+    if value.kind is TokenKind.WORD and value.word == "DEFAULT":
+        return ChooseNode(None)
+    if value.kind is TokenKind.STRING and not value.value:
+        return ChooseNode("")
+    return ChooseNode(checked_node(value.value or value.word))
 
 
 def _level(name: str) -> Level:

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 
+from wolfscale.proxy.cluster.processes import ON_CHOSEN
 from wolfscale.proxy.cluster.view import node_name
 
 SESSION_COLUMNS = (
@@ -23,10 +24,11 @@ def session_row(session: Mapping[str, str], leader: str) -> list[str]:
         leader: the leader's id, or "".
     """
     reader, runs_on = node_name(session.get("Server", "")), session["Runs_on"]
+    nodes = {"leader": node_name(leader), "this node": reader, ON_CHOSEN: session.get("Chosen_node", "")}
     known = {
         "Reader_id": "",
         "Reader_node": reader,
-        "Runs_on_node": {"leader": node_name(leader), "this node": reader}.get(runs_on, runs_on),
+        "Runs_on_node": nodes.get(runs_on, runs_on),
         **session,
         "Node": node_name(session.get("Node", _UNKNOWN)),
     }
