@@ -39,6 +39,20 @@ def write_and_read(port, number):
         assert cursor.fetchone() == (number,)
 
 
+def check_diagnostics(port, cluster):
+    """Check that an upgraded node lists the sessions, and reaches the servers, of nodes of any release."""
+    with connect(port) as client, client.cursor() as cursor:
+        servers = set()
+        for number in cluster.numbers:
+            with connect(cluster.node(number).mysql_port) as other:
+                other.ping(reconnect=False)
+                cursor.execute("SHOW WOLFSCALE SESSIONS")
+                assert (str(other.thread_id()), f"node-{number}") in {(row[0], row[11]) for row in cursor}
+            cursor.execute(f"SELECT /* wolfscale_node = node-{number} */ @@socket")
+            servers.add(cursor.fetchone())
+        assert len(servers) == len(cluster.numbers)
+
+
 @pytest.mark.parametrize("leader_first", [True, False], ids=["leader first", "leader last"])
 @pytest.mark.parametrize("commit", RELEASED)
 async def test_rolling_upgrade_loses_nothing_and_copies_nothing(commit, leader_first, tmp_path, monkeypatch):
@@ -77,6 +91,7 @@ async def test_rolling_upgrade_loses_nothing_and_copies_nothing(commit, leader_f
                 assert await cluster.terminate(number) == 0
                 cluster.launch(number)
                 await try_every_node()
+                await trio.to_thread.run_sync(check_diagnostics, cluster.node(number).mysql_port, cluster)
                 with trio.fail_after(60):
                     while await warns_of_versions(number) != (number != order[-1]):
                         await trio.sleep(0.1)
