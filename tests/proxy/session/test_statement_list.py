@@ -106,3 +106,18 @@ async def test_statements_of_other_users_need_process(servers):
     assert (bobs["SELECT ?"]["Calls"], everybodys["SELECT ?"]["Calls"]) == (1, 2)
     assert "SELECT ? AS anns" in everybodys.keys() - bobs.keys()
     assert anonymous == {}
+
+
+async def test_anonymous_account_does_not_see_the_sessions_of_its_namesake(servers):
+    def seen(proxy):
+        with proxy.connect(user="ann"):
+            servers.change("DROP USER ann", f"CREATE USER ''@'%' IDENTIFIED BY '{PASSWORD}'")
+            with proxy.connect(user="ann", database=None) as client:
+                return rows(client, "SHOW PROCESSLIST") + rows(client, "SHOW WOLFSCALE SESSIONS")
+
+    servers.create_account("ann")
+    try:
+        async with cluster(servers) as proxy:
+            assert await proxy.run(seen, proxy) == []
+    finally:
+        servers.change("DROP USER IF EXISTS ''@'%'")

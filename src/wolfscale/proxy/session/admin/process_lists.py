@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Sequence
+from typing import TypeVar
 
 from wolfscale.mysql.constants import ColumnType, Command
 from wolfscale.mysql.error_numbers import Errno
@@ -16,9 +17,10 @@ from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.rewrites.process_tables import with_processes
 from wolfscale.proxy.rules.statement import Kind, Statement
-from wolfscale.proxy.session.admin.kill import may_see_others
+from wolfscale.proxy.session.admin.kill import account_user, may_see_others
 from wolfscale.proxy.session.admin.session_list import session_row
 
+_Row = TypeVar("_Row")
 _EXPLAINS = re.compile(
     rb"\s*(?:SHOW\s+(?:EXPLAIN|ANALYZE)|EXPLAIN)\s(?:\s*FORMAT\s*=\s*\w+\s)?"
     rb"\s*FOR\s+(?:CONNECTION\s+)?(\d+)[\s;]*\Z",
@@ -87,11 +89,10 @@ class ProcessLists:
             ProxyError: the node cannot list the sessions.
         """
         processes = await self._processes(described=True)
-        user = self._runner.connections.credentials.response.user_name
-        shown = [session for session in processes.sessions if session["User"] == user]
+        user = self._runner.connections.user_name
+        own = [session for session in processes.sessions if session["User"] == user]
         self._note_missing(processes)
-        if len(shown) < len(processes.sessions) and await may_see_others(self._runner):
-            shown = processes.sessions
+        shown = await self._visible(own, processes.sessions)
         return [session_row(session, self._runner.views.current.leader or "") for session in shown]
 
     async def fill(self, sql: bytes) -> bytes:
@@ -140,11 +141,15 @@ class ProcessLists:
     async def _rows(self) -> list[Row]:
         """Return the process list rows of the client's user, or of all users if the client may see them."""
         processes = await self._processes()
-        own = processes.of(self._runner.connections.credentials.response.user_name)
         self._note_missing(processes)
-        if len(own) < len(processes.rows) and await may_see_others(self._runner):
-            return processes.rows
-        return own
+        return await self._visible(processes.of(self._runner.connections.user_name), processes.rows)
+
+    async def _visible(self, own: list[_Row], everybodys: list[_Row]) -> list[_Row]:
+        """Return the rows that the client may see, given those that have its user name."""
+        if len(everybodys) > min(1, len(own)) and await may_see_others(self._runner):
+            return everybodys
+        # The client of an anonymous account may have logged in with anybody's name.
+        return own if len(own) <= 1 or await account_user(self._runner) else []
 
     def _note_missing(self, processes: Processes) -> None:
         if processes.silent:
