@@ -12,9 +12,8 @@
 
 x-node: &node
   image: wolfscale
-  build:
-    context: ..
-    dockerfile: docker/Dockerfile
+  # The image is the one that node-1 builds, never a registry's of the same name.
+  pull_policy: never
   restart: unless-stopped
   # A leader hands over, sessions end, MariaDB writes its buffers out.
   stop_grace_period: 90s
@@ -36,6 +35,10 @@ x-environment: &environment
 services:
   node-1:
     <<: *node
+    # Only one service builds: parallel builds of one tag can fail with "image already exists".
+    build:
+      context: ..
+      dockerfile: docker/Dockerfile
     environment:
       <<: *environment
       WOLFSCALE_NODE_ID: node-1
@@ -46,6 +49,7 @@ services:
 
   node-2:
     <<: *node
+    depends_on: [node-1]
     environment:
       <<: *environment
       WOLFSCALE_NODE_ID: node-2
@@ -54,6 +58,7 @@ services:
 
   node-3:
     <<: *node
+    depends_on: [node-1]
     environment:
       <<: *environment
       WOLFSCALE_NODE_ID: node-3

@@ -109,6 +109,12 @@ def test_compose_has_three_nodes_on_the_ports_of_the_demo(services: dict[str, An
         assert all(port in COMPOSE.read_text() for port in (f":{3306 + number} ", f":{8079 + number}"))
 
 
+def test_compose_builds_the_image_once(services: dict[str, Any]) -> None:
+    assert [name for name in NODES if "build" in services[name]] == ["node-1"]
+    assert {services[name]["image"] for name in NODES} == {"wolfscale"}
+    assert all("node-1" in services[name]["depends_on"] for name in NODES[1:])
+
+
 def _port(port: str | dict[str, Any]) -> str:
     if isinstance(port, str):
         return port
