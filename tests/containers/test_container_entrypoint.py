@@ -136,6 +136,12 @@ def test_bootstrap_variable_becomes_the_option_once(container: Container) -> Non
     assert "--bootstrap" not in container.start()
 
 
+def test_bootstrap_node_with_an_unconditional_bootstrap_is_refused(container: Container) -> None:
+    container.environment["WOLFSCALE_BOOTSTRAP_NODE"] = "node-1"
+    with pytest.raises(ContainerError, match="keep one of them"):
+        container.start("--bootstrap")
+
+
 def test_founder_that_lost_its_data_does_not_found_again(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -2,5 +2,5 @@
 
 It also manages the directory that several nodes share. The package knows the image's layout
 (docker/Dockerfile), and ends by replacing its process with `wolfscale start`, so only the health check runs
-beside the node. It knows nothing of how a node works.
+beside the node. It calls other nodes only to learn whether a cluster exists, and to remove members.
 """

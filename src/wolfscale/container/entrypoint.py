@@ -20,8 +20,10 @@ from wolfscale.cli.commands import COMMANDS
 from wolfscale.config import Config, InvalidConfigError, load, parse, parse_address
 from wolfscale.container.cluster_directory import ClusterDirectory, may_found, unusable
 from wolfscale.container.errors import ContainerError
+from wolfscale.container.first_start import is_cluster_new
 from wolfscale.container.variables import (
     BOOTSTRAP,
+    BOOTSTRAP_NODE,
     CLUSTER_DIRECTORY,
     FIRST_LINE,
     document,
@@ -93,11 +95,19 @@ def _prepare_start(given: list[str], environment: Mapping[str, str], layout: Lay
     else:
         path, config = _write_configuration(environment, layout)
     founds = truth(environment, BOOTSTRAP) or _BOOTSTRAP_OPTION in given
+    first_node = environment.get(BOOTSTRAP_NODE)
+    if first_node and founds:
+        raise ContainerError(
+            f"{BOOTSTRAP_NODE} waits for all peers, and {BOOTSTRAP} or {_BOOTSTRAP_OPTION} does not: "
+            "keep one of them"
+        )
     if directory := environment.get(CLUSTER_DIRECTORY):
         may_make_secret = founds and not note_path(path).exists()
         ClusterDirectory(Path(directory)).bring_secret(config, founds=may_make_secret)
     _check_writable(config.data_dir)
     _write_health_address(config, layout)
+    if first_node == config.node.id and is_cluster_new(config):
+        given.append(_BOOTSTRAP_OPTION)
     if founds and _BOOTSTRAP_OPTION not in given:
         if may_found(config, path):
             given.append(_BOOTSTRAP_OPTION)

@@ -22,6 +22,7 @@ from wolfscale.container.errors import ContainerError
 PREFIX: Final = "WOLFSCALE_"
 NODE_ID: Final = "WOLFSCALE_NODE_ID"
 BOOTSTRAP: Final = "WOLFSCALE_BOOTSTRAP"
+BOOTSTRAP_NODE: Final = "WOLFSCALE_BOOTSTRAP_NODE"
 CLUSTER_DIRECTORY: Final = "WOLFSCALE_CLUSTER_DIR"
 FIRST_LINE: Final = "# Made from the container's variables at each start; changes here are lost."
 
@@ -35,7 +36,14 @@ SHORT_NAMES: Final[Mapping[str, Key]] = {
     "WOLFSCALE_PASSWORD_FILE": ("database", "application_password_file"),
 }
 OTHERS: Final = frozenset(
-    {BOOTSTRAP, CLUSTER_DIRECTORY, "WOLFSCALE_CONFIG", "WOLFSCALE_LOG_FORMAT", "WOLFSCALE_LOG_LEVEL"}
+    {
+        BOOTSTRAP,
+        BOOTSTRAP_NODE,
+        CLUSTER_DIRECTORY,
+        "WOLFSCALE_CONFIG",
+        "WOLFSCALE_LOG_FORMAT",
+        "WOLFSCALE_LOG_LEVEL",
+    }
 )
 """These variables control the container or the command line, and are not configuration keys."""
 
@@ -180,11 +188,12 @@ class _Reference(str):
 
 
 def _take_own_address_out(values: dict[Key, object]) -> None:
-    """Remove the peer whose host is this node's name, so that all nodes can be given the same peer list."""
+    """Remove the peer with this node's name or advertised address, so that all nodes can share one list."""
     peers = values.get(_PEERS)
     if not isinstance(peers, list):
         return
-    own = [peer for peer in peers if str(peer).rpartition(":")[0] == values["node", "id"]]
+    name, advertised = values["node", "id"], values.get(_ADVERTISED)
+    own = [peer for peer in peers if peer == advertised or str(peer).rpartition(":")[0] == name]
     if own:
         values[_PEERS] = [peer for peer in peers if peer not in own]
         values.setdefault(_ADVERTISED, own[0])

@@ -14,6 +14,8 @@ from wolfscale.raft.types import Member
 log = logs.logger("wolfscale.app.removal")
 
 REMOVE_MEMBER = "member.remove"
+REQUEST_REMOVAL = "member.request_removal"
+"""Any node accepts this RPC from a program that is not a node, and treats it like the HTTP request."""
 LEADER_SECONDS = 45.0
 """The removal RPC times out after this long, which is more than a membership change may take."""
 _LEADS = "leads"
@@ -54,6 +56,7 @@ class Removals:
         self._node = node
         self._switch_overs = switch_overs
         node.handle_rpc(REMOVE_MEMBER, self._on_call)
+        node.handle_rpc(REQUEST_REMOVAL, self._on_request)
 
     # On any node
 
@@ -69,6 +72,14 @@ class Removals:
         if outcome.word:
             raise RemovalFailed(outcome.word, outcome.status, outcome.message)
         return MemberRemoved(removed=outcome.removed, members=outcome.members, voters=outcome.voters)
+
+    async def _on_request(self, payload: bytes) -> bytes:
+        try:
+            done = await self.remove(msgspec.msgpack.decode(payload, type=Call).member)
+            outcome = Outcome(removed=done.removed, members=done.members, voters=done.voters)
+        except RemovalFailed as error:
+            outcome = Outcome(word=error.word, status=error.status, message=str(error))
+        return msgspec.msgpack.encode(outcome)
 
     async def _ask_leader(self, member: str) -> Outcome:
         response = await ask_leader(
