@@ -1,0 +1,32 @@
+{{/* These variables are part of the pod, so that a wrong one reaches only the first pod of an update. */}}
+{{- define "wolfscale.variables" }}
+{{- $name := include "wolfscale.name" . }}
+{{- $service := printf "%s.%s" $name .Release.Namespace }}
+{{- $variables := dict
+  "WOLFSCALE_BOOTSTRAP_NODE" (printf "%s-0" $name)
+  "WOLFSCALE_SECRET_FILE" "/etc/wolfscale/secret/cluster-secret"
+  "WOLFSCALE_DATABASE" .Values.account.database
+  "WOLFSCALE_USER" .Values.account.user
+  "WOLFSCALE_PASSWORD_FILE" "/etc/wolfscale/secret/password"
+  "WOLFSCALE_API_TOKENS_FILE" "/etc/wolfscale/secret/api-tokens"
+}}
+{{- /* The bootstrap, the volumes, the probe and the Jobs depend on these variables. */}}
+{{- $reserved := "^WOLFSCALE_(BOOTSTRAP|CONFIG|PEERS|CLUSTER_(DIR|PEERS|TLS_.*)|NODE_(ID|DATA_DIR|WITNESS)|API_(ENABLED|TLS.*)|.*_ADDRESS)$" }}
+{{- range $variable, $value := .Values.settings }}
+{{- if or (hasKey $variables $variable) (regexMatch $reserved $variable) }}
+{{- fail (printf "the chart depends on %s: remove it from settings" $variable) }}
+{{- end }}
+{{- if not (kindIs "invalid" $value) }}
+{{- $_ := set $variables $variable (ternary $value (toJson $value) (kindIs "string" $value)) }}
+{{- end }}
+{{- end }}
+{{- /* The sidecar of a service mesh makes every request come from loopback. */}}
+{{- $defaults := dict "WOLFSCALE_API_REQUIRE_TOKEN_ON_LOOPBACK" "true" }}
+{{- if not (hasKey $variables "WOLFSCALE_PROXY_TLS_CERT" | or (eq (get $variables "WOLFSCALE_PROXY_TLS") "false")) }}
+{{- $_ := set $defaults "WOLFSCALE_PROXY_TLS_NAMES" (printf "%s %s %s.svc %s.svc.%s" $name $service $service $service .Values.clusterDomain) }}
+{{- end }}
+{{- /* Kubernetes would expand $(NAME), and reads $$ as one $. */}}
+{{- range $variable, $value := merge $variables $defaults }}
+- { name: {{ quote $variable }}, value: {{ replace "$" "$$" $value | quote }} }
+{{- end }}
+{{- end }}

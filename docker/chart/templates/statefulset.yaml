@@ -1,0 +1,74 @@
+{{- $name := include "wolfscale.name" . }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ quote $name }}
+  labels: {{- include "wolfscale.labels" . | nindent 4 }}
+spec:
+  replicas: {{ int .Values.replicas }}
+  serviceName: {{ $name }}-nodes
+  # No node is ready without a majority, so none may wait for another to be ready.
+  podManagementPolicy: Parallel
+  # CoreDNS caches a pod's former address for up to 30 s. All nodes must reach it before the next one stops.
+  minReadySeconds: 30
+  selector:
+    matchLabels: {{- include "wolfscale.nodeLabels" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "wolfscale.nodeLabels" . | nindent 8 }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
+    spec:
+      {{- include "wolfscale.pod" . | nindent 6 }}
+      terminationGracePeriodSeconds: 120
+      affinity:
+        podAntiAffinity:
+          {{- $selector := dict "matchLabels" (include "wolfscale.nodeLabels" . | fromYaml) }}
+          {{- $term := dict "topologyKey" .Values.antiAffinity.topologyKey "labelSelector" $selector }}
+          {{- if .Values.antiAffinity.required }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - {{ toJson $term }}
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - { weight: 100, podAffinityTerm: {{ toJson $term }} }
+          {{- end }}
+      containers:
+        - name: node
+          {{- include "wolfscale.container" . | nindent 10 }}
+          envFrom:
+            - configMapRef: { name: {{ quote $name }} }
+          env:
+            - name: WOLFSCALE_NODE_ID
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: WOLFSCALE_NODE_ADVERTISE_ADDRESS
+              value: "$(WOLFSCALE_NODE_ID).{{ include "wolfscale.domain" . }}:7400"
+            {{- include "wolfscale.variables" . | trim | nindent 12 }}
+          ports:
+            - { name: mysql, containerPort: 3307 }
+            - { name: http, containerPort: 8080 }
+            - { name: peers, containerPort: 7400 }
+          # There is no liveness or startup probe: a clone or a crash recovery can take hours, and
+          # would start over after a kill. The node supervises its MariaDB itself.
+          readinessProbe:
+            httpGet: { path: /health, port: http }
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 3
+          lifecycle:
+            # The Service needs a moment to stop sending new clients here.
+            preStop: { exec: { command: [sleep, "5"] } }
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/wolfscale }
+            {{- include "wolfscale.mounts" . | nindent 12 }}
+      volumes: {{- include "wolfscale.volumes" . | nindent 8 }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources: { requests: { storage: {{ quote .Values.storage.size }} } }
