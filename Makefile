@@ -10,7 +10,7 @@ SLOW := slow or mariadb or browser or cluster or faults
 # tests/conftest.py puts the files in their order.
 PYTEST := $(BIN)/pytest -q -n 3 --dist loadfile --no-loadscope-reorder --durations=10 --ignore=tests/compat
 
-.PHONY: help setup packages browser-packages container-packages test-packages older-mariadb fmt lint types imports check test test-all test-fast durations image-test compat chaos chaos-network debian12 debian13 lowest fuzz fuzz-api bench demo tour screenshots reference clean
+.PHONY: help setup packages browser-packages container-packages test-packages older-mariadb fmt lint types imports check test test-all test-fast durations image-test kubernetes-test compat chaos chaos-network debian12 debian13 lowest fuzz fuzz-api bench demo tour screenshots reference clean
 
 help: ## Show this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -22,7 +22,7 @@ browser-packages:
 	@docker/install-packages chromium
 
 container-packages:
-	@docker/install-packages docker-compose
+	@docker/install-packages docker-compose podman buildah runc conmon netavark aardvark-dns iptables nftables debootstrap
 
 older-mariadb:
 	@docker/older-mariadb
@@ -70,8 +70,11 @@ durations: setup test-packages ## Run the tests of both targets, and keep their 
 	@$(PYTEST) -m "$(SLOW) or not (image or compat)" --store-durations
 
 image-test: setup container-packages ## Build the container image and try the compose file (podman, debootstrap; minutes)
-	@docker/install-packages podman buildah runc conmon netavark aardvark-dns iptables nftables debootstrap
 	@$(BIN)/pytest -q -m image tests/containers
+
+kubernetes-test: setup container-packages ## Install the Helm chart into a real control plane and disturb it (ARGS="-k drain"; 20 minutes)
+	@docker/install-packages openssl
+	@docker/with-kubernetes $(BIN)/pytest -q -x -m image tests/kubernetes $(ARGS)
 
 compat: setup ## Drivers and other people's test suites, through a proxy and from a server itself, 10 minutes alone
 	@$(BIN)/pytest -q tests/compat -m "cluster or compat"

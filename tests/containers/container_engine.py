@@ -100,6 +100,10 @@ class Engine:
         """Run podman."""
         return self._run("podman", *arguments, check=check, text=text)
 
+    def wait(self, name: str) -> int:
+        """Wait without a timeout until a container ends, and return its exit code."""
+        return int(self._run("podman", "wait", name, seconds=None).stdout)
+
     def inspect(self, name: str) -> dict[str, Any]:
         """What the engine knows of a container or image."""
         return dict(json.loads(self.podman("inspect", name).stdout)[0])
@@ -130,7 +134,7 @@ class Engine:
         }
 
     def _run(
-        self, *command: str, check: bool = True, text: str = "", seconds: int = _COMMAND_SECONDS
+        self, *command: str, check: bool = True, text: str = "", seconds: int | None = _COMMAND_SECONDS
     ) -> subprocess.CompletedProcess[str]:
         answer = subprocess.run(
             command,

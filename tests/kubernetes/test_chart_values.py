@@ -1,0 +1,98 @@
+"""The chart renders its optional parts, keeps users' values as text, and refuses unsafe ones."""
+
+import json
+import subprocess
+
+import pytest
+import yaml
+
+from tests.containers.container_engine import IMAGE
+from tests.kubernetes.control_plane import ControlPlane, Object
+from tests.kubernetes.pod_options import expanded
+from tests.kubernetes.release import CHART
+
+pytestmark = pytest.mark.image
+
+
+def template(api: ControlPlane, **values: object) -> subprocess.CompletedProcess[str]:
+    text = json.dumps({"image": IMAGE} | values)
+    return api.run("helm", "template", "db", str(CHART), "--values=-", text=text, check=False)
+
+
+def rendered(api: ControlPlane, **values: object) -> dict[str, Object]:
+    done = template(api, **values)
+    assert done.returncode == 0, done.stderr
+    return {
+        f"{found['kind']}/{found['metadata']['name']}": found for found in yaml.safe_load_all(done.stdout)
+    }
+
+
+def test_chart_passes_helm_lint(api: ControlPlane) -> None:
+    api.run("helm", "lint", "--strict", str(CHART), f"--set=image={IMAGE}")
+
+
+def test_optional_values_are_accepted_by_the_api_server(api: ControlPlane) -> None:
+    objects = rendered(
+        api,
+        name="n" * 45,
+        existingSecret="123",
+        filesSecret="true",
+        imagePullSecrets=[{"name": "pull"}],
+        storage={"size": "1200Gi", "className": "1"},
+        service={"type": "LoadBalancer", "annotations": {"internal": "true"}},
+        antiAffinity={"required": False},
+        nodeSelector={"disk": "1"},
+        tolerations=[{"key": "database", "operator": "Exists"}],
+        priorityClassName="high",
+        podAnnotations={"note": "a: b"},
+        seLinuxOptions={"level": "s0:c1,c2"},
+        backup={"enabled": True, "claim": "0", "schedule": "*/5 * * * *"},
+    )
+    assert not any(name.startswith("Secret/") for name in objects)
+    text = "\n".join(map(json.dumps, objects.values()))
+    api.run("kubectl", "create", "--dry-run=server", "--warnings-as-errors", "-f", "-", text=text)
+
+
+@pytest.mark.parametrize("text", ["007", "null", 'a"\nb: c', "$(HOME) $$ {{ .x }} \\ 'ü' #"])
+def test_names_and_settings_stay_text(api: ControlPlane, text: str) -> None:
+    settings = {"WOLFSCALE_DATABASE_OPTIONS": text, "WOLFSCALE_WAL_MAX_SIZE_MB": 2_000_000}
+    objects = rendered(api, account={"user": text, "database": text}, settings=settings)
+    [container] = objects["StatefulSet/db"]["spec"]["template"]["spec"]["containers"]
+    data = {each["name"]: expanded(each.get("value", ""), {"HOME": "/"}) for each in container["env"]}
+    assert data["WOLFSCALE_USER"] == data["WOLFSCALE_DATABASE"] == data["WOLFSCALE_DATABASE_OPTIONS"] == text
+    assert data["WOLFSCALE_WAL_MAX_SIZE_MB"] == "2000000"
+
+
+@pytest.mark.parametrize(
+    ("values", "message"),
+    [
+        ({"image": ""}, "set image"),
+        ({"replicas": 1}, "replicas"),
+        ({"replica": 5}, "replica"),
+        ({"name": "a.b"}, "cannot name a Service"),
+        ({"account": {"password": 123}}, "password"),
+        ({"settings": {"WOLFSCALE_BOOTSTRAP": True}}, "remove it from settings"),
+        ({"settings": {"WOLFSCALE_PEERS": ""}}, "remove it from settings"),
+        ({"backup": {"enabled": True}}, "set backup.claim"),
+    ],
+)
+def test_unusable_value_is_refused(api: ControlPlane, values: Object, message: str) -> None:
+    done = template(api, **values)
+    assert done.returncode == 1
+    assert message in done.stderr
+
+
+def test_node_has_no_probe_that_kills(api: ControlPlane) -> None:
+    [container] = rendered(api)["StatefulSet/db"]["spec"]["template"]["spec"]["containers"]
+    assert [field for field in container if field.endswith("Probe")] == ["readinessProbe"]
+
+
+def test_service_monitor_names_the_nodes_port_and_token(api: ControlPlane) -> None:
+    objects = rendered(api, serviceMonitor={"enabled": True})
+    monitor, service = objects["ServiceMonitor/db"]["spec"], objects["Service/db-nodes"]
+    [endpoint] = monitor["endpoints"]
+    token = endpoint["authorization"]["credentials"]
+    assert monitor["selector"]["matchLabels"] == service["metadata"]["labels"]
+    assert service["metadata"]["labels"][monitor["jobLabel"]] == "wolfscale"
+    assert endpoint["port"] in {port["name"] for port in service["spec"]["ports"]}
+    assert token["key"] in objects[f"Secret/{token['name']}"]["data"]
