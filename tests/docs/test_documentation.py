@@ -29,6 +29,8 @@ from wolfscale.app.observation.metrics.table import METRICS
 from wolfscale.cli.commands import COMMANDS, build_command
 from wolfscale.cli.errors_page import errors_page
 from wolfscale.config.shape import SECTIONS
+from wolfscale.proxy.session.admin.proxy_statements import Hint, parse_proxy_statement
+from wolfscale.proxy.sql.lexer import LexerMode
 
 DOCS = ROOT / "docs"
 PAGES = sorted(DOCS.glob("*.md"))
@@ -307,4 +309,6 @@ def test_sql_of_examples_runs() -> None:
         )
         with pymysql.connect(unix_socket=server.socket_path, user="root", database="shop") as connection:
             for statement in statements:
-                connection.cursor().execute(statement)
+                # The proxy's parser checks the statements that never reach MariaDB.
+                if isinstance(parse_proxy_statement(statement.encode(), LexerMode()), Hint | None):
+                    connection.cursor().execute(statement)
