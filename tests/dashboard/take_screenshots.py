@@ -30,8 +30,8 @@ READS_A_WRITE = 5
 WAVE_SECONDS = 70.0
 FASTEST_ROUNDS_PER_SECOND = 12.0
 RETRY_SECONDS = 0.2
-HEIGHT = 1250
-"""Of the pictures: enough for all but the oldest events."""
+HEIGHT = 1400
+"""Of the pictures: enough for the table of statements."""
 
 
 class Clients:
