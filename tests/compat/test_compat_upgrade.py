@@ -39,7 +39,7 @@ def write_and_read(port, number):
         assert cursor.fetchone() == (number,)
 
 
-def check_diagnostics(port, cluster):
+def check_diagnostics(port, cluster, commit):
     """Check that an upgraded node lists the sessions, and reaches the servers, of nodes of any release."""
     with connect(port) as client, client.cursor() as cursor:
         servers = set()
@@ -47,7 +47,9 @@ def check_diagnostics(port, cluster):
             with connect(cluster.node(number).mysql_port) as other:
                 other.ping(reconnect=False)
                 cursor.execute("SHOW WOLFSCALE SESSIONS")
-                assert (str(other.thread_id()), f"node-{number}") in {(row[0], row[11]) for row in cursor}
+                if (str(other.thread_id()), f"node-{number}") not in {(row[0], row[11]) for row in cursor}:
+                    assert commit == "7ecdba3", "only the first release cannot report its sessions"
+                    assert f"node-{number}" in client.show_warnings()[0][2]
             cursor.execute(f"SELECT /* wolfscale_node = node-{number} */ @@socket")
             servers.add(cursor.fetchone())
         assert len(servers) == len(cluster.numbers)
@@ -91,7 +93,9 @@ async def test_rolling_upgrade_loses_nothing_and_copies_nothing(commit, leader_f
                 assert await cluster.terminate(number) == 0
                 cluster.launch(number)
                 await try_every_node()
-                await trio.to_thread.run_sync(check_diagnostics, cluster.node(number).mysql_port, cluster)
+                await trio.to_thread.run_sync(
+                    check_diagnostics, cluster.node(number).mysql_port, cluster, commit
+                )
                 with trio.fail_after(60):
                     while await warns_of_versions(number) != (number != order[-1]):
                         await trio.sleep(0.1)

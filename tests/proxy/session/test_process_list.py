@@ -241,6 +241,9 @@ async def test_list_without_a_node_that_does_not_answer_has_a_warning(servers: P
         def client() -> None:
             with proxy.connect() as connection, connection.cursor() as cursor:
                 for sql in ("SHOW PROCESSLIST", "SELECT ID FROM information_schema.PROCESSLIST"):
+                    # The leader has the session's warnings, and the local server its last statement.
+                    cursor.execute("DELETE FROM t WHERE id = 0")
+                    cursor.execute("SELECT 1")
                     cursor.execute(sql)
                     assert connection.thread_id() in {row[0] for row in cursor.fetchall()}
                     [(level, _, message)] = rows(connection, "SHOW WARNINGS")

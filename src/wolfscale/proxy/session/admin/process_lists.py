@@ -20,6 +20,7 @@ from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.session.admin.kill import account_user, may_see_others
 from wolfscale.proxy.session.admin.session_list import session_row
 
+_SIGNAL = Statement(kind=Kind.OTHER, reason="raises a warning", keeps_found_rows=True)
 _Row = TypeVar("_Row")
 _EXPLAINS = re.compile(
     rb"\s*(?:SHOW\s+(?:EXPLAIN|ANALYZE)|EXPLAIN)\s(?:\s*FORMAT\s*=\s*\w+\s)?"
@@ -170,3 +171,4 @@ class ProcessLists:
                 await last.run((bytes((Command.QUERY,)) + signal.encode(),))
             except (ConnectionLost, ServerError):
                 return
+            self._runner.earlier.note(last, _SIGNAL)
