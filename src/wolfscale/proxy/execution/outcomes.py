@@ -214,7 +214,7 @@ class Outcomes:
         log.error(
             "a stored program has set what no session may",
             variables=names,
-            user=self._connections.credentials.response.user_name,
+            user=self._connections.user_name,
             schema=self._journal.schema.decode("utf-8", "replace"),
         )
         await self._connections.drop_writer()
@@ -231,7 +231,7 @@ class Outcomes:
                 term=writer.term,
                 names=names,
                 defaults=[variable_name(item) for item in globals_set if is_default(item)],
-                user=self._connections.credentials.response.user_name,
+                user=self._connections.user_name,
             )
         except ControlLost as error:
             if sent:

@@ -253,7 +253,7 @@ class SplitTransactions:
 
     @property
     def _user(self) -> str:
-        return self._connections.credentials.response.user_name
+        return self._connections.user_name
 
     @property
     def _calls(self) -> SnapshotCalls:

@@ -46,7 +46,7 @@ async def delegate_globals(runner: Runner, statement: Statement) -> bool:
                 "send the SET GLOBAL as a statement of its own, with a literal value and no other variable",
             )
     connections = runner.connections
-    term, user = (await connections.leader()).term, connections.credentials.response.user_name
+    term, user = (await connections.leader()).term, connections.user_name
     try:
         await connections.backends.node.change_settings(term=term, values=values, user=user)
     except ControlLost as error:

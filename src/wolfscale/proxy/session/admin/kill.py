@@ -77,7 +77,7 @@ class Killing:
 
     @property
     def _user(self) -> str:
-        return self._runner.connections.credentials.response.user_name
+        return self._runner.connections.user_name
 
     def _end_itself(self, *, connection: bool) -> None:
         if connection:
