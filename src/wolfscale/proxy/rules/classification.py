@@ -239,7 +239,7 @@ def _classify_by_words(
             )
         case "DO" | "HELP" | "CHECKSUM" | "SIGNAL" | "RESIGNAL":
             return other_statement(
-                "the leader's",
+                f"{first} always runs on the leader",
                 evaluates=first in ("DO", "CHECKSUM"),
                 effects=expression_effects(tokens),
             )
@@ -251,7 +251,9 @@ def _classify_by_words(
         case "FLUSH" | "BACKUP":
             locking = first == "BACKUP" or {"LOCK", "EXPORT"} & words_of(tokens)
             return other_statement(
-                "the leader's", intent=True, effects=Effect.TABLE_LOCKS if locking else Effect.NONE
+                f"{first} acts on the leader's server",
+                intent=True,
+                effects=Effect.TABLE_LOCKS if locking else Effect.NONE,
             )
         case "KILL":
             return other_statement(
