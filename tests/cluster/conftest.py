@@ -4,11 +4,14 @@ import gc
 from collections.abc import Generator, Iterator
 from pathlib import Path
 
+import pymysql
 import pytest
 import trio
 
 from tests.support.cluster.logs import assert_no_secret
 from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.mariadb import SCHEMAS_AND_ACCOUNTS
+from wolfscale.app.http.api_account import USER as API_USER
 from wolfscale.demo.plan import Settings
 
 FAILED = pytest.StashKey[bool]()
@@ -39,12 +42,17 @@ def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> 
         PLAIN.close()
 
 
+async def _made(cluster: ClusterUnderTest) -> set[str]:
+    return {what for rows in await cluster.on_writable(SCHEMAS_AND_ACCOUNTS) for (what,) in rows}
+
+
 class ClusterSource:
     """Hands out the module's cluster."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._cluster: ClusterUnderTest | None = None
+        self._first_made: set[str] = set()
 
     def get(self) -> ClusterUnderTest:
         """The cluster, all nodes serving."""
@@ -52,10 +60,32 @@ class ClusterSource:
             self._cluster = ClusterUnderTest(settings=self._settings)
             try:
                 trio.run(self._cluster.start)
+                self._first_made = trio.run(_made, self._cluster)
             except BaseException:
                 self.close(keep_files=True)  # half started, it would fail the tests that follow
                 raise
         return self._cluster
+
+    def clear(self) -> None:
+        """Drop the schemas and accounts of earlier modules, which come in another order in each run."""
+        if self._cluster is not None:
+            try:
+                trio.run(self._clear, self._cluster)
+            except pymysql.MySQLError as error:  # such as a lock that a forgotten connection holds
+                print(f"the cluster is made anew: {error}")
+                self.close()
+
+    async def _clear(self, cluster: ClusterUnderTest) -> None:
+        # The leader may have made the API's account after the first list.
+        added = {what for what in await _made(cluster) - self._first_made if f"'{API_USER}'" not in what}
+        statements = [
+            "SET foreign_key_checks = 0, lock_wait_timeout = 5, innodb_lock_wait_timeout = 5",
+            *(f"DROP {what}" for what in added),
+            "DROP DATABASE demo",
+        ]
+        await cluster.run_on(await cluster.wait_writable(), statements)
+        await cluster.create_account()
+        await cluster.wait_level()
 
     def close(self, *, keep_files: bool = False) -> None:
         """Stop the cluster; the next one is new."""
@@ -79,6 +109,7 @@ def cluster_source(request: pytest.FixtureRequest) -> Iterator[ClusterSource]:
     """The module's `SETTINGS` are keys of wolfscale.toml for all nodes, by section."""
     settings = getattr(request.module, "SETTINGS", None)
     if settings is None:
+        PLAIN.clear()
         yield PLAIN
         return
     source = ClusterSource(settings)

@@ -26,6 +26,14 @@ from wolfscale.mysql.client import Connection
 START_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 60.0
 
+SCHEMAS_AND_ACCOUNTS = (
+    "SELECT CONCAT('DATABASE IF EXISTS `', REPLACE(schema_name, '`', '``'), '`') "
+    "FROM information_schema.schemata",
+    "SELECT IF(Host = '', CONCAT('ROLE IF EXISTS ', QUOTE(User)), "
+    "CONCAT('USER IF EXISTS ', QUOTE(User), '@', QUOTE(Host))) FROM mysql.global_priv",
+)
+"""These queries list all schemas and accounts, each as the text that follows DROP."""
+
 _ARGUMENTS = (
     "--no-defaults",
     "--skip-name-resolve",

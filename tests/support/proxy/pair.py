@@ -16,7 +16,7 @@ import pymysql
 import pytest
 import trio
 
-from tests.support.mariadb import ScratchMariaDB
+from tests.support.mariadb import SCHEMAS_AND_ACCOUNTS, ScratchMariaDB
 from wolfscale.app.proxies.session_relay import log_in_and_relay
 from wolfscale.mariadb_versions import Version, parse_version
 from wolfscale.mysql.binlog.events import thread_of_group
@@ -69,12 +69,6 @@ _REPLICA = (
     "--innodb-flush-log-at-trx-commit=2",
     "--plugin-load-add=ha_federatedx",
 )
-_MADE = (
-    "SELECT CONCAT('DATABASE IF EXISTS `', REPLACE(schema_name, '`', '``'), '`') "
-    "FROM information_schema.schemata",
-    "SELECT IF(Host = '', CONCAT('ROLE IF EXISTS ', QUOTE(User)), "
-    "CONCAT('USER IF EXISTS ', QUOTE(User), '@', QUOTE(Host))) FROM mysql.global_priv",
-)
 
 
 class Pair:
@@ -108,7 +102,7 @@ class Pair:
         self.fill()
 
     def _made(self) -> set[str]:
-        return {what for sql in _MADE for (what,) in self.primary.execute(sql)}
+        return {what for sql in SCHEMAS_AND_ACCOUNTS for (what,) in self.primary.execute(sql)}
 
     def fill(self) -> None:
         """Make schemas and accounts what they were at first: modules come in another order in each run."""
