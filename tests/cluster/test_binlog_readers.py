@@ -184,7 +184,9 @@ def replica() -> Iterator[ScratchMariaDB]:
 async def test_replica_follows_by_the_file_and_position_of_a_dump(
     cluster: ClusterUnderTest, replica: ScratchMariaDB
 ) -> None:
-    await cluster.on_writable([*SET_UP, "INSERT INTO demo.numbers VALUES (1)", "FLUSH BINARY LOGS"])
+    # Each new leader enables this event, which the replica does not have.
+    event = "CREATE OR REPLACE EVENT demo.`jährlich``` ON SCHEDULE EVERY 1 YEAR DO DO 1"
+    await cluster.on_writable([*SET_UP, event, "INSERT INTO demo.numbers VALUES (1)", "FLUSH BINARY LOGS"])
     node = cluster.followers(await cluster.wait_writable())[0]
     text = await run_client(
         cluster, node, "mariadb-dump", "--single-transaction", "--master-data", "demo", "numbers"
@@ -206,11 +208,12 @@ async def test_replica_follows_by_the_file_and_position_of_a_dump(
         await cluster.on_writable([f"INSERT INTO demo.numbers VALUES ({number})"])
         file, offset = await master_status(cluster, node)
         wait = f"SELECT MASTER_POS_WAIT('{file}', {offset}, {PATIENCE}) >= 0"
-        assert await trio.to_thread.run_sync(replica.execute, wait) == ((1,),), replica.execute(
-            "SHOW SLAVE STATUS"
+        assert await trio.to_thread.run_sync(replica.execute, wait) == ((1,),), str(
+            replica.execute("SHOW SLAVE STATUS")
         )
         replica.execute("STOP SLAVE", "START SLAVE")
     assert replica.execute("SELECT id FROM demo.numbers") == ((2,), (3,), (4,))
+    await cluster.on_writable(["DROP EVENT demo.`jährlich```"])
 
 
 async def test_mariadb_binlog_stops_at_a_reported_position(cluster: ClusterUnderTest) -> None:

@@ -99,6 +99,7 @@ async def test_replica_follows_through_failovers(cluster: ClusterUnderTest, repl
         leader = await cluster.wait_writable()
         first, second = cluster.followers(leader)
         await trio.to_thread.run_sync(copy, cluster, first, replica)
+        replica.execute("DROP EVENT demo.yearly")  # failovers must not need it
         follow(cluster, first, replica)
         await writers.wait_acknowledged()
         # The leader dies, then the node that it is read from.

@@ -22,6 +22,7 @@ class LogRequest(msgspec.Struct, frozen=True, kw_only=True):
             waits until it has reached this position.
         annotations: whether the replica wants Annotate_rows events.
         gtids: whether the replica understands Gtid events.
+        dummy_events: whether comments replace the statements that only the cluster's members need.
     """
 
     server_id: int
@@ -35,3 +36,4 @@ class LogRequest(msgspec.Struct, frozen=True, kw_only=True):
     leader_position: str = ""
     annotations: bool = False
     gtids: bool = True
+    dummy_events: bool = False

@@ -118,6 +118,7 @@ class BinlogDump:
             leader_position=leader_position,
             annotations=bool(flags & _SEND_ANNOTATE_ROWS),
             gtids=knows_gtids,
+            dummy_events=not is_tool,
         )
 
     async def _pass_on(self, stream: trio.abc.Stream) -> None:

@@ -22,10 +22,11 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.header import parse_header
 from wolfscale.mysql.binlog.log_request import LogRequest
-from wolfscale.mysql.binlog.selection import select_events
+from wolfscale.mysql.binlog.selection import Slices, select_events
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.results import build_error
 from wolfscale.mysql.transport import PacketStream
+from wolfscale.replication.feed.dummy_events import with_dummy_events
 from wolfscale.replication.feed.dump import FeedDump, FeedStatistics, Gate
 from wolfscale.replication.feed.files import PrimaryFiles
 from wolfscale.replication.feed.outside_start import ADVICE, Start, find_outside_start, refusal
@@ -104,8 +105,11 @@ class OutsideReplicas:
             if fills_gaps and (filler := files.fill_gap(group, parse_header(next(reader.bodies(group))))):
                 yield filler
             skipped, skip = skip, 0
+            slices: Slices = reader.bodies(group)
+            if request.dummy_events and not group.plain and group.bodies is not None:
+                slices = [with_dummy_events(b"".join(group.bodies))]
             yield from select_events(
-                reader.bodies(group), annotations=request.annotations, gtids=request.gtids, skip=skipped
+                slices, annotations=request.annotations, gtids=request.gtids, skip=skipped
             )
 
         async def wait_more() -> None:

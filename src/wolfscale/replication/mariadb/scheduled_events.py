@@ -1,5 +1,6 @@
 """Scheduled events run only on the primary, and the cluster records which of them are enabled."""
 
+import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
@@ -20,6 +21,13 @@ _EVENT_IS_OVER = frozenset(
     }
 )
 _NO_SUCH_EVENT = Errno.EVENT_DOES_NOT_EXIST
+
+_ENABLE = "/* on the new leader */ ENABLE"
+_NAME = "(?:`[^`]*`)++"
+ENABLED_AT_PROMOTION = re.compile(
+    rf"ALTER DEFINER={_NAME}(?:@{_NAME})? EVENT {_NAME}\.{_NAME} {re.escape(_ENABLE)}".encode()
+)
+"""This pattern matches the logged statement with which a new primary enables an event."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, order=True)
@@ -109,7 +117,8 @@ class ScheduledEvents:
         user, _, host = definer.rpartition("@")
         # A role has no host.
         owner = f"{identifier(user)}@{identifier(host)}" if host else identifier(user)
-        statement = f"ALTER DEFINER={owner} EVENT {identifier(event.schema)}.{identifier(event.name)} ENABLE"
+        name = f"{identifier(event.schema)}.{identifier(event.name)}"
+        statement = f"ALTER DEFINER={owner} EVENT {name} {_ENABLE}"
         connection = await self._connect()
         try:
             # ALTER EVENT stores the session's sql_mode and takes the session's user for the definer.
