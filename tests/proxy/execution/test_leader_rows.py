@@ -1,6 +1,7 @@
 """An ALTER TABLE that each server would evaluate differently gives all of them the leader's result."""
 
 import random
+import re
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from typing import Any
@@ -37,12 +38,18 @@ def _create(servers: Pair, table: str = "moved", more: str = "") -> None:
         first.commit()
 
 
+def _definition(shown: Any) -> str:
+    """Return a definition without the next AUTO_INCREMENT value, which depends on InnoDB's row estimate."""
+    [(table, definition)] = shown
+    return re.sub(r" AUTO_INCREMENT=\d+", "", definition).replace(table, "moved")
+
+
 def _state(servers: Pair, table: str = "moved", columns: str = "*") -> tuple[str, Any]:
     """Return a table's definition and rows, which must be the same on both servers."""
     servers.catch_up()
     primary, replica = (
         (
-            server.execute(f"SHOW CREATE TABLE demo.{table}")[0][1].replace(table, "moved"),
+            _definition(server.execute(f"SHOW CREATE TABLE demo.{table}")),
             server.execute(f"SELECT {columns} FROM demo.{table} ORDER BY j"),
         )
         for server in (servers.primary, servers.replica)
@@ -64,7 +71,7 @@ def _model(servers: Pair, statement: str, more: str = "") -> tuple[int, str]:
     _create(servers, "model", more)
     with _direct(servers) as connection:
         errno, _ = _error(connection, statement.replace("moved", "model"))
-        return errno, rows(connection, "SHOW CREATE TABLE model")[0][1].replace("model", "moved")
+        return errno, _definition(rows(connection, "SHOW CREATE TABLE model"))
 
 
 @pytest.fixture(autouse=True)
