@@ -19,7 +19,7 @@ from selectors import EVENT_READ, DefaultSelector
 from msgspec.structs import replace
 
 from wolfscale.mysql.constants import Capability, Command
-from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.errors import RemoteProtocolError, ServerError
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.handshake import build_greeting, parse_greeting
 from wolfscale.mysql.results import OK_HEADER
@@ -82,7 +82,8 @@ def _relay(program: socket.socket, server: str, on_locking: Callable[[], None]) 
         program,
         socket.socket(socket.AF_UNIX) as database,
         DefaultSelector() as selector,
-        contextlib.suppress(OSError),
+        # A server that dies may leave its greeting incomplete; mariadb-backup reports the lost connection.
+        contextlib.suppress(OSError, RemoteProtocolError),
     ):
         database.connect(server)
         program.sendall(_without_tls(database.recv(CHUNK_BYTES)))
