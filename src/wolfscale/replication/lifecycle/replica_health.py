@@ -128,6 +128,8 @@ async def watch_replica(database: Database, tracker: AppliedTracker, retries: Re
         ReplicaBroken: a thread stopped on an error that only a repair or a clone ends.
         DatabaseUnavailable: the server does not respond.
     """
+    # A change of role may have cancelled a task between its STOP SLAVE and its START SLAVE.
+    await database.replica.resume()
     pause = CHECK_SECONDS
     lost_rows = logs.Repetition()
     with database.waits.on() as wait:

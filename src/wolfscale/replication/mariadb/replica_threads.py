@@ -74,6 +74,7 @@ class ReplicaThreads:
         self.analyzes: bool | None = False
         self._query = query
         self._lock = trio.Lock()
+        self._stop_begun = False
         self._workers_stopped = False
         """Until the next start, the server shows the error of a worker thread that `stop` has killed."""
 
@@ -122,6 +123,14 @@ class ReplicaThreads:
         async with self._lock:
             await self._stop()
 
+    async def resume(self) -> None:
+        """Start the threads if the node has stopped them; a stop by a backup or an administrator stays."""
+        async with self._lock:
+            if self._stop_begun:
+                # A cancelled STOP SLAVE may still be waiting for a rollback.
+                await self._stop()
+                await self._restart()
+
     async def switch(self, workers: int, *, unless: Callable[[], bool] = lambda: False) -> None:
         """Restart replication with this many worker threads; unapplied groups are fetched again.
 
@@ -159,9 +168,10 @@ class ReplicaThreads:
 
     async def _restart(self) -> None:
         await self._query("START SLAVE")
-        self._workers_stopped = False
+        self._stop_begun = self._workers_stopped = False
 
     async def _stop(self) -> None:
+        self._stop_begun = True
         if not self.parallel:
             await self._query("STOP SLAVE")
             return
