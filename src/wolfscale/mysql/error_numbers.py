@@ -1,11 +1,15 @@
 """This module lists MariaDB's error numbers by their names without ER_; 3000 to 3999 are MySQL's."""
 
+import re
 from enum import IntEnum
 
 
 class Errno(IntEnum):
     """The error number is the first field of a server's ERR packet."""
 
+    NOT_A_TABLE = 130
+    MARKED_CRASHED_ON_REPAIR = 144
+    MARKED_CRASHED = 145
     AUTOINCREMENT_OUT_OF_RANGE = 167
     DB_CREATE_EXISTS = 1007
     DB_DROP_EXISTS = 1008
@@ -15,6 +19,8 @@ class Errno(IntEnum):
     ERROR_ON_WRITE = 1026
     GET_ERRNO = 1030
     KEY_NOT_FOUND = 1032
+    NOT_FORM_FILE = 1033
+    NOT_KEYFILE = 1034
     OUTOFMEMORY = 1037
     CON_COUNT_ERROR = 1040
     OUT_OF_RESOURCES = 1041
@@ -62,6 +68,8 @@ class Errno(IntEnum):
     CHECK_NOT_IMPLEMENTED = 1178
     ERROR_DURING_COMMIT = 1180
     ERROR_DURING_ROLLBACK = 1181
+    CRASHED_ON_USAGE = 1194
+    CRASHED_ON_REPAIR = 1195
     TOO_MANY_USER_CONNECTIONS = 1203
     LOCK_WAIT_TIMEOUT = 1205
     WRONG_ARGUMENTS = 1210
@@ -85,6 +93,7 @@ class Errno(IntEnum):
     OPTION_PREVENTS_STATEMENT = 1290
     TRUNCATED_WRONG_VALUE = 1292
     UNSUPPORTED_PS = 1295
+    GET_ERRMSG = 1296
     INVALID_CHARACTER_STRING = 1300
     WARN_ALLOWED_PACKET_OVERFLOWED = 1301
     SP_ALREADY_EXISTS = 1304
@@ -132,8 +141,10 @@ class Errno(IntEnum):
     DATA_OUT_OF_RANGE = 1690
     ACCESS_DENIED_NO_PASSWORD_ERROR = 1698
     TRUNCATE_ILLEGAL_FK = 1701
+    INDEX_CORRUPT = 1712
     ROW_DOES_NOT_MATCH_GIVEN_PARTITION_SET = 1748
     CANT_EXECUTE_IN_READ_ONLY_TRANSACTION = 1792
+    TABLESPACE_MISSING = 1812
     MUST_CHANGE_PASSWORD = 1820
     DUP_CONSTRAINT_NAME = 1826
     FK_CANNOT_DELETE_PARENT = 1834
@@ -161,3 +172,31 @@ class Errno(IntEnum):
     NOT_SEQUENCE = 4089
     UNKNOWN_SEQUENCES = 4091
     ACCOUNT_HAS_BEEN_LOCKED = 4151
+
+
+CORRUPTION_ERRNOS = frozenset(
+    {
+        Errno.NOT_A_TABLE,
+        Errno.MARKED_CRASHED_ON_REPAIR,
+        Errno.MARKED_CRASHED,
+        Errno.NOT_FORM_FILE,
+        Errno.NOT_KEYFILE,
+        Errno.CRASHED_ON_USAGE,
+        Errno.CRASHED_ON_REPAIR,
+        Errno.INDEX_CORRUPT,
+        Errno.TABLESPACE_MISSING,
+        Errno.TABLE_CORRUPT,
+        Errno.NO_SUCH_TABLE_IN_ENGINE,
+    }
+)
+"""A server reports a corrupt table, index or tablespace by these errors; see also `is_corruption`."""
+
+_CORRUPT_IN_ENGINE = re.compile(r"\D*(?:126|127|134|144|145|175|176|180|192|194|1877)\b")
+"""A storage engine has these numbers for corrupt or missing files (MariaDB's include/my_base.h)."""
+
+
+def is_corruption(errno: int, message: str) -> bool:
+    """Return whether an error reports corruption; 1030 and 1296 pass on any error of an engine."""
+    if errno in {Errno.GET_ERRNO, Errno.GET_ERRMSG}:
+        return _CORRUPT_IN_ENGINE.match(message) is not None
+    return errno in CORRUPTION_ERRNOS

@@ -4,8 +4,8 @@ Equal results need no further proof. A difference is reported only if it is foun
 DDL under way that could explain it.
 """
 
-from collections.abc import Awaitable, Callable, Hashable, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Hashable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
@@ -14,7 +14,7 @@ import trio
 from wolfscale.mariadb_versions import series_of
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Row
-from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.error_numbers import Errno, is_corruption
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import literal
 from wolfscale.replication.comparison.definitions import (
@@ -77,13 +77,13 @@ class Member:
 
 @dataclass(frozen=True, slots=True)
 class _Round(Generic[_Result]):
-    """A round has each member's result at one position, or the number of the error that it got instead."""
+    """A round has the result at one position, or the error number, of each member that is not corrupt."""
 
-    results: Sequence[_Result | int]
+    results: Mapping[str, _Result | int]
 
     @property
     def is_equal(self) -> bool:
-        return len(set(self.results)) == 1
+        return len(set(self.results.values())) <= 1
 
 
 async def is_redefined(log: ReplicatedLog, after: int, until: int, names: Sequence[TableName] | None) -> bool:
@@ -122,6 +122,8 @@ class Comparison:
         self._report = report
         self._node_user = node_user
         self._share = share
+        self._corrupt: set[str] = set()
+        """These members have reported the current object as corrupt; the others are still compared."""
         self._busy_since = trio.current_time()
 
     async def objects(self, only: TableName | None) -> list[TableName]:
@@ -147,17 +149,21 @@ class Comparison:
         """
         where = f"db = {literal(programs_of)}" if programs_of and name in PROGRAM_TABLES else "TRUE"
         self._report.current = str(name)
+        self._corrupt.clear()
         try:
             for _ in range(ATTEMPTS):
                 try:
                     await self._compare(name, where)
                     return
-                except ServerError as error:  # the table was dropped or altered, or the leader's is damaged
+                except ServerError as error:  # the table was dropped or altered
                     reason = error.message
                     await trio.sleep(RETRY_SECONDS)
             raise _Disturbed(reason)
         except _Disturbed as error:
             self._report.leave_out(f"{name}: {error}")
+            if self._corrupt:  # nothing shows that the others agree
+                alone = _Round({member.name: member.name for member in self._sound})
+                self._report.add(self._difference(name, "rows", alone))
         finally:
             self._report.objects += 1
 
@@ -171,24 +177,45 @@ class Comparison:
         elif not (found := await self._confirmed(None, (), definition)).is_equal:
             self._report.add(self._difference(name, "definition", found))
             return
-        if not name.name:
-            return
-        primary = self.members[0]
+        while name.name and self._sound:
+            guide = self._sound[0]
+            with self._reading(guide):
+                await self._compare_rows(name, where, guide.reader)
+                break
+        if self._corrupt:
+            rest = _Round({member.name: None for member in self._sound})
+            self._report.add(self._difference(name, "rows", rest))
+
+    @property
+    def _sound(self) -> list[Member]:
+        return [member for member in self.members if member.name not in self._corrupt]
+
+    @contextmanager
+    def _reading(self, member: Member) -> Iterator[None]:
+        """End the block quietly if the member's server reports corruption, and note that."""
         try:
-            table = await describe(primary.reader, name, self._node_user)
-            if table is None:
-                return
-            if not table.is_portable and len({series_of(member.version) for member in self.members}) > 1:
-                self._report.leave_out("accounts, stored programs, sequences and history: the series differ")
-                return
-            bookmark, all_equal = (name, table.key), True
-            async for chunk, rest in table.chunks(primary.reader, self.bookmarks.get(bookmark, "TRUE")):
-                all_equal &= await self._compare_chunk(table, f"{where} AND {chunk}")
-                if all_equal:
-                    self.bookmarks[bookmark] = rest
-            self.bookmarks.clear()
+            yield
         except ReaderLost as error:
-            raise MemberLost(primary.name, error) from error
+            raise MemberLost(member.name, error) from error
+        except ServerError as error:
+            if not is_corruption(error.errno, error.message):
+                raise
+            self._corrupt.add(member.name)
+
+    async def _compare_rows(self, name: TableName, where: str, guide: Reader) -> None:
+        """Compare a table in the chunks into which one member's server cuts it."""
+        table = await describe(guide, name, self._node_user)
+        if table is None:
+            return
+        if not table.is_portable and len({series_of(member.version) for member in self.members}) > 1:
+            self._report.leave_out("accounts, stored programs, sequences and history: the series differ")
+            return
+        bookmark, all_equal = (name, table.key), True
+        async for chunk, rest in table.chunks(guide, self.bookmarks.get(bookmark, "TRUE")):
+            all_equal &= await self._compare_chunk(table, f"{where} AND {chunk}")
+            if all_equal and not self._corrupt:
+                self.bookmarks[bookmark] = rest
+        self.bookmarks.clear()
 
     async def _compare_chunk(self, table: Table, chunk: str) -> bool:
         """Return whether a chunk is equal on all members, and report it otherwise."""
@@ -200,7 +227,9 @@ class Comparison:
             return await self._confirmed([table.name], table.locked, read)
 
         found = await rows(table.checksums(chunk))
-        own = found.results[0]
+        if not found.results:
+            return False
+        own = next(iter(found.results.values()))
         if not isinstance(own, int):
             self._report.rows += int(own[0][0] or 0)
         elif found.is_equal:
@@ -209,7 +238,8 @@ class Comparison:
             return True
         difference = self._difference(table.name, "rows", found)
         if table.key:
-            lists = [each for each in (await rows(table.keys(chunk))).results if not isinstance(each, int)]
+            listed = await rows(table.keys(chunk))
+            lists = [each for each in listed.results.values() if not isinstance(each, int)]
             common = set.intersection(*map(set, lists)) if lists else set()
             # Only a server knows the order of keys, so the range is taken from the longest list.
             differing = [[_shown(row[0]) for row in each if row not in common] for each in lists]
@@ -221,10 +251,12 @@ class Comparison:
 
     def _difference(self, name: TableName, kind: str, found: _Round[_Result]) -> Difference:
         groups: dict[Hashable, list[str]] = {}
-        for member, result in zip(self.members, found.results, strict=True):
-            groups.setdefault(result, []).append(member.name)
+        for member, result in found.results.items():
+            groups.setdefault(result, []).append(member)
         ordered = sorted((sorted(group) for group in groups.values()), key=lambda group: (-len(group), group))
-        return Difference(database=name.schema, table=name.name, kind=kind, groups=ordered)
+        corrupt = sorted(self._corrupt)
+        ordered += [[member] for member in corrupt]
+        return Difference(database=name.schema, table=name.name, kind=kind, groups=ordered, corrupt=corrupt)
 
     async def _confirmed(
         self,
@@ -261,24 +293,34 @@ class Comparison:
     async def _at_one_position(
         self, locked: Sequence[TableName], read: Callable[[Reader], Awaitable[_Result]]
     ) -> tuple[int, _Round[_Result]]:
-        primary, *replicas = self.members
+        primary = self.members[0]
+        replicas = [member for member in self._sound if member is not primary]
+        results: dict[str, _Result | int] = {}
 
-        async def read_frozen(reader: Reader) -> _Result | int:
+        async def freeze_primary(reader: Reader) -> int:
+            with self._reading(primary):
+                return await reader.freeze(floor, locked)
+            return await reader.freeze(floor, ())  # it still chooses the position for the others
+
+        async def read_frozen(member: Member) -> None:
             try:
-                if reader is not primary.reader:
-                    await reader.freeze(sequence, locked)
-                result: _Result | int = await read(reader)
+                with self._reading(member):
+                    if member is not primary:
+                        await member.reader.freeze(sequence, locked)
+                    if member.name not in self._corrupt:
+                        results[member.name] = await read(member.reader)
             except ServerError as error:
                 if error.errno in PASSING_ERRNOS:
                     raise
-                result = error.errno
-            await reader.release()
-            return result
+                results[member.name] = error.errno
+            with self._reading(member):
+                await member.reader.release()
 
         try:
-            floors = await self._on_all(replicas, lambda reader: reader.hold())
-            [sequence] = await self._on_all([primary], lambda reader: reader.freeze(max(floors), locked))
-            return sequence, _Round(await self._on_all(self.members, read_frozen))
+            floor = max(await self._on_all(replicas, lambda reader: reader.hold()), default=0)
+            [sequence] = await self._on_all([primary], freeze_primary)
+            await on_each([primary, *replicas], read_frozen)
+            return sequence, _Round({member.name: results[member.name] for member in self._sound})
         except (ServerError, MemberLost):
             await on_each(self.members, _release)
             raise

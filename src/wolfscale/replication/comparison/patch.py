@@ -9,6 +9,7 @@ import os
 import tempfile
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import IO
 
@@ -17,6 +18,7 @@ import trio
 from wolfscale.host.durability import sync_directory
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Row
+from wolfscale.mysql.error_numbers import is_corruption
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.net.frames import HEADER
@@ -87,6 +89,8 @@ class Patch:
         database: this server.
         saved: receives the rows that are replaced.
         spool: the temporary file.
+        corrupt: the tables that are replaced without a comparison. One that turns out to be corrupt on this
+            server is added, and its error is raised.
         changed: the objects that the patch changes.
         redefined: whether the patch changes a definition.
         fetched_rows: the number of the leader's rows in the patch.
@@ -97,18 +101,24 @@ class Patch:
     database: Database
     saved: SavedRows
     spool: IO[bytes]
+    corrupt: set[TableName]
     changed: list[TableName] = field(default_factory=list)
     redefined: bool = False
     fetched_rows: int = 0
     _definitions: dict[TableName, Definition | None] = field(default_factory=dict)
+    _ends: dict[TableName, int] = field(default_factory=dict)
     _checks: list[tuple[Table, str, list[Row]]] = field(default_factory=list)
 
     @classmethod
     @contextlib.contextmanager
-    def open(cls, leader: Reader, local: Reader, database: Database, saved: SavedRows) -> Iterator["Patch"]:
+    def open(
+        cls, leader: Reader, local: Reader, database: Database, saved: SavedRows, corrupt: set[TableName]
+    ) -> Iterator["Patch"]:
         """Yield an empty patch, whose file is on the server's file system and vanishes afterwards."""
         with tempfile.TemporaryFile(dir=database.data_directory) as spool:
-            yield cls(leader=leader, local=local, database=database, saved=saved, spool=spool)
+            yield cls(
+                leader=leader, local=local, database=database, saved=saved, spool=spool, corrupt=corrupt
+            )
 
     async def add(self, name: TableName, wanted: Definition | None, table: Table | None) -> None:
         """Compare one object with the leader's, and add the statements that make it equal.
@@ -130,6 +140,20 @@ class Patch:
             self.changed.append(name)
             self.redefined |= comparable(found) != comparable(wanted)
             self._definitions[name] = wanted
+            self._ends[name] = self.spool.tell()
+
+    @contextlib.contextmanager
+    def _noting_corruption(self, name: TableName) -> Iterator[None]:
+        try:
+            yield
+        except ServerError as error:
+            if is_corruption(error.errno, error.message):
+                self.corrupt.add(name)
+            raise
+
+    async def _own_rows(self, table: Table, sql: str) -> list[Row]:
+        with self._noting_corruption(table.name):
+            return await rows_of(self.local, sql)
 
     async def _own_definition(self, name: TableName) -> Definition | None:
         try:
@@ -143,6 +167,8 @@ class Patch:
         """Return whether a table's files are whole; a crash can tear those of some engines."""
         if table is None:
             return True
+        if table.name in self.corrupt:
+            return False
         if table.engine not in {"MyISAM", "Aria", "CSV", "ARCHIVE"}:
             try:
                 await rows_of(self.local, f"SELECT 1 {table.source('TRUE')} LIMIT 1")
@@ -196,17 +222,18 @@ class Patch:
         """Yield conditions that cover all rows of a table that differ, and few others."""
         bucket = f"CRC32({table.compared}) % {BUCKETS}"
         async for chunk, _ in table.chunks(self.leader):
-            wanted, found = await self._from_both(table.checksums(chunk))
+            wanted, found = await self._from_both(table, table.checksums(chunk))
             if wanted != found:
                 self._checks.append((table, chunk, wanted))
-                wanted, found = await self._from_both(table.checksums(chunk, bucket))
+                wanted, found = await self._from_both(table, table.checksums(chunk, bucket))
                 numbers = {int(row[2] or 0) for row in set(wanted) ^ set(found)}
                 # With most of the buckets, the whole chunk is shorter to name and hardly longer to fetch.
                 listed = ", ".join(map(str, sorted(numbers)))
                 yield chunk if len(numbers) > BUCKETS // 8 else f"{chunk} AND {bucket} IN ({listed})"
 
-    async def _from_both(self, sql: str) -> tuple[list[Row], list[Row]]:
-        wanted, found = await on_each((self.leader, self.local), lambda reader: rows_of(reader, sql))
+    async def _from_both(self, table: Table, sql: str) -> tuple[list[Row], list[Row]]:
+        readings = partial(rows_of, self.leader), partial(self._own_rows, table)
+        wanted, found = await on_each(readings, lambda read: read(sql))
         return wanted, found
 
     async def _add_anew(
@@ -248,7 +275,8 @@ class Patch:
         self.fetched_rows += await _as_inserts(self.leader, table, condition, self._write)
 
     async def _save(self, table: Table, condition: str) -> None:
-        self.saved.count += await _as_inserts(self.local, table, condition, self.saved.write)
+        with self._noting_corruption(table.name):
+            self.saved.count += await _as_inserts(self.local, table, condition, self.saved.write)
 
     async def _save_whole(self, name: TableName, found: Definition) -> None:
         # What a damaged table does not give cannot be saved, and is no reason to keep the table.
@@ -279,8 +307,10 @@ class Patch:
             await connection.query(ROW_SESSION)
             await connection.query(_WRITING)
             await connection.query(lift_limits())
-            while statement := await trio.to_thread.run_sync(self._next_statement):
-                await connection.query(statement)
+            for name, end in self._ends.items():
+                with self._noting_corruption(name):
+                    while self.spool.tell() < end:
+                        await connection.query(await trio.to_thread.run_sync(self._next_statement))
             if any(name.schema == SYSTEM_SCHEMA for name in self.changed):
                 # Only the primary's events are enabled; a promotion enables those that the cluster has.
                 await connection.query(
@@ -292,12 +322,12 @@ class Patch:
             if comparable(await read_definition(self.local, name)) != comparable(wanted):
                 raise BeyondRepair(f"the definition of {name} cannot be made equal to the leader's")
         for table, chunk, checksum in self._checks:
-            if await rows_of(self.local, table.checksums(chunk)) != checksum:
+            if await self._own_rows(table, table.checksums(chunk)) != checksum:
                 raise BeyondRepair(f"the rows of {table.name} cannot be made equal to the leader's")
 
     def _next_statement(self) -> bytes:
         head = self.spool.read(HEADER.size)
-        return self.spool.read(HEADER.unpack(head)[0]) if head else b""
+        return self.spool.read(HEADER.unpack(head)[0])
 
 
 async def _as_inserts(
@@ -326,6 +356,10 @@ async def _as_inserts(
         if size >= INSERT_BYTES:
             await flush()
 
-    await reader.scan(table.tuples(condition), take)
+    try:
+        await reader.scan(table.tuples(condition), take)
+    except ServerError:
+        await flush()  # the rows before a corrupt page are worth saving
+        raise
     await flush()
     return count

@@ -17,6 +17,7 @@ class Difference(msgspec.Struct, kw_only=True):
         first_key: the key of the first row that differs; empty without a key.
         last_key: the key of the last row that differs.
         rows: the number of keys that differ; 0 without a key.
+        corrupt: the members whose server reports the object as corrupt; each is a group of its own.
     """
 
     database: str
@@ -26,6 +27,7 @@ class Difference(msgspec.Struct, kw_only=True):
     first_key: str = ""
     last_key: str = ""
     rows: int = 0
+    corrupt: list[str] = []
 
 
 class Report(msgspec.Struct, kw_only=True):
@@ -70,6 +72,7 @@ class Report(msgspec.Struct, kw_only=True):
                     found.last_key or known.last_key,
                 )
                 known.rows += found.rows
+                known.corrupt = sorted({*known.corrupt, *found.corrupt})
                 return
         if len(self.differences) < MAX_FINDINGS:
             self.differences.append(found)

@@ -9,6 +9,8 @@ from dataclasses import dataclass
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Row
+from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.replication.comparison.reader import Reader, quoted, rows_of
 from wolfscale.replication.recovery.scope import SYSTEM_SCHEMA
@@ -137,24 +139,25 @@ class Table:
         """Return the query for rows as the tuples of an INSERT."""
         return f"SELECT {_tuple([column.text() for column in self.inserted])} {self.source(condition)}"
 
-    async def chunks(self, reader: Reader, rest: str = "TRUE") -> AsyncIterator[tuple[str, str]]:
+    def chunks(self, reader: Reader, rest: str = "TRUE") -> "Chunks":
         """Cut the rows that meet `rest` into chunks; yield the conditions for each, and for all after it.
 
         The bounds are keys that one server has. Every possible row is in exactly one chunk, so the chunks
         hold for any server and position.
         """
-        rows = min(max(CHUNK_BYTES // max(1, self.row_bytes), MIN_CHUNK_ROWS), MAX_CHUNK_ROWS)
-        while self.key:
+        return Chunks(self, reader, rest)
+
+    async def cut(self, reader: Reader, rest: str) -> tuple[str, str]:
+        """Return the conditions for the first chunk of the rows that meet `rest`, and for all after it."""
+        if self.key:
+            rows = min(max(CHUNK_BYTES // max(1, self.row_bytes), MIN_CHUNK_ROWS), MAX_CHUNK_ROWS)
             inner = f"SELECT {self._order} {self.source(rest)} ORDER BY {self._order} LIMIT 1 OFFSET {rows}"
-            found = await rows_of(
+            if found := await rows_of(
                 reader, f"SELECT {', '.join(c.text() for c in self.key)} FROM ({inner}) AS last"
-            )
-            if not found:
-                break
-            after = self._after(found[0])
-            yield f"{rest} AND NOT {after}", after
-            rest = after
-        yield rest, "FALSE"
+            ):
+                after = self._after(found[0])
+                return f"{rest} AND NOT {after}", after
+        return rest, "FALSE"
 
     @property
     def _order(self) -> str:
@@ -167,6 +170,21 @@ class Table:
             name = identifier(column.name)
             condition = f"({name} > {value}{f' OR {name} = {value} AND {condition}' if condition else ''})"
         return condition
+
+
+@dataclass(slots=True)
+class Chunks(AsyncIterator[tuple[str, str]]):
+    """This iterator yields a table's chunks; unlike a generator, it need not be closed after an error."""
+
+    table: Table
+    reader: Reader
+    rest: str
+
+    async def __anext__(self) -> tuple[str, str]:
+        if self.rest == "FALSE":
+            raise StopAsyncIteration
+        chunk, self.rest = await self.table.cut(self.reader, self.rest)
+        return chunk, self.rest
 
 
 def _tuple(values: Sequence[str]) -> str:
@@ -186,6 +204,10 @@ async def describe(reader: Reader, name: TableName, node_user: str) -> Table | N
         reader, f"SELECT table_type, engine, avg_row_length FROM information_schema.tables {where}"
     )
     kind, engine, row_bytes = (value or "" for value in found[0]) if found else ("", "", "")
+    if found and not engine and kind != "VIEW":
+        # information_schema hides why a table does not open, and it must not pass for one without rows.
+        await rows_of(reader, f"SELECT 1 FROM {quoted(name)} LIMIT 0")
+        raise ServerError(Errno.TABLE_DEF_CHANGED, "HY000", "it could not be opened")
     if engine in _WITHOUT_OWN_ROWS:
         return None
     listed = await rows_of(

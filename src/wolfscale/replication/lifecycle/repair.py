@@ -68,6 +68,7 @@ class Repair:
         local: reads this server.
         saved: receives the rows that are replaced.
         say: shows what the repair is doing.
+        corrupt: the tables to replace without comparing them; a scan does not read secondary indexes.
 
     Attributes:
         compared: the number of objects compared so far.
@@ -84,6 +85,7 @@ class Repair:
         local: Reader,
         saved: SavedRows,
         say: Callable[[str], None],
+        corrupt: Collection[TableName] = (),
     ) -> None:
         self.compared = self.fetched_rows = 0
         self.changed: list[TableName] = []
@@ -96,6 +98,8 @@ class Repair:
         self._apply = DoubtfulApply(context, doubt)
         self._cascades: _Cascades = ()
         self._disturbed: Counter[TableName] = Counter()
+        self._corrupt = set(corrupt)
+        doubt.add(Scope.of(corrupt))
 
     async def run(self) -> None:
         """Repair until nothing is in doubt.
@@ -173,13 +177,13 @@ class Repair:
         self._say(f"comparing {unit[0]}" + (f" and {len(unit) - 1} more" if len(unit) > 1 else ""))
         before = await self._leader.newest()
         await self._apply.until(before)
-        began, errno = trio.current_time(), 0
+        began, errno, corrupt = trio.current_time(), 0, len(self._corrupt)
         try:
             await self._repair(unit)
         except ServerError as error:
             errno = error.errno  # the message may quote rows, which must not reach the node's log
         await self._leader.release()
-        if unit[0] not in self._doubt.pending:
+        if unit[0] not in self._doubt.pending or len(self._corrupt) > corrupt:
             return ""
         if await self._is_redefined(unit, before):
             self._disturbed[unit[0]] += trio.current_time() < began + BRIEF_SECONDS
@@ -200,7 +204,7 @@ class Repair:
             locked = [name for name in unit if name.name and await read_definition(leader, name)]
         with (
             context.feed.gate.holds.hold() as hold,
-            Patch.open(leader, self._local, context.database, self._saved) as patch,
+            Patch.open(leader, self._local, context.database, self._saved, self._corrupt) as patch,
         ):
             sequence = await leader.freeze(max(hold.limit, await self._apply.position()), locked)
             hold.move(sequence)
@@ -219,6 +223,7 @@ class Repair:
             # What the log has put in doubt up to here is settled too, as far as it is in the unit.
             await self._resolve()
             doubt.pending -= set(unit)
+            self._corrupt -= set(unit)
             doubt.resolve(NOTHING, (), self._cascades)
         self.compared += len(unit)
 
