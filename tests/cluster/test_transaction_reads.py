@@ -14,9 +14,9 @@ from tests.support.cluster.under_test import PATIENCE
 from tests.support.proxy.raw_client import raw_client
 from wolfscale.demo.accounts import PASSWORD
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.transaction_profile import STREAK
-from wolfscale.proxy.sql.lexer import LexerMode
 
 pytestmark = pytest.mark.cluster
 

@@ -29,8 +29,8 @@ from wolfscale.app.observation.metrics.table import METRICS
 from wolfscale.cli.commands import COMMANDS, build_command
 from wolfscale.cli.errors_page import errors_page
 from wolfscale.config.shape import SECTIONS
+from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.session.admin.proxy_statements import Hint, parse_proxy_statement
-from wolfscale.proxy.sql.lexer import LexerMode
 
 DOCS = ROOT / "docs"
 PAGES = sorted(DOCS.glob("*.md"))

@@ -4,13 +4,13 @@ import msgspec
 import pytest
 
 from tests.support.proxy.fast_path_session import PLAIN_READ, PLAIN_WRITE
+from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.routing import Target, Wait, route
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Kind, Statement
-from wolfscale.proxy.sql.lexer import LexerMode
 from wolfscale.proxy.state.facts import RoutingFacts, Snapshot
 
 FOLLOWER = View(term=1, writable=True, database_ready=True, committed_sequence=9, applied_sequence=5)

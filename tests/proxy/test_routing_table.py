@@ -6,10 +6,10 @@ import pytest
 
 from tests.support.paths import ROOT
 from tests.support.proxy.fast_path_session import route_on_follower
+from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.routing import Target
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Effect
-from wolfscale.proxy.sql.lexer import LexerMode
 from wolfscale.proxy.state.facts import RoutingFacts
 
 DOCS = ROOT / "docs"

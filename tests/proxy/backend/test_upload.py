@@ -12,12 +12,12 @@ from hypothesis import strategies as st
 from wolfscale.mysql import framing
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.mysql.framing import PacketReader, pieces
+from wolfscale.mysql.lexer import LexerMode
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend import upload as module
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.response import ClientGone
 from wolfscale.proxy.backend.upload import CommandTooLong, SeveralStatements, Upload
-from wolfscale.proxy.sql.lexer import LexerMode
 from wolfscale.proxy.sql.scanner import LongStatementScanner
 
 FULL = 100

@@ -8,9 +8,9 @@ import pytest
 
 from tests.support.proxy.pair import PASSWORD, Pair, cluster, rows
 from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.rules.diagnostics import keeps_found_rows, keeps_warnings
-from wolfscale.proxy.sql.lexer import LexerMode, tokenize
 
 pytestmark = pytest.mark.mariadb
 

@@ -7,10 +7,10 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
+from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.proxy.cluster.id_requests import MAX_IDS
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.rewrites.new_ids import MAX_TEXT_BYTES, id_template, take_ids
-from wolfscale.proxy.sql.lexer import LexerMode, tokenize
 
 MODE = LexerMode()
 NO_ESCAPES = LexerMode(backslash_escapes=False)

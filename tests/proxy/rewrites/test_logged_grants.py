@@ -7,8 +7,8 @@ import pytest
 
 from tests.support.proxy.pair import Pair, cluster
 from tests.support.proxy.raw_client import raw_client
+from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.rewrites.stored_programs import loggable, may_be_unloggable
-from wolfscale.proxy.sql.lexer import LexerMode
 
 RIGHTS = (
     "SELECT CONCAT_WS(',', User, Role) FROM mysql.roles_mapping WHERE User LIKE 'several%' "

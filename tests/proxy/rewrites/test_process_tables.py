@@ -5,6 +5,7 @@ import re
 
 import pytest
 
+from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.cluster.processes import COLUMNS, NodeProcesses, Row, merged
 from wolfscale.proxy.rewrites.process_tables import (
     judged,
@@ -14,7 +15,6 @@ from wolfscale.proxy.rewrites.process_tables import (
 )
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Kind
-from wolfscale.proxy.sql.lexer import LexerMode
 
 MODE = LexerMode()
 ROWS = with_process_table(b"SELECT 1 FROM information_schema.PROCESSLIST p", MODE, in_schema=False) or b""

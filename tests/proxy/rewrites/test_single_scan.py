@@ -3,8 +3,8 @@
 import pytest
 
 from tests.support.proxy.pair import PASSWORD, Pair, cluster
+from wolfscale.mysql import lexer
 from wolfscale.mysql.client import Connection
-from wolfscale.proxy.sql import lexer
 
 pytestmark = pytest.mark.mariadb
 WORDS = "connection_id processlist wolfscale_id found_rows @@sql_mode PROCEDURE GRANT"

@@ -10,9 +10,9 @@ from pymysql.constants import CLIENT
 
 from tests.support.proxy.pair import PASSWORD, Pair, cluster
 from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.lexer import LexerMode, Tokens, tokenize
 from wolfscale.proxy.rewrites.dynamic_sql import answer, error_of, has_settings, question
 from wolfscale.proxy.rules.classification import classify_tokens
-from wolfscale.proxy.sql.lexer import LexerMode, Tokens, tokenize
 
 _MODE = LexerMode()
 

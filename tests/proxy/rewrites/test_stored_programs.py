@@ -4,8 +4,8 @@ import pytest
 
 from tests.support.proxy.pair import Pair, cluster, rows
 from tests.support.proxy.raw_client import raw_client
+from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.rewrites.stored_programs import loggable, may_be_unloggable
-from wolfscale.proxy.sql.lexer import LexerMode
 
 DUMPED = (
     "/*!50003 CREATE*/ /*!50017 DEFINER=`a`@`b`*/ "

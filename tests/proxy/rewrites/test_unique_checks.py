@@ -6,9 +6,9 @@ import pymysql
 import pytest
 
 from tests.support.proxy.pair import Pair, cluster, rows
+from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.rewrites.unique_checks import with_unique_checks
 from wolfscale.proxy.rules.long_statements import shortened
-from wolfscale.proxy.sql.lexer import LexerMode
 
 MODE = LexerMode()
 DATA = "INSERT INTO t VALUES " + "(1, 'one'), " * 1000

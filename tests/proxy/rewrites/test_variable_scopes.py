@@ -8,8 +8,8 @@ from pymysql.constants import CLIENT
 
 from tests.support.proxy.pair import Pair, cluster, rows, told_settings
 from tests.support.proxy.raw_client import raw_client
+from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.rewrites.variable_scopes import may_lack_scope, with_scopes
-from wolfscale.proxy.sql.lexer import LexerMode
 
 
 @pytest.mark.parametrize(

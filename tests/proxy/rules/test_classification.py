@@ -7,10 +7,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.proxy.fast_path_session import route_on_follower
+from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.proxy.routing import Target
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
-from wolfscale.proxy.sql.lexer import LexerMode, tokenize
 from wolfscale.proxy.state.facts import RoutingFacts
 
 MODE = LexerMode()

@@ -5,8 +5,8 @@ import re
 import pytest
 
 from tests.support.paths import ROOT
+from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.proxy.rules.delegated_variables import DELEGATED, delegated_value
-from wolfscale.proxy.sql.lexer import LexerMode, tokenize
 from wolfscale.proxy.sql.set_statement import parse_assignments
 
 

@@ -4,9 +4,9 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from wolfscale.mysql.lexer import LexerMode, TokenKind, Tokens, tokenize
 from wolfscale.proxy.rules.digest import Digests
 from wolfscale.proxy.rules.statement import Kind, Statement
-from wolfscale.proxy.sql.lexer import LexerMode, TokenKind, Tokens, tokenize
 
 MODES = [
     LexerMode(backslash_escapes=backslash_escapes, ansi_quotes=ansi_quotes)

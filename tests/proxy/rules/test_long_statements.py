@@ -2,10 +2,10 @@
 
 import pytest
 
+from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.long_statements import classify, shortened
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
-from wolfscale.proxy.sql.lexer import LexerMode
 
 MODE = LexerMode()
 VALUES = b", ".join(b"(%d, 'it''s; \\' -- ', NULL)" % number for number in range(10_000))

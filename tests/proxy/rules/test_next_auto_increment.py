@@ -3,12 +3,12 @@
 import pytest
 
 from tests.support.proxy.pair import Pair, cluster, rows
+from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.cluster.consistency import SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.routing import Target, route
 from wolfscale.proxy.rules.classifier import Classifier
-from wolfscale.proxy.sql.lexer import LexerMode
 from wolfscale.proxy.state.facts import RoutingFacts
 
 

@@ -2,8 +2,8 @@
 
 import pytest
 
+from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.rules.classifier import Classifier
-from wolfscale.proxy.sql.lexer import LexerMode
 
 CONDITIONS = ("1062", "named", "NOT FOUND", "SQLWARNING, SQLSTATE VALUE '23000'")
 

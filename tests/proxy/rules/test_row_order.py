@@ -6,8 +6,8 @@ import pymysql
 import pytest
 
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
+from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.rules.classifier import Classifier
-from wolfscale.proxy.sql.lexer import LexerMode
 
 
 def _insert_across(pair: Pair, table: str) -> None:

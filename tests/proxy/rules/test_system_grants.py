@@ -2,8 +2,8 @@
 
 import pytest
 
+from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.proxy.rules.refusals import compound_refusal
-from wolfscale.proxy.sql.lexer import LexerMode, tokenize
 
 REFUSED = (
     "GRANT ALL ON `%`.* TO a_role",

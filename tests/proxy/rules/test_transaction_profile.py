@@ -3,9 +3,9 @@
 import pytest
 
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.transaction_profile import MAX_PAUSE_SECONDS, STREAK, TransactionProfile
-from wolfscale.proxy.sql.lexer import LexerMode
 
 A, B = TableName("", "a"), TableName("", "b")
 

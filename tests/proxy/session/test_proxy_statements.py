@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.session.admin.proxy_statements import (
@@ -24,7 +25,6 @@ from wolfscale.proxy.session.admin.proxy_statements import (
     may_address_proxy,
     parse_proxy_statement,
 )
-from wolfscale.proxy.sql.lexer import LexerMode
 
 MODE = LexerMode()
 

@@ -4,9 +4,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.session.ids import FIRST_ID, WORKERS, SessionIds, first_id, with_session_id
 from wolfscale.proxy.sql.kill_statement import Kill, first_kill, parse_kill
-from wolfscale.proxy.sql.lexer import LexerMode
 
 MODE = LexerMode()
 

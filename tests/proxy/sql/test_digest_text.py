@@ -4,10 +4,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.digest import Digests
 from wolfscale.proxy.sql.digest_text import INVALID, MAX_TEXT_BYTES
-from wolfscale.proxy.sql.lexer import LexerMode
 
 MODES = st.builds(LexerMode, backslash_escapes=st.booleans(), ansi_quotes=st.booleans())
 

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.errors import ProxyError
-from wolfscale.proxy.sql.lexer import LexerMode
 from wolfscale.proxy.sql.node_choice import hinted_node, user_and_node
 
 MODE = LexerMode()

@@ -7,11 +7,11 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from wolfscale.mysql.lexer import LexerMode, Tokens, tokenize
 from wolfscale.proxy.rules import queries
 from wolfscale.proxy.rules.classification import classify_tokens
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.sql import scanner as module
-from wolfscale.proxy.sql.lexer import LexerMode, Tokens, tokenize
 from wolfscale.proxy.sql.runs import meaningless, past_values
 from wolfscale.proxy.sql.scanner import LongStatementScanner
 

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from wolfscale.proxy.sql.lexer import LexerMode, tokenize
+from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.proxy.sql.scanner import LongStatementScanner
 from wolfscale.proxy.sql.splitting import split_statements
 

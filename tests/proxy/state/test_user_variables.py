@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 
 from wolfscale.mysql.constants import ColumnType
 from wolfscale.mysql.errors import RemoteProtocolError
+from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.mysql.results import Column
 from wolfscale.proxy.rewrites.row_counts import (
     StatementCounts,
@@ -14,7 +15,6 @@ from wolfscale.proxy.rewrites.row_counts import (
 )
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Effect
-from wolfscale.proxy.sql.lexer import LexerMode, tokenize
 from wolfscale.proxy.sql.variable_names import (
     UserVariable,
     is_charset_independent,

@@ -13,9 +13,9 @@ import trio
 from wolfscale import logs
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Result
+from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.proxy.rules.refusals import compound_refusal
 from wolfscale.proxy.rules.table_definitions import LOSSY_MODES, logged_tables
-from wolfscale.proxy.sql.lexer import LexerMode, tokenize
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.database import Database
 

@@ -23,6 +23,7 @@ from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.rows import ChangedRows, WrittenGroup, changed_rows
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.mysql.lexer import Token, decode_sql, tokenize
 from wolfscale.mysql.literals import literal
 from wolfscale.mysql.own_queries import select
 from wolfscale.mysql.results import Ok, build_ok
@@ -46,7 +47,6 @@ from wolfscale.proxy.rules.logged_responses import (
     own_changes,
 )
 from wolfscale.proxy.rules.statement import Kind, Statement
-from wolfscale.proxy.sql.lexer import Token, decode_sql, tokenize
 from wolfscale.proxy.state.tracking import SettingsTracker
 
 _QUERY = bytes((Command.QUERY,))

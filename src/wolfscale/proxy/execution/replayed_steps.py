@@ -12,6 +12,7 @@ from time import monotonic
 
 from wolfscale.mysql.constants import Command, Status
 from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.lexer import tokenize, words_of
 from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.connection import ROLLBACK, BackendConnection
 from wolfscale.proxy.execution.prepared_requests import ExecuteRequest, Prepared, prepared_id
@@ -20,7 +21,6 @@ from wolfscale.proxy.execution.settings_replay import replay_settings
 from wolfscale.proxy.execution.transaction_record import Step, Transaction
 from wolfscale.proxy.rules.digest import MAX_WHOLE_BYTES
 from wolfscale.proxy.rules.statement import Effect, Kind
-from wolfscale.proxy.sql.lexer import tokenize, words_of
 from wolfscale.proxy.state.response_checksum import ResponseChecksum, Summary
 
 _QUERY = bytes((Command.QUERY,))

@@ -19,6 +19,15 @@ from dataclasses import replace
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.lexer import (
+    LexerMode,
+    Token,
+    TokenKind,
+    decode_sql,
+    encode_sql,
+    starts_with,
+    tokenize,
+)
 from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import Request
@@ -30,15 +39,6 @@ from wolfscale.proxy.rules.statement import Effect, Statement
 from wolfscale.proxy.rules.table_changes import order_query
 from wolfscale.proxy.rules.table_definitions import LoggedTables, TableCopy, expression_settings, qualified
 from wolfscale.proxy.rules.versioned_cascades import cascades_query, versioned_query
-from wolfscale.proxy.sql.lexer import (
-    LexerMode,
-    Token,
-    TokenKind,
-    decode_sql,
-    encode_sql,
-    starts_with,
-    tokenize,
-)
 from wolfscale.proxy.sql.splitting import split_statements
 from wolfscale.proxy.state.tracking import SettingsTracker
 

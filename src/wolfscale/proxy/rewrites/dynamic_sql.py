@@ -8,7 +8,7 @@ can only be a SELECT of hexadecimal digits.
 
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
-from wolfscale.proxy.sql.lexer import Token, Tokens
+from wolfscale.mysql.lexer import Token, Tokens
 
 _VALUE = b"X"
 _NULL = b"N"

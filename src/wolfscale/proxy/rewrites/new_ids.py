@@ -12,11 +12,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.lexer import LexerMode, Token, decode_sql, tokenize
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.id_requests import MAX_IDS
 from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.sql.function_calls import FunctionCall, find_calls, split_at
-from wolfscale.proxy.sql.lexer import LexerMode, Token, decode_sql, tokenize
 
 _NAME = b"wolfscale_id"
 _EXAMPLE = 1 << 62

@@ -8,9 +8,9 @@ import functools
 import json
 from collections.abc import Iterator, Sequence
 
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
 from wolfscale.proxy.cluster.processes import COLUMNS, NEWER_COLUMNS, Row
 from wolfscale.proxy.sql.function_calls import as_named, has_name, select_items
-from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, tokenize
 from wolfscale.proxy.sql.splitting import split_statements
 
 _MENTION = b"processlist"

@@ -14,7 +14,7 @@ import itertools
 import re
 from collections.abc import Callable, Iterator, Sequence
 
-from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, tokenize, words_of
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize, words_of
 from wolfscale.proxy.sql.set_statement import split_list
 from wolfscale.proxy.sql.splitting import is_compound, split_statements
 

@@ -9,8 +9,8 @@ import re
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, decode_sql, encode_sql, tokenize
 from wolfscale.proxy.rewrites.stored_programs import Edit, edited, in_literals
-from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, decode_sql, encode_sql, tokenize
 from wolfscale.proxy.sql.splitting import is_compound, split_statements
 
 NAME = "UNIQUE_CHECKS"

@@ -7,8 +7,8 @@ the session's sql_mode and character set.
 
 import re
 
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, decode_sql, encode_sql, tokenize
 from wolfscale.proxy.backend.timeouts import TIMEOUT_VARIABLES
-from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, decode_sql, encode_sql, tokenize
 
 NEEDED = frozenset(
     {

@@ -9,9 +9,9 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from wolfscale.errors import WolfScaleError
+from wolfscale.mysql.lexer import Token, TokenKind, words_of
 from wolfscale.proxy.rules.table_changes import depends_on_order, differs_between_servers, numbered_column
 from wolfscale.proxy.rules.table_definitions import altered_table, qualified
-from wolfscale.proxy.sql.lexer import Token, TokenKind, words_of
 from wolfscale.proxy.sql.set_statement import split_list
 
 HELPER_PREFIX = "wolfscale_helper_"

@@ -9,6 +9,7 @@ import operator
 from collections.abc import Sequence
 from dataclasses import replace
 
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, Tokens, starts_with, tokenize, words_of
 from wolfscale.proxy.rules.assignments import assigns_mode, classify_assignments, reported_names
 from wolfscale.proxy.rules.ddl import classify_ddl
 from wolfscale.proxy.rules.descriptions import classify_explain, classify_show
@@ -28,7 +29,6 @@ from wolfscale.proxy.rules.statement import (
     other_statement,
 )
 from wolfscale.proxy.rules.table_definitions import LoggedTables, logged_tables, what_changes
-from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, Tokens, starts_with, tokenize, words_of
 from wolfscale.proxy.sql.scanner import QUERY_WORDS
 from wolfscale.proxy.sql.set_statement import Assignment, Scope, parse_assignments
 from wolfscale.proxy.sql.splitting import is_compound, split_statements

@@ -4,10 +4,10 @@ import functools
 
 import trio
 
+from wolfscale.mysql.lexer import LexerMode, decode_sql, is_multibyte_unsafe, tokenize
 from wolfscale.proxy.rules.classification import classify_tokens
 from wolfscale.proxy.rules.digest import MAX_DIGESTED_BYTES, Digests
 from wolfscale.proxy.rules.statement import Kind, Statement
-from wolfscale.proxy.sql.lexer import LexerMode, decode_sql, is_multibyte_unsafe, tokenize
 
 CACHE_ENTRIES = 10_000
 MAX_MODES = 16

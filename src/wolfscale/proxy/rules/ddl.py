@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
+from wolfscale.mysql.lexer import Token, TokenKind, words_of
 from wolfscale.proxy.rules.statement import Effect, Statement, other_statement
-from wolfscale.proxy.sql.lexer import Token, TokenKind, words_of
 from wolfscale.proxy.sql.scanner import QUERY_WORDS
 
 _LOGGED_ONCE = frozenset({"CREATE", "ALTER", "DROP", "RENAME"})

@@ -7,7 +7,7 @@ docs/accounts.md repeats the list.
 
 import re
 
-from wolfscale.proxy.sql.lexer import TokenKind
+from wolfscale.mysql.lexer import TokenKind
 from wolfscale.proxy.sql.set_statement import Assignment, Scope
 
 DELEGATED = frozenset(

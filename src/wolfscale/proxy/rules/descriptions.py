@@ -2,10 +2,10 @@
 
 from collections.abc import Sequence
 
+from wolfscale.mysql.lexer import Token, TokenKind, starts_with, words_of
 from wolfscale.proxy.rules.queries import classify_query, counter_read
 from wolfscale.proxy.rules.replica_safe import REPLICA_SAFE_SHOWS, SYSTEM_SCHEMAS
 from wolfscale.proxy.rules.statement import UNKNOWN, WRITE_WORDS, Kind, Statement, other_statement
-from wolfscale.proxy.sql.lexer import Token, TokenKind, starts_with, words_of
 from wolfscale.proxy.sql.scanner import QUERY_WORDS
 
 _EXPLAIN_OPTIONS = frozenset({"EXTENDED", "PARTITIONS"})

@@ -8,7 +8,7 @@ these rules against MariaDB.
 from collections.abc import Sequence
 from enum import IntFlag
 
-from wolfscale.proxy.sql.lexer import Token, TokenKind, words_of
+from wolfscale.mysql.lexer import Token, TokenKind, words_of
 from wolfscale.proxy.sql.splitting import is_compound
 
 

@@ -5,9 +5,9 @@ import hashlib
 import re
 from dataclasses import replace
 
+from wolfscale.mysql.lexer import ELSE_NOTHING, LexerMode, decode_sql, is_multibyte_unsafe, tokenize
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.sql.digest_text import DigestText, digest_text
-from wolfscale.proxy.sql.lexer import ELSE_NOTHING, LexerMode, decode_sql, is_multibyte_unsafe, tokenize
 
 MAX_KEY_BYTES = 1024
 """A longer digest is cached under its hash."""

@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
+from wolfscale.mysql.lexer import Token, TokenKind, words_of
 from wolfscale.proxy.rules.statement import Effect, Statement
-from wolfscale.proxy.sql.lexer import Token, TokenKind, words_of
 from wolfscale.proxy.sql.scanner import QUERY_WORDS
 from wolfscale.proxy.sql.variable_names import variable_names
 

@@ -4,7 +4,7 @@ docs/refused.md repeats the table and its reasons. `refusals` lists the variable
 session scope either.
 """
 
-from wolfscale.proxy.sql.lexer import TokenKind
+from wolfscale.mysql.lexer import TokenKind
 from wolfscale.proxy.sql.set_statement import Assignment, Scope
 
 MIN_CONNECTIONS = 50

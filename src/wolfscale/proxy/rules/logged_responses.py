@@ -10,8 +10,8 @@ from dataclasses import dataclass
 
 from wolfscale.mysql.binlog.header import EventType
 from wolfscale.mysql.binlog.rows import ChangedRows
+from wolfscale.mysql.lexer import Token, TokenKind, words_of
 from wolfscale.mysql.results import Ok
-from wolfscale.proxy.sql.lexer import Token, TokenKind, words_of
 
 _CHANGES = {
     "INSERT": EventType.WRITE_ROWS,

@@ -14,13 +14,13 @@ from dataclasses import replace
 import trio
 
 from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.lexer import LexerMode, codec_of, decode_sql, encode_sql, tokenize
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.rules.assignments import assigns_mode
 from wolfscale.proxy.rules.classification import other_mode_refusal
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.digest import MAX_WHOLE_BYTES
 from wolfscale.proxy.rules.statement import WRITE_WORDS, Effect, Kind, Statement
-from wolfscale.proxy.sql.lexer import LexerMode, codec_of, decode_sql, encode_sql, tokenize
 from wolfscale.proxy.sql.scanner import PIECE_BYTES, QUERY_WORDS, LongStatementScanner
 from wolfscale.proxy.sql.splitting import split_statements
 

@@ -15,6 +15,7 @@ from sqlglot import exp
 from sqlglot.errors import SqlglotError
 
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.lexer import Token, TokenKind
 from wolfscale.proxy.rules.replica_safe import (
     PREVIOUS_STATEMENT_FUNCTIONS,
     PREVIOUS_STATEMENT_VARIABLES,
@@ -26,7 +27,6 @@ from wolfscale.proxy.rules.replica_safe import (
     is_replica_safe_function,
 )
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
-from wolfscale.proxy.sql.lexer import Token, TokenKind
 from wolfscale.proxy.sql.scanner import MAX_QUERY_TOKENS
 
 # sqlglot logs a warning for syntax that it does not support; the proxy only needs to know whether it parses.

@@ -13,6 +13,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, starts_with, tokenize
 from wolfscale.proxy.errors import RefusedStatement
 from wolfscale.proxy.rules.global_variables import NESTED, why_not_global
 from wolfscale.proxy.rules.system_grants import why_not_granted
@@ -24,7 +25,6 @@ from wolfscale.proxy.rules.table_changes import (
 )
 from wolfscale.proxy.rules.table_engines import keeps_rows_elsewhere
 from wolfscale.proxy.rules.versioned_cascades import cascades_in_history
-from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, starts_with, tokenize
 from wolfscale.proxy.sql.set_statement import Assignment, Scope, parse_assignments, split_list
 
 

@@ -7,11 +7,11 @@ import itertools
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, decode_sql, tokenize
 from wolfscale.mysql.literals import literal
 from wolfscale.proxy.rules.refusals import compound_refusal
 from wolfscale.proxy.rules.table_changes import order_query
 from wolfscale.proxy.rules.table_definitions import logged_tables
-from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, decode_sql, tokenize
 from wolfscale.proxy.sql.splitting import split_statements
 
 _QUERY_VERBS = frozenset({"SELECT", "WITH", "VALUES", "SHOW", "DESCRIBE", "DESC", "EXPLAIN"})

@@ -10,8 +10,8 @@ import glob
 import re
 from collections.abc import Sequence
 
+from wolfscale.mysql.lexer import Token, starts_with
 from wolfscale.mysql.privileges import SHIELDED
-from wolfscale.proxy.sql.lexer import Token, starts_with
 
 _READING = frozenset({"USAGE", "SELECT", "SHOW", "VIEW", "LOCK", "TABLES", ","})
 _WILDCARDS = {"%": "*", "_": "?"}

@@ -9,7 +9,7 @@ in local insertion order, and replicas insert in commit order (observed on Maria
 import itertools
 from collections.abc import Sequence
 
-from wolfscale.proxy.sql.lexer import Token, TokenKind, words_of
+from wolfscale.mysql.lexer import Token, TokenKind, words_of
 from wolfscale.proxy.sql.set_statement import split_list
 
 _FUNCTIONS = frozenset(

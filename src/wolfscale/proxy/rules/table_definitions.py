@@ -18,6 +18,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from wolfscale.mariadb_versions import BLOCK_ENCRYPTION_MODE, Version
+from wolfscale.mysql.lexer import Token, TokenKind, starts_with, words_of
 from wolfscale.proxy.rules.table_changes import (
     depends_on_order,
     has_nondeterministic_default,
@@ -25,7 +26,6 @@ from wolfscale.proxy.rules.table_changes import (
 )
 from wolfscale.proxy.rules.table_engines import engine_place
 from wolfscale.proxy.rules.versioned_cascades import cascades, is_versioned
-from wolfscale.proxy.sql.lexer import Token, TokenKind, starts_with, words_of
 
 LOSSY_MODES = (
     "ANSI",

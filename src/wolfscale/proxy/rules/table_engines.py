@@ -6,7 +6,7 @@ MariaDB logs such a statement as it was sent. Replicas then use their own defaul
 
 from collections.abc import Sequence
 
-from wolfscale.proxy.sql.lexer import Token, TokenKind
+from wolfscale.mysql.lexer import Token, TokenKind
 
 REPLICAS_ENGINE = "InnoDB"
 """A server uses this default engine unless it was started with another one."""

@@ -8,7 +8,7 @@ key, replicas cannot find such a row again, and stop.
 
 from collections.abc import Sequence
 
-from wolfscale.proxy.sql.lexer import Token
+from wolfscale.mysql.lexer import Token
 
 _RULES = "('CASCADE', 'SET NULL')"
 

@@ -9,8 +9,8 @@ because it compares MariaDB's own ids; KILL accepts those too.
 import functools
 from collections.abc import Container
 
+from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.sql.function_calls import text_around_calls
-from wolfscale.proxy.sql.lexer import LexerMode
 
 WORKERS = 64
 """A node has this many slots for workers, counting its own and the standalone proxies that follow it."""

@@ -11,12 +11,12 @@ import trio
 from wolfscale.mysql.buffer import lenenc_at
 from wolfscale.mysql.constants import MAX_PACKET_PAYLOAD, Status
 from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.lexer import LexerMode
 from wolfscale.mysql.results import ERROR_HEADER
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.rules.classification import SOURCE_AMONG_OTHERS
 from wolfscale.proxy.rules.long_statements import MAX_EXPRESSION_BYTES, ExpressionTooLong
-from wolfscale.proxy.sql.lexer import LexerMode
 from wolfscale.proxy.sql.splitting import statement_texts
 
 _HEADER = 4

@@ -10,6 +10,7 @@ import trio
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.lexer import tokenize
 from wolfscale.mysql.results import Column, Ok, build_ok, build_text_result, in_character_set
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.requests import TextRequest
@@ -62,7 +63,6 @@ from wolfscale.proxy.session.one_by_one import run_one_by_one
 from wolfscale.proxy.session.stream_status import asked_stream_status, stream_status
 from wolfscale.proxy.sql.digest_text import DigestText
 from wolfscale.proxy.sql.kill_statement import first_kill
-from wolfscale.proxy.sql.lexer import tokenize
 from wolfscale.proxy.sql.node_choice import hinted_node
 from wolfscale.proxy.sql.scanner import LongStatementScanner
 from wolfscale.proxy.state.tracking import SettingsTracker

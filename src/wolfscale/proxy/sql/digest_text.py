@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
-from wolfscale.proxy.sql.lexer import Token, TokenKind, Tokens
+from wolfscale.mysql.lexer import Token, TokenKind, Tokens
 
 MAX_TEXT_BYTES = 1000
 """A longer text loses its middle, where an ORM lists its columns."""

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
 
-from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, tokenize
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
 from wolfscale.proxy.sql.splitting import is_compound
 
 _MAX_NAME = 200

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, tokenize
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
 from wolfscale.proxy.sql.splitting import split_statements
 
 _SAME_RESPONSE = b"DO 0"

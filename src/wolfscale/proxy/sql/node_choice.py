@@ -3,8 +3,8 @@
 import re
 
 from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.proxy.errors import ProxyError
-from wolfscale.proxy.sql.lexer import LexerMode, tokenize
 
 LOCAL_NODE = "local"
 """This value of `wolfscale_node` stands for the node that the client is connected to."""

@@ -7,7 +7,7 @@ linear in the length of the match, plus at most one pass over the rest of the ch
 import functools
 import re
 
-from wolfscale.proxy.sql.lexer import ELSE_NOTHING, WORD_CHARACTER, LexerMode
+from wolfscale.mysql.lexer import ELSE_NOTHING, WORD_CHARACTER, LexerMode
 
 COUNTS = ("found_rows", "row_count")
 """These functions refer to earlier statements; without a parenthesis the names are columns."""

@@ -14,7 +14,7 @@ executable comment, since `rules.refusals` reads such a literal in several modes
 import math
 import re
 
-from wolfscale.proxy.sql.lexer import ELSE_NOTHING, WORD_CHARACTER, LexerMode, string_value
+from wolfscale.mysql.lexer import ELSE_NOTHING, WORD_CHARACTER, LexerMode, string_value
 from wolfscale.proxy.sql.runs import (
     COUNTS,
     SYSTEM_SCHEMAS,

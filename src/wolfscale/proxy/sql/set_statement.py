@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from wolfscale.mysql.constants import Command
-from wolfscale.proxy.sql.lexer import Token, TokenKind
+from wolfscale.mysql.lexer import Token, TokenKind
 
 
 class Scope(Enum):

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, starts_with, tokenize
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, starts_with, tokenize
 
 _COMPOUND_WORDS = frozenset({"IF", "CASE", "LOOP", "REPEAT", "WHILE", "FOR", "DECLARE"})
 _STORED_PROGRAMS = frozenset({"PROCEDURE", "FUNCTION", "TRIGGER", "EVENT", "PACKAGE"})

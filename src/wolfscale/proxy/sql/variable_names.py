@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from wolfscale.mysql.constants import Command
-from wolfscale.proxy.sql.lexer import LexerMode, Token, TokenKind, tokenize
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
 from wolfscale.proxy.sql.set_statement import Scope, parse_assignments
 
 MAX_LITERAL_BYTES = 4096

@@ -15,9 +15,9 @@ import msgspec
 
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.lexer import Token, TokenKind, Tokens, starts_with, words_of
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.rules.statement import Effect
-from wolfscale.proxy.sql.lexer import Token, TokenKind, Tokens, starts_with, words_of
 from wolfscale.proxy.sql.set_statement import NAMES_VARIABLES, Assignment, Scope, role_command
 from wolfscale.proxy.sql.splitting import split_statements
 from wolfscale.proxy.state.user_variable_values import KEPT_BYTES

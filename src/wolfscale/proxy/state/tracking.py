@@ -14,6 +14,7 @@ from collections.abc import Callable
 from wolfscale.mariadb_versions import TRANSACTION_VARIABLES, Version, parse_version
 from wolfscale.mysql.constants import Command, Status
 from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.lexer import LexerMode, decode_sql, tokenize
 from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.tracked_variables import KEEP_TRACKING, MISREPORTED_VARIABLES
@@ -21,7 +22,6 @@ from wolfscale.proxy.rules.refusals import WATCHED_VARIABLES
 from wolfscale.proxy.rules.replica_safe import SYSTEM_SCHEMAS
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement, leaves_next_transaction
 from wolfscale.proxy.rules.table_engines import REPLICAS_ENGINE
-from wolfscale.proxy.sql.lexer import LexerMode, decode_sql, tokenize
 from wolfscale.proxy.sql.set_statement import Assignment, Scope
 from wolfscale.proxy.sql.variable_names import literal_variables
 from wolfscale.proxy.state.dialect import dialect
