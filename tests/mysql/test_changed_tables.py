@@ -20,6 +20,9 @@ from wolfscale.mysql.literals import identifier
         ("DROP TABLE IF EXISTS a, e.b", {"d.a", "e.b"}),
         ("CREATE OR REPLACE UNIQUE INDEX i ON t (a)", {"d.t"}),
         ("ALTER SEQUENCE s RESTART", {"d.s"}),
+        (r"ALTER TABLE t COMMENT 'a\', RENAME u -- '", {"d.t", "d.u"}),
+        (r'ALTER TABLE t COMMENT "a\"", RENAME u', {"d.t", "d.u"}),
+        ("ALTER TABLE e.2024 RENAME = u", {"e.2024", "d.u"}),
     ],
 )
 def test_ddl_names_its_tables(sql, names):
@@ -37,7 +40,7 @@ def test_statement_that_changes_no_rows_names_nothing(sql):
         "",
         "CALL p()",
         "EXECUTE IMMEDIATE 'DROP TABLE t'",
-        "ALTER TABLE t COMMENT 'a\\', RENAME u -- '",
+        "DROP TABLE a, [b]",
         "DROP TABLE " + "a, " * MAX_CHARACTERS + "b",
     ],
     ids=lambda sql: sql[:20],
@@ -54,3 +57,23 @@ def test_statement_with_settings_of_its_own_names_its_tables():
 @given(st.text(st.characters(exclude_characters="\\\0"), min_size=1), st.text("`'\"/*#-. \n,aTO"))
 def test_quoted_name_is_found_whatever_follows(name, rest):
     assert TableName("e", name) in changed_tables(f"ALTER TABLE e.{identifier(name)} {rest}", "d")
+
+
+def test_escaped_quote_adds_no_table():
+    assert changed_tables(r"ALTER TABLE t COMMENT 'the owner\'s key to u'", "d") == {("d", "t")}
+
+
+def test_comment_for_a_later_version_is_skipped():
+    assert changed_tables("TRUNCATE /*!110800 u */ t", "d", server_version=101100) == {("d", "t")}
+
+
+@pytest.mark.parametrize(
+    ("sql", "names"),
+    [
+        (b"ALTER TABLE t COMMENT 'caf\xe9'", {("d", "t")}),
+        (b"TRUNCATE `caf\xc3\xa9s`", None),
+        (b"ALTER TABLE t COMMENT '\\'\x95\\', RENAME u", None),
+    ],
+)
+def test_other_character_set_is_relied_on_for_ascii_only(sql, names):
+    assert changed_tables(sql.decode(errors="replace"), "d", is_utf8=False) == names

@@ -6,8 +6,11 @@ for any statement that is not recognized.
 """
 
 import re
+import sys
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
+
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
 
 MAX_CHARACTERS = 16 * 1024
 """The tables of a longer statement are unknown, unless its first words show that it changes none."""
@@ -23,17 +26,6 @@ class TableName(NamedTuple):
         return f"{self.schema}.{self.name}" if self.name else self.schema
 
 
-_TOKEN = re.compile(
-    r"""
-      /\*M?!\d* | \*/ | /\*.*?(?:\*/|\Z) | (?:\#|--(?=[\x00-\x20]))[^\n]*
-    | `(?P<backticks>(?:[^`]|``)*+)`?
-    | "(?P<quotes>(?:[^"]|"")*+)"?
-    | (?P<string>'(?:[^'\\]|''|\\.)*+'?)
-    | (?P<word>[\w$\x80-\U0010ffff]+)
-    | (?P<sign>\S)
-    """,
-    re.VERBOSE | re.DOTALL,
-)
 _WITHOUT_ROWS = frozenset({"GRANT", "REVOKE", "FLUSH", "ANALYZE", "SAVEPOINT", "ROLLBACK", "COMMIT", "XA"})
 _OF_TABLES = frozenset({"TABLE", "TABLES", "SEQUENCE", "INDEX"})
 _OF_OTHERS = frozenset(
@@ -44,62 +36,79 @@ _BEFORE_NAME = frozenset({"TABLE", "TABLES", "SEQUENCE", "EXISTS", "TRUNCATE", "
 _WITH_LISTS = frozenset({"DROP", "RENAME", "OPTIMIZE", "REPAIR"})
 _HEAD_WORDS = 6
 """The kind of object is among this many first words, as in CREATE OR REPLACE ONLINE UNIQUE INDEX."""
+_NAMES = frozenset({TokenKind.WORD, TokenKind.QUOTED})
+_QUOTINGS = ((True, True), (True, False), (False, True))
+"""These pairs say whether a backslash escapes, and whether double quotes enclose names."""
+_SECOND_BYTE = re.compile(r"[^\x00-\x7f][\\`]")
+"""In big5, gbk and sjis, a backslash or a backtick may be the second byte of a character."""
 
 
-class _Token(NamedTuple):
-    keyword: str
-    """This is the word or sign in upper case; it is empty for anything quoted."""
-    name: str
-    """This is the identifier that the token may be; it is empty for signs and strings."""
-
-
-def changed_tables(sql: str, schema: str) -> frozenset[TableName] | None:
+def changed_tables(
+    sql: str, schema: str, *, is_utf8: bool = True, server_version: int = sys.maxsize
+) -> frozenset[TableName] | None:
     """Return the tables whose rows one statement may change, or None if its text does not show them.
 
+    The statement is read in each sql_mode. The logged mode is the one in which it ran, but after PREPARE or
+    SET STATEMENT it was parsed in another.
+
     Args:
-        sql: the statement.
+        sql: the statement, decoded as UTF-8.
         schema: the default schema.
+        is_utf8: whether the client's character set is UTF-8; otherwise only ASCII can be relied on.
+        server_version: the version that decides about executable comments. A logged statement needs none,
+            since MariaDB logs those that it has skipped as plain comments.
     """
     text = sql[:MAX_CHARACTERS]
-    tokens = list(_tokens(text))
-    keywords = [token.keyword for token in tokens]
-    if keywords[:2] == ["SET", "STATEMENT"] and "FOR" in keywords:
-        tokens = tokens[keywords.index("FOR") + 1 :]
-    head = [token.keyword for token in tokens[:_HEAD_WORDS]]
-    if not head:
-        return None
-    if head[0] in _WITHOUT_ROWS or head[:2] in (["SET", "PASSWORD"], ["SET", "DEFAULT"]):
-        return frozenset()
-    if head[0] != "TRUNCATE":
-        kind = next((word for word in head if word in _OF_TABLES | _OF_OTHERS), None)
-        if kind is None or head[0] not in {"CREATE", "ALTER", *_WITH_LISTS}:
+    # A comment that begins with /*!! runs on older versions only.
+    is_legible = text == sql and "/*!!" not in text and (is_utf8 or not _SECOND_BYTE.search(text))
+    quotings = _QUOTINGS if "\\" in text else _QUOTINGS[:1]
+    readings = [tokenize(text, LexerMode(*quoting, server_version)) for quoting in quotings]
+    tables: set[TableName] = set()
+    for reading in [each for each in readings if each.complete and is_legible] or readings:
+        tokens = _without_settings(reading.tokens)
+        changes_rows = _changes_rows([token.word for token in tokens[:_HEAD_WORDS]])
+        if changes_rows is False:
+            continue
+        names = list(_names(tokens))
+        words = [token.word for token in tokens]
+        # Brackets enclose names in sql_mode MSSQL, which the lexer does not know.
+        if changes_rows is None or not is_legible or "[" in words:
             return None
-        if kind in _OF_OTHERS:
-            return frozenset()
-    # Where a string ends after a backslash before a quote depends on the sql_mode.
-    if len(sql) > MAX_CHARACTERS or "\\'" in text or '\\"' in text:
-        return None
-    return frozenset(_names(tokens, schema, lists=head[0] in _WITH_LISTS))
+        if not is_utf8 and not all(each.isascii() for each in (*words, *map(str, names))):
+            return None
+        tables.update(TableName(name.schema or schema, name.name) for name in names)
+    return frozenset(tables)
 
 
-def _tokens(text: str) -> Iterator[_Token]:
-    for found in _TOKEN.finditer(text):
-        match found.lastgroup:
-            case "backticks":
-                yield _Token("", found["backticks"].replace("``", "`"))
-            case "quotes":
-                yield _Token("", found["quotes"].replace('""', '"'))
-            case "word":
-                yield _Token(found[0].upper(), found[0])
-            case "sign" | "string":
-                yield _Token(found["sign"] or "", "")
+def _without_settings(tokens: Sequence[Token]) -> Sequence[Token]:
+    words = [token.word for token in tokens]
+    has_settings = words[:2] == ["SET", "STATEMENT"] and "FOR" in words
+    return tokens[words.index("FOR") + 1 :] if has_settings else tokens
 
 
-def _names(tokens: Sequence[_Token], schema: str, *, lists: bool) -> Iterator[TableName]:
+def _changes_rows(head: Sequence[str]) -> bool | None:
+    """Return whether a statement with these first words changes the tables that it names; None if unknown."""
+    match head:
+        case ["TRUNCATE", *_]:
+            return True
+        case ["SET", "PASSWORD" | "DEFAULT", *_]:
+            return False
+        case [verb, *_] if verb in _WITHOUT_ROWS:
+            return False
+        case [verb, *rest] if verb in {"CREATE", "ALTER", *_WITH_LISTS}:
+            return next((word in _OF_TABLES for word in rest if word in _OF_TABLES | _OF_OTHERS), None)
+    return None
+
+
+def _names(tokens: Sequence[Token]) -> Iterator[TableName]:
+    """Yield whatever stands where a table's name may, with an empty schema if it has none."""
     for place, before in enumerate(tokens[:-1], start=1):
-        if before.keyword in _BEFORE_NAME or (lists and before.keyword == ","):
-            match tokens[place : place + 3]:
-                case [_Token(_, first), _Token(".", _), _Token(_, second)] if first and second:
-                    yield TableName(first, second)
-                case [_Token(".", _), _Token(_, name), *_] | [_Token(_, name), *_] if name:
-                    yield TableName(schema, name)
+        if before.word in _BEFORE_NAME or (before.word == "," and tokens[0].word in _WITH_LISTS):
+            start = place + (tokens[place].word == "=")  # RENAME = new
+            match tokens[start : start + 3]:
+                case [first, Token(word="."), second] if first.kind in _NAMES:
+                    yield TableName(first.value, second.value)
+                case [first, Token(kind=TokenKind.NUMBER, value=digits), *_] if digits.startswith("."):
+                    yield TableName(first.value, digits[1:])  # as in logs.2024
+                case [Token(word="."), name, *_] | [name, *_] if name.kind in _NAMES:
+                    yield TableName("", name.value)

@@ -78,3 +78,8 @@ def codec_of_collation(collation: int) -> str:
     character sets, and Python lacks the few sets that remain (dec8, swe7, armscii8, geostd8, keybcs2).
     """
     return _CODECS.get(collation, "utf-8")
+
+
+def is_utf8_collation(collation: int) -> bool:
+    """Return whether a collation is one of the usual ones of utf8mb3 or utf8mb4."""
+    return collation in (33, 45, 46, 83) or 192 <= collation <= 247 or 2048 <= collation < 2560

@@ -4,6 +4,7 @@ The body lies between an event's header and its checksum. Source: MariaDB sql/lo
 of 10.11.
 """
 
+import re
 import struct
 import zlib
 from collections.abc import Sequence
@@ -22,10 +23,14 @@ from wolfscale.mysql.binlog.header import (
     parse_header,
 )
 from wolfscale.mysql.buffer import PacketBuffer
+from wolfscale.mysql.changed_tables import TableName, changed_tables
+from wolfscale.mysql.character_sets import is_utf8_collation
 from wolfscale.mysql.errors import RemoteProtocolError
 
 MAX_STATEMENT_BYTES = 64 * 1024
 """At most this many bytes of a Query event's statement are kept."""
+_CLIENT_COLLATION = re.compile(rb"(?:\x00.{4}|\x01.{8}|\x06\x03std|\x03.{4})*\x04(..)", re.DOTALL)
+"""In a Query event, the flags, sql_mode, catalog and auto_increment settings precede the character sets."""
 
 _ROTATE = struct.Struct("<Q")
 _GTID = struct.Struct("<QIB")
@@ -251,10 +256,17 @@ class Statement(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     Attributes:
         database: the default database; empty for none.
         sql: the first `MAX_STATEMENT_BYTES` bytes of the statement; bytes that are not UTF-8 are replaced.
+        is_utf8: whether the event says that the client's character set is UTF-8.
     """
 
     database: str
     sql: str
+    is_utf8: bool = False
+
+    @property
+    def changed_tables(self) -> frozenset[TableName] | None:
+        """Return the tables whose rows the statement may change, or None if its text does not show them."""
+        return changed_tables(self.sql, self.database, is_utf8=self.is_utf8)
 
 
 def parse_query(event: bytes | bytearray | memoryview, *, end: int, compressed: bool = False) -> Statement:
@@ -273,8 +285,15 @@ def parse_query(event: bytes | bytearray | memoryview, *, end: int, compressed: 
     if compressed:
         sql = _decompressed(sql)
     return Statement(
-        database=database.decode(errors="replace"), sql=sql[:MAX_STATEMENT_BYTES].decode(errors="replace")
+        database=database.decode(errors="replace"),
+        sql=sql[:MAX_STATEMENT_BYTES].decode(errors="replace"),
+        is_utf8=_is_utf8(bytes(event[HEADER_BYTES + _QUERY.size : start - len(database) - 1])),
     )
+
+
+def _is_utf8(status_variables: bytes) -> bool:
+    found = _CLIENT_COLLATION.match(status_variables)
+    return found is not None and is_utf8_collation(int.from_bytes(found[1], "little"))
 
 
 def query_text(event: bytes | bytearray | memoryview, end: int) -> bytes:

@@ -10,14 +10,14 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.changed_tables import MAX_CHARACTERS, TableName, changed_tables
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.lexer import decode_sql, tokenize
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.connections import Connections
-from wolfscale.proxy.state.facts import RoutingFacts
-from wolfscale.proxy.state.settings_journal import SettingsJournal
+from wolfscale.proxy.state.tracking import SettingsTracker
 
 GONE_SECONDS = 5.0
 """After a failed write of the mark, wait this long for the leader to go; if it stays, its disk may be full.
@@ -35,14 +35,12 @@ class IntentMark:
         self,
         connections: Connections,
         backends: Backends,
-        journal: SettingsJournal,
-        facts: RoutingFacts,
+        settings: SettingsTracker,
         limits: SessionLimits,
     ) -> None:
         self._connections = connections
         self._backends = backends
-        self._journal = journal
-        self._facts = facts
+        self._settings = settings
         self._limits = limits
 
     @asynccontextmanager
@@ -57,7 +55,7 @@ class IntentMark:
         """
         number, waits = writer.connection_id, self._connections.waits
         waits.check()
-        await self._begin(number, writer.term, None if request.once else self._tables(payload))
+        await self._begin(number, writer.term, None if request.once else self._tables(writer, payload))
         finished = True
         try:
             # If the session was killed meanwhile, the statement is not sent and the mark is removed.
@@ -76,12 +74,20 @@ class IntentMark:
                 ended = finished or request.cut_short
                 await self._backends.node.intent_end(number, term=writer.term, finished=ended)
 
-    def _tables(self, payload: bytes) -> frozenset[TableName] | None:
+    def _tables(self, writer: BackendConnection, payload: bytes) -> frozenset[TableName] | None:
         """Return the tables that a command's only statement names, or None for any other command."""
-        if payload[0] != Command.QUERY or len(payload) > MAX_CHARACTERS or b";" in payload.rstrip(b"; \n"):
+        if payload[0] != Command.QUERY or len(payload) > MAX_CHARACTERS:
             return None
-        sql, schema = payload[1:], self._journal.schema
-        return changed_tables(sql.decode(errors="replace"), schema.decode(errors="replace"))
+        sql, settings = payload[1:], self._settings
+        tokens = tokenize(decode_sql(sql, settings.character_set), settings.mode).tokens
+        if any(token.word == ";" for token in tokens[:-1]):
+            return None
+        return changed_tables(
+            sql.decode(errors="replace"),
+            settings.journal.schema.decode(errors="replace"),
+            is_utf8=writer.variables.get(b"character_set_client", b"").startswith(b"utf8"),
+            server_version=settings.mode.server_version,
+        )
 
     async def _begin(self, number: int, term: int, tables: frozenset[TableName] | None) -> None:
         try:
@@ -89,8 +95,8 @@ class IntentMark:
             with self._connections.waits.named("Writing the intent mark"), trio.CancelScope(shield=True):
                 await self._backends.node.intent_begin(number, term=term, tables=tables)
         except ControlLost as error:
-            pinned = self._facts.is_pinned_by_transaction
-            if not (pinned or self._journal.lost_with_leader()):
+            pinned = self._settings.facts.is_pinned_by_transaction
+            if not (pinned or self._settings.journal.lost_with_leader()):
                 # If the mark was written after all, closing its connection removes it.
                 await self._connections.drop_writer()
             if await self._is_gone(term):

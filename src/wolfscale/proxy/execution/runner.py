@@ -185,7 +185,7 @@ class Runner:
 
     @cached_property
     def _intent_mark(self) -> IntentMark:
-        return IntentMark(self.connections, self._backends, self.journal, self.facts, self.limits)
+        return IntentMark(self.connections, self._backends, self.settings, self.limits)
 
     def begin_anew(self, *, was_reset: bool) -> None:
         """Clear the session's state, except for its login and the settings that survive a reset."""

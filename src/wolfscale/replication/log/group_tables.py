@@ -10,7 +10,7 @@ from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, EventType, parse_header
 from wolfscale.mysql.binlog.row_estimates import mapped_table
 from wolfscale.mysql.binlog.selection import split_events
-from wolfscale.mysql.changed_tables import TableName, changed_tables
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.errors import ReplicationError
 from wolfscale.replication.log.group_reader import GroupReader
 from wolfscale.replication.log.interface import ReplicatedLog
@@ -88,7 +88,7 @@ def group_tables(gtid: Gtid, slices: Iterable[bytes | memoryview]) -> GroupTable
         else:
             end = min(len(event), header.length - CHECKSUM_BYTES)
             statement = parse_query(event, end=end, compressed=header.type == EventType.QUERY_COMPRESSED)
-            named = changed_tables(statement.sql, statement.database)
+            named = statement.changed_tables
             known &= named is not None
             tables.update(named or ())
     return GroupTables(

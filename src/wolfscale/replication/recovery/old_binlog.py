@@ -11,7 +11,6 @@ from pathlib import Path
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.events import GroupFlag
 from wolfscale.mysql.binlog.files import ScannedGroup, scan_file
-from wolfscale.mysql.changed_tables import changed_tables
 from wolfscale.replication.log.file_names import BINLOG_PREFIX
 from wolfscale.replication.log.group_tables import XA_FLAGS
 from wolfscale.replication.mariadb.binlog_files import order
@@ -91,7 +90,7 @@ def _statements_scope(groups: list[ScannedGroup]) -> Scope:
     scope = Scope()
     for group in groups:
         if group.statement is not None:
-            scope |= Scope.of(changed_tables(group.statement.sql, group.statement.database), definitions=True)
+            scope |= Scope.of(group.statement.changed_tables, definitions=True)
         elif group.flags2 & GroupFlag.DDL:  # the binlog ends before the statement does
             scope |= EVERYTHING
     return scope
