@@ -88,3 +88,15 @@ class RecordDamaged(ReplicationError):
 
 class CloneFailed(ReplicationError):
     """A clone from a peer failed; it may be retried."""
+
+
+class FileCorrupt(CloneFailed):
+    """mariadb-backup has found a corrupt page in a file of the server that it copies.
+
+    Attributes:
+        path: the file's path.
+    """
+
+    def __init__(self, path: Path) -> None:
+        super().__init__(f"mariadb-backup found a corrupt page in {path}: check that disk")
+        self.path = path

@@ -26,3 +26,11 @@ def test_data_goes_from_older_servers_to_newer_ones_only() -> None:
     assert donor([new], OLD) is None
     assert version_for_data([new], OLD) == NEW
     assert version_for_data([peer("new", NEW, RECOVERING)], OLD) == ""
+
+
+def test_donors_that_failed_come_last_and_take_turns() -> None:
+    peers = follower, leader = peer("follower", OLD), peer("leader", OLD, PRIMARY)
+    assert donor(peers, OLD, ["follower"]) == leader
+    assert donor(peers, OLD, ["follower", "leader"]) == follower
+    assert donor(peers, OLD, ["leader", "follower"]) == leader
+    assert donor([follower], OLD, ["follower"]) == follower

@@ -54,7 +54,8 @@ class Source:
         self.node, self.primary, self._nursery = node, primary, nursery
         self.streams: list[Counted] = []
         self.limit = 1 << 40
-        self._donor = Donor(node.database, tenure=lambda: TERM)
+        self.corrupt: list[tuple[str, str]] = []
+        self._donor = Donor(node.database, tenure=lambda: TERM, on_corrupt=self.corrupt.append)
         self._report, self.outcomes = trio.open_memory_channel[int | str](10)
 
     def open(self, *, resumable: bool = True, **request) -> trio.abc.Stream:
@@ -179,3 +180,25 @@ async def test_clone_without_room_starts_no_backup_and_leaves_the_old_data(
         assert await source.outcomes.receive() == "the recipient ended the clone"
         assert await source.backup_statements() == before
         assert await _still_boots(recipient)
+
+
+async def test_donor_with_a_corrupt_page_names_the_table_and_shows_no_row() -> None:
+    async with serving() as source:
+        database, table = source.node.database, "app.`bücher-1`"
+        await source.primary.execute(
+            f"CREATE TABLE {table} (id INT PRIMARY KEY, word TEXT) PARTITION BY HASH (id) PARTITIONS 1"
+        )
+        await source.primary.execute(f"INSERT INTO {table} VALUES (1, 'confidential')")
+        async with await database.connect() as connection:
+            await connection.query("SET GLOBAL innodb_max_purge_lag_wait = 0")
+            await connection.query(f"FLUSH TABLES {table} FOR EXPORT")
+            [path] = database.data_directory.glob("app/b@*.ibd")
+            with path.open("r+b") as file:
+                file.seek(path.read_bytes().index(b"confidential") + 100)
+                file.write(b"damage")
+        inbox = Inbox(source.open())
+        await inbox.header()
+        with pytest.raises(CloneFailed, match=f"corrupt page in .*{path.name}") as failed:
+            await read_to_end(inbox)
+        assert "confidential" not in str(failed.value)
+        assert source.corrupt == [("app", "bücher-1")]

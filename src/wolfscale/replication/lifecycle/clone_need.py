@@ -44,12 +44,14 @@ class Cloning:
     Attributes:
         needed: the reason why a clone is needed; None while the data is good.
         progress: the progress of the running clone.
+        failed_donors: the ids of the donors whose clones have failed since the data was good, latest last.
     """
 
     def __init__(self, context: DatabaseContext, bytes_per_second: int = 0) -> None:
         self._context = context
         self.needed: CloneNeeded | None = None
         self.progress: CloneProgress | None = None
+        self.failed_donors: list[str] = []
         self._needed_since = 0.0
         self._bytes_per_second = bytes_per_second
         self._backoff_seconds = FIRST_BACKOFF_SECONDS
@@ -70,6 +72,7 @@ class Cloning:
     def end(self) -> None:
         """Record that the data is good again and needs no clone."""
         self.needed = None
+        self.failed_donors = []
         self._backoff_seconds, self._retry_at = FIRST_BACKOFF_SECONDS, -math.inf
 
     @property
@@ -117,6 +120,8 @@ class Cloning:
                 await context.records.update(lineage=lineage)
                 nursery.cancel_scope.cancel()
         except Exception:
+            # A donor's fault may show only here, when its files are prepared, so every failure counts.
+            self.failed_donors = [*(each for each in self.failed_donors if each != giver.id), giver.id]
             self._retry_at = trio.current_time() + self._backoff_seconds
             self._backoff_seconds = min(2 * self._backoff_seconds, LAST_BACKOFF_SECONDS)
             raise

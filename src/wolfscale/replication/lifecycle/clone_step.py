@@ -71,7 +71,7 @@ class CloneStep:
             WolfScaleError, OSError: the clone failed, or the server returned an error or is gone.
         """
         condition, need = self._condition, self._need
-        donor = self._versions.donor()
+        donor = self._versions.donor(need.failed_donors)
         needed = need.needed
         if donor is not None and needed is not None and needed.evidence is not None:
             await self._repair.run_on_recovered(needed, needed.evidence)

@@ -49,9 +49,9 @@ class VersionRules:
         versions = [self._database.version, *(peer.notice.server_version for peer in peers)]
         return versions, sum(peer.votes for peer in peers) >= self._cluster.votes_elsewhere
 
-    def donor(self) -> Peer | None:
+    def donor(self, failed: Sequence[str] = ()) -> Peer | None:
         """Choose a donor whose data this server's version can open, or return None."""
-        return donor(self._cluster.peers(), self._database.version)
+        return donor(self._cluster.peers(), self._database.version, failed)
 
     def needs_version(self, state: DatabaseState) -> str:
         """Return the MariaDB version that this member needs to continue, or "" if its own suffices."""

@@ -3,7 +3,7 @@
 A server may not understand a newer version's data, so a donor is never newer than the recipient.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from wolfscale.mariadb_versions import is_newer, series_of
 from wolfscale.replication.members.cluster import Peer
@@ -12,13 +12,16 @@ from wolfscale.replication.members.steps import DatabaseState
 _GIVES_DATA = frozenset({DatabaseState.REPLICA, DatabaseState.PRIMARY})
 
 
-def donor(peers: Iterable[Peer], version: str) -> Peer | None:
+def donor(peers: Iterable[Peer], version: str, failed: Sequence[str] = ()) -> Peer | None:
     """Choose the donor of a clone, preferring a replica to the primary, which has clients to serve.
 
     Args:
         peers: the members with a recent status.
         version: the version of the server that will open the cloned data.
+        failed: the ids of the donors whose clones have failed, the latest last. They come after all others,
+            and take turns.
     """
+    turns = {member: turn for turn, member in enumerate(failed, start=1)}
     able = [
         peer
         for peer in peers
@@ -26,7 +29,11 @@ def donor(peers: Iterable[Peer], version: str) -> Peer | None:
     ]
     return max(
         able,
-        key=lambda peer: (peer.notice.state is DatabaseState.REPLICA, peer.notice.applied_sequence),
+        key=lambda peer: (
+            -turns.get(peer.id, 0),
+            peer.notice.state is DatabaseState.REPLICA,
+            peer.notice.applied_sequence,
+        ),
         default=None,
     )
 

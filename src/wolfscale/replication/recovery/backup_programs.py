@@ -18,14 +18,15 @@ from wolfscale.replication.mariadb.managed import find_program
 from wolfscale.replication.mariadb.process import Account, excerpt
 from wolfscale.replication.recovery.backup_stages import joined_stages
 from wolfscale.replication.recovery.clone_files import BACKUP_OPTIONS, private_options_file
-from wolfscale.replication.server_errors import CloneFailed
+from wolfscale.replication.server_errors import CloneFailed, FileCorrupt
 
 CHUNK_BYTES = 256 * 1024
 _POSITION = re.compile(r"GTID of the last change '([^']*)'")
+_CORRUPT = re.compile(r"retries\. File (.+?) seems to be corrupted")
 _LOG_OVERRUN = "Was only able to copy log"
 _LOG_ADVICE = (
     "\nMore was written meanwhile than InnoDB's log on this server holds. Try again while less is written, "
-    'or enlarge that log: options = ["--innodb-log-file-size=1G"] in [database], and restart the node'
+    "or enlarge that log: add --innodb-log-file-size=1G to [database] options, and restart the node"
 )
 _DDL_LOG = "ddl.log"
 """The server logs each DDL statement during a backup to this file in its data directory.
@@ -108,6 +109,7 @@ async def send_files(
             empty if mariadb-backup recorded none.
 
     Raises:
+        FileCorrupt: an InnoDB file has a corrupt page.
         CloneFailed: mariadb-backup failed, or would have lost rows silently.
         ServerUnsupported: mariadb-backup is not installed.
         OSError: mariadb-backup cannot be started.
@@ -142,6 +144,8 @@ async def send_files(
             await child.end()
         if code != 0:
             text = await trio.to_thread.run_sync(lambda: errors.read_text(errors="replace"))
+            if corrupt := _CORRUPT.search(text):
+                raise FileCorrupt(server.data_directory / corrupt[1])
             advice = _LOG_ADVICE if _LOG_OVERRUN in text else ""
             raise CloneFailed(f"mariadb-backup failed (exit code {code}):\n{excerpt(text)}{advice}")
         return await trio.to_thread.run_sync(_reported_position, options.parent)

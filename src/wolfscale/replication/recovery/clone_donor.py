@@ -8,19 +8,23 @@ import secrets
 import threading
 from collections.abc import Callable
 from contextlib import suppress
+from pathlib import Path
 
 import lz4.block
 import msgspec
 import trio
 
 from wolfscale.errors import InvariantError, WolfScaleError
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.literals import literal
 from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.mariadb.local_changes import is_table
 from wolfscale.replication.recovery.backup_programs import RunningServer, send_files
 from wolfscale.replication.recovery.clone_frames import RESUME_SECONDS, End, Frame, Header, Request, Role
 from wolfscale.replication.recovery.clone_outbox import Outbox
 from wolfscale.replication.recovery.clone_space import measure_data
-from wolfscale.replication.server_errors import CloneFailed
+from wolfscale.replication.server_errors import CloneFailed, FileCorrupt
 
 WINDOW_BYTES, LOCKED_WINDOW_BYTES = 8 << 20, 64 << 20
 """The backup waits while this much is unacknowledged, before and after it takes locks."""
@@ -39,14 +43,21 @@ class Donor:
         tenure: returns the term in which the server is primary, or None for a replica. If the value changes
             during the backup, the clone has no known position and fails.
         bytes_per_second: the limit on the rate of each uncompressed archive; 0 for no limit.
+        on_corrupt: receives each table in whose file a clone has found a corrupt page.
     """
 
     def __init__(
-        self, database: Database, *, tenure: Callable[[], int | None], bytes_per_second: int = 0
+        self,
+        database: Database,
+        *,
+        tenure: Callable[[], int | None],
+        bytes_per_second: int = 0,
+        on_corrupt: Callable[[TableName], None] = lambda _: None,
     ) -> None:
         self._database = database
         self._tenure = tenure
         self._bytes_per_second = bytes_per_second
+        self._on_corrupt = on_corrupt
         self._clones: dict[str, _Clone] = {}
 
     async def serve(self, stream: trio.abc.Stream, request: Request, *, resumable: bool = True) -> int | None:
@@ -78,7 +89,7 @@ class Donor:
                 # MariaDB runs one backup at a time, so the new one would wait for the abandoned one.
                 earlier.outbox.fail("the recipient has requested a new clone")
             rate = min(filter(None, (self._bytes_per_second, request.bytes_per_second)), default=0)
-            clone = _Clone(self._database, self._tenure, Outbox(resumable=resumable), rate)
+            clone = _Clone(self._database, self._tenure, Outbox(resumable=resumable), rate, self._on_corrupt)
             if resumable:
                 self._clones[request.recipient] = clone
             try:
@@ -93,13 +104,19 @@ class _Clone:
     """A clone runs one backup into an outbox."""
 
     def __init__(
-        self, database: Database, tenure: Callable[[], int | None], outbox: Outbox, bytes_per_second: int
+        self,
+        database: Database,
+        tenure: Callable[[], int | None],
+        outbox: Outbox,
+        bytes_per_second: int,
+        on_corrupt: Callable[[TableName], None],
     ) -> None:
         self.id = secrets.token_hex(16) if outbox.resumable else ""
         self.outbox = outbox
         self._database = database
         self._tenure = tenure
         self._bytes_per_second = bytes_per_second
+        self._on_corrupt = on_corrupt
         self._term, self._process_id = tenure(), database.process_id
         self._locking = threading.Event()
         self._backed_up = False
@@ -171,7 +188,12 @@ class _Clone:
             owner=database.server.owner,
             program=database.server.program,
         )
-        await send_files(server, self._add, on_locking=self._locking.set)
+        try:
+            await send_files(server, self._add, on_locking=self._locking.set)
+        except FileCorrupt as error:
+            if table := await _table_in(database, error.path):
+                self._on_corrupt(table)
+            raise
         if change := self._change():
             raise CloneFailed(change)
         self._backed_up = True
@@ -200,3 +222,15 @@ class _Clone:
             # The backup runs ahead by the size of its pipe, so it may take its locks during this wait.
             with trio.move_on_after(POLL_SECONDS):
                 await outbox.changes.wait()
+
+
+async def _table_in(database: Database, path: Path) -> TableName | None:
+    """Return the table that an InnoDB file holds; None for shared tablespaces and FULLTEXT indexes."""
+    if path.suffix != ".ibd":
+        return None
+    # A partition's file is named table#P#partition.
+    encoded = path.parent.name, path.stem.partition("#")[0]
+    names = ", ".join(f"CONVERT(_filename {literal(name.encode())} USING utf8mb4)" for name in encoded)
+    [(schema, name)] = (await database.query(f"SELECT {names}")).rows
+    table = TableName(schema or "", name or "")
+    return table if await database.tables(is_table(table)) else None
