@@ -2,11 +2,12 @@
 
 `LocalProtocolError` is a mistake of the calling code, and `RemoteProtocolError` is a mistake of the peer (it
 carries the error to respond with). `ConnectionLost` is nobody's fault. `ServerError` is the server's own
-error, passed on unchanged.
+error.
 """
 
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.redaction import redact
 
 
 class ProtocolError(WolfScaleError):
@@ -36,16 +37,17 @@ class ConnectionLost(ProtocolError):
 
 
 class ServerError(WolfScaleError):
-    """A MariaDB server responded with an error.
+    """A MariaDB server responded with an error; the exception's text omits statements and values.
 
     Attributes:
         errno: the server's error number, e.g. 1062.
         sqlstate: the five-character SQLSTATE; "HY000" if the server sent none.
-        message: the server's error message, unchanged.
+        message: the server's error message, unchanged. It is for the client whose statement failed, and
+            never for a log or a status.
     """
 
     def __init__(self, errno: int, sqlstate: str, message: str) -> None:
-        super().__init__(f"{errno} ({sqlstate}): {message}")
+        super().__init__(f"{errno} ({sqlstate}): {redact(message)}")
         self.errno = errno
         self.sqlstate = sqlstate
         self.message = message

@@ -23,7 +23,7 @@ async def _failure(node: Node, options: ServerOptions) -> ServerStartFailed:
 @pytest.mark.parametrize(
     ("option", "expected"),
     [
-        ("--max-conections=500", "unknown variable 'max-conections=500'"),
+        ("--max-conections=500", "unknown variable 'max-conections="),
         ("--fast", "unknown option '--fast'"),
         ("max-connections=500", "Too many arguments"),
         ("--sql-mode=STRICT", "Error while setting value 'STRICT'"),

@@ -353,7 +353,7 @@ class BackendConnection:
                 results.append(await self._read_response(payload[0], definitions))
                 failure = failure or self.tracker.error
                 if failure is not None and len(results) <= len(deferred):
-                    raise ConnectionLost(f"a statement that was to be executed is not: {failure.message}")
+                    raise ConnectionLost(f"a statement that was to be executed is not: {failure}")
         except (ConnectionLost, RemoteProtocolError) as error:
             await self.abort()
             raise ConnectionLost(f"MariaDB's connection broke: {error}") from error

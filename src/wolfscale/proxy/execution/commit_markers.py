@@ -116,6 +116,6 @@ async def mark_commit(writer: BackendConnection, statement: Statement) -> None:
     except ServerError as error:
         if error.errno not in HARMLESS_ERRORS:
             await writer.abort()
-            raise ConnectionLost(f"the savepoint before a COMMIT failed: {error.message}") from error
+            raise ConnectionLost(f"the savepoint before a COMMIT failed: {error}") from error
     else:
         writer.marker = Marker.SET

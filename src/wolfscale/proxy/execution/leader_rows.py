@@ -314,7 +314,7 @@ class LeaderRows:
             return
         if due.decline is Decline.DEMOTED or failure.errno == Errno.CONNECTION_KILLED:
             await writer.abort()
-            raise ConnectionLost(failure.message) from failure
+            raise ConnectionLost(str(failure)) from failure
         if failure.errno in _DENIED:
             raise NotExact(_PRIVILEGES) from failure
         raise failure

@@ -236,7 +236,7 @@ class Capture:
                 slices = reader.feed(data)
             except ServerError as error:
                 if error.errno == Errno.MASTER_FATAL_ERROR_READING_BINLOG:
-                    raise BinlogGap(start, error.message) from error
+                    raise BinlogGap(start, str(error)) from error
                 raise
             if decoder.ended:
                 raise ConnectionLost("the primary ended its dump")

@@ -156,7 +156,7 @@ class Comparison:
                     await self._compare(name, where)
                     return
                 except ServerError as error:  # the table was dropped or altered
-                    reason = error.message
+                    reason = str(error)
                     await trio.sleep(RETRY_SECONDS)
             raise _Disturbed(reason)
         except _Disturbed as error:

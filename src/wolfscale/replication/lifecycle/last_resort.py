@@ -213,7 +213,8 @@ async def replay_tolerantly(
             if following is None or not (done or force):
                 raise ReplicaBroken(errno, message)
             await database.replica.stop()
-            leftover = created_object(message) if done and errno == Errno.TABLE_EXISTS_ERROR else None
+            exists = done and errno == Errno.TABLE_EXISTS_ERROR
+            leftover = created_object(status.unredacted_sql_error) if exists else None
             if leftover is not None:
                 log.warning("making again what may be half done", gtid=following.gtid, error=message)
                 await database.drop_leftover(*leftover)

@@ -114,7 +114,7 @@ async def pass_lost_rows(
     table = "CONCAT(' event on table ', table_schema, '.', table_name, ';')"
     of_memory = await query(
         "SELECT 1 FROM information_schema.tables WHERE engine = 'MEMORY' "
-        f"AND LOCATE({table}, {literal(status.sql_error)}) LIMIT 1"
+        f"AND LOCATE({table}, {literal(status.unredacted_sql_error)}) LIMIT 1"
     )
     if not of_memory.rows:
         return False

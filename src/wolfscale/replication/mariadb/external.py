@@ -32,6 +32,7 @@ from wolfscale.replication.mariadb.process import (
     Account,
     LogTail,
     access_denied,
+    last_line,
     open_connection,
     run_once,
 )
@@ -178,7 +179,7 @@ class ExternalServer:
             ServerStartFailed: the command failed, or the server does not respond or refuses the account.
         """
         tail = LogTail(self.error_log) if self.error_log else None
-        newest = tail.last_line if tail else partial(journal, self.commands.unit or "", 1)
+        newest = tail.last_line if tail else lambda: last_line(journal(self.commands.unit or ""))
         try:
             await run_command(self.commands.start, self.waits, newest)
         except ServerCommandFailed as error:

@@ -13,6 +13,7 @@ import trio
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.mysql.redaction import redact_log
 from wolfscale.replication.mariadb.children import Owner, run_to_end, spawn
 from wolfscale.replication.mariadb.settings import Boot
 from wolfscale.replication.mariadb.waits import Waits
@@ -271,8 +272,13 @@ class LogTail:
 
     def last_line(self) -> str:
         """Return the newest appended line without its timestamp, or "" if there is none. Blocks."""
-        lines = [line for line in self.read().splitlines() if line.strip()]
-        return re.sub(r"^\d{4}-\d\d-\d\d +[\d:]+ \d+ ", "", lines[-1]) if lines else ""
+        return last_line(self.read())
+
+
+def last_line(log: str) -> str:
+    """Return the last line of an error log without its timestamp, statements and values, or ""."""
+    lines = redact_log(log)
+    return re.sub(r"^\d{4}-\d\d-\d\d +[\d:]+ \d+ ", "", lines[-1]) if lines else ""
 
 
 UPGRADE_AFTER_CRASH = "Upgrade after a crash is not supported"
@@ -285,7 +291,7 @@ _SAYS_WHY = re.compile(r"^\S*(mariadbd|mysqld): |\[ERROR\]|Assertion|signal")
 
 def excerpt(log: str) -> str:
     """Return the lines of an error log that explain a failure, newest last, with the remedy if known."""
-    lines = [line for line in log.splitlines() if line.strip()]
+    lines = redact_log(log)
     errors = [line for line in lines if _SAYS_WHY.search(line)]
     chosen = (errors or lines)[-_LOG_EXCERPT_LINES:]
     text = "\n".join(re.sub(r"^(\S+ +\S+) \d+ ", r"\1 ", line) for line in chosen)

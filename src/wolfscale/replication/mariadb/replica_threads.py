@@ -5,13 +5,14 @@ In parallel replication the SQL thread hands the transactions to worker threads,
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 import trio
 
 from wolfscale.mysql.client import Result
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import literal
+from wolfscale.mysql.redaction import redact
 from wolfscale.replication.mariadb.applier_limits import lift_limits
 
 _WAIT_SECONDS = 0.1
@@ -40,6 +41,7 @@ class ReplicaStatus:
         io_error: the I/O thread's last error message.
         sql_errno: the SQL thread's last error number; 0 if there is none.
         sql_error: the SQL thread's last error message.
+        unredacted_sql_error: that message with its statement and values, to be parsed and never shown.
         received: the GTID position received so far, as a string.
         worker_error: the error that stopped parallel replication. It is kept apart from `sql_error`, since it
             says nothing about the data until the SQL thread meets it too.
@@ -52,6 +54,7 @@ class ReplicaStatus:
     io_error: str = ""
     sql_errno: int = 0
     sql_error: str = ""
+    unredacted_sql_error: str = field(default="", repr=False)
     received: str = ""
     worker_error: str = ""
 
@@ -221,14 +224,15 @@ class ReplicaThreads:
             io_running=row["Slave_IO_Running"] == "Yes",
             sql_running=row["Slave_SQL_Running"] == "Yes",
             io_errno=int(row["Last_IO_Errno"]),
-            io_error=row["Last_IO_Error"],
+            io_error=redact(row["Last_IO_Error"]),
             sql_errno=int(row["Last_SQL_Errno"]),
-            sql_error=row["Last_SQL_Error"],
+            sql_error=redact(row["Last_SQL_Error"]),
+            unredacted_sql_error=row["Last_SQL_Error"],
             received=row["Gtid_IO_Pos"],
         )
         if self.parallel or self._workers_stopped:
             error = "" if self._workers_stopped else status.sql_error
-            return replace(status, sql_errno=0, sql_error="", worker_error=error)
+            return replace(status, sql_errno=0, sql_error="", unredacted_sql_error="", worker_error=error)
         return status
 
     async def is_blocked(self) -> bool:

@@ -12,6 +12,7 @@ from wolfscale.replication.mariadb.waits import Waits
 from wolfscale.replication.server_errors import ServerCommandFailed, SettingsRefused
 
 _PROPERTIES = "LoadState,Restart,UnitFileState,ExecStartPre,ExecStartPost"
+_JOURNAL_LINES = 40
 _JOURNAL_SECONDS = 10.0
 
 
@@ -112,7 +113,7 @@ async def run_command(command: Sequence[str], waits: Waits, look: Callable[[], s
         )
 
 
-def journal(unit: str, lines: int = 40) -> str:
+def journal(unit: str) -> str:
     """Return a unit's newest lines in systemd's journal, or "" if there are none. Blocks."""
     if not unit:
         return ""
@@ -122,7 +123,7 @@ def journal(unit: str, lines: int = 40) -> str:
         "--unit",
         unit,
         "--lines",
-        str(lines),
+        str(_JOURNAL_LINES),
         "--output",
         "cat",
         "--no-pager",

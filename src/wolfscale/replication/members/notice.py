@@ -1,10 +1,12 @@
 """A notice is the status of a member's database, which the member sends to its peers beside Raft messages."""
 
+from contextlib import suppress
 from enum import IntEnum
 
 import msgspec
 
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.redaction import shorten
 from wolfscale.replication.members.steps import DatabaseState
 
 
@@ -219,13 +221,37 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     hears: dict[str, bool] = {}
 
 
+_MAX_BYTES = 64 * 1024
+"""The links between nodes carry no longer notice."""
+_TEXT_LIMITS = (4000, 255)
+"""Texts are cut to the first of these lengths at which a notice fits; names and addresses are shorter."""
+
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(MemberNotice)
 
 
 def encode_notice(notice: MemberNotice) -> bytes:
-    """Encode a member's status as MessagePack."""
-    return _encoder.encode(notice)
+    """Encode a member's status as MessagePack, with its texts shortened if they would make it too long."""
+    with suppress(UnicodeEncodeError):
+        if len(data := _encoder.encode(notice)) <= _MAX_BYTES:
+            return data
+    fields = msgspec.to_builtins(notice, builtin_types=(bytes,))
+    for max_characters in _TEXT_LIMITS:
+        if len(data := _encoder.encode(_shortened(fields, max_characters))) <= _MAX_BYTES:
+            break
+    return data
+
+
+def _shortened(value: object, max_characters: int) -> object:
+    match value:
+        case str():
+            return shorten(value, max_characters)
+        case dict():
+            return {key: _shortened(item, max_characters) for key, item in value.items()}
+        case list() | tuple():
+            return [_shortened(item, max_characters) for item in value]
+        case _:
+            return value
 
 
 def decode_notice(data: bytes) -> MemberNotice:

@@ -6,6 +6,7 @@ from contextlib import suppress
 import lz4.block
 import trio
 
+from wolfscale.mysql.redaction import redact
 from wolfscale.replication.recovery.backup_programs import CHUNK_BYTES
 from wolfscale.replication.recovery.clone_frames import (
     ACKNOWLEDGEMENT,
@@ -99,7 +100,9 @@ class Inbox(trio.abc.AsyncResource):
             raise CloneFailed(f"the donor sent a frame of {length} bytes, more than allowed")
         body = await self._exactly(length)
         if kind is Frame.ERROR:
-            raise CloneFailed(f"the donor could not copy its data: {body.decode(errors='replace')}")
+            # An older donor sends mariadb-backup's output as it is, which includes any corrupt page.
+            reason = "\n".join(map(redact, body.decode(errors="replace").split("\n")))
+            raise CloneFailed(f"the donor could not copy its data: {reason}")
         return kind, body
 
     async def _exactly(self, count: int) -> bytes:
