@@ -7,9 +7,11 @@ from pathlib import Path
 import pytest
 import trio
 
+from tests.support.cluster.commands import config_of, wolfscale
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
+from tests.support.single_server import until_true
 from wolfscale.api.models import RaftRole
 
 pytestmark = pytest.mark.cluster
@@ -117,6 +119,49 @@ async def test_node_whose_log_lost_acknowledged_entries_says_so_and_joins_again(
     assert (await cluster.status_of(number)).id != old_id
     await assert_nothing_lost(cluster, writers)
     await assert_nothing_lost(cluster, more)
+    await assert_identical(cluster)
+
+
+async def test_node_stops_and_keeps_its_rows_if_the_others_were_put_back_to_snapshots(
+    cluster: ClusterUnderTest, tmp_path: Path
+) -> None:
+    kept, *others = cluster.numbers
+    directories = [cluster.node(number).data_dir for number in others]
+    await cluster.on_writable(["CREATE OR REPLACE TABLE demo.payments (id INT PRIMARY KEY)"])
+    await cluster.terminate_together(cluster.numbers)
+    for directory in directories:
+        await trio.run_process(["cp", "-a", directory, directory.with_name("snapshot")])
+    for number in cluster.numbers:
+        cluster.launch(number)
+    await cluster.on_writable(["REPLACE INTO demo.payments VALUES (1)"])
+    await cluster.wait_serving()
+    await cluster.wait_level()
+    await cluster.terminate_together(cluster.numbers)
+    for number, directory in zip(others, directories, strict=True):
+        shutil.rmtree(directory)
+        directory.with_name("snapshot").rename(directory)
+        cluster.launch(number)
+    await cluster.on_writable([f"REPLACE INTO demo.payments VALUES ({id})" for id in range(2, 9)])
+
+    code, output = await cluster.exit_of(cluster.node(kept))
+    assert code == 1
+    assert "Members have different histories" in output.splitlines()[-1]
+
+    # These are the steps of docs/troubleshooting.md.
+    await cluster.terminate_together(others)
+    cluster.launch(kept)
+
+    async def is_backed_up() -> bool:
+        code, _, _ = await wolfscale("backup", str(tmp_path / "backup"), *config_of(cluster, kept))
+        return code == 0
+
+    await until_true(is_backed_up)
+    assert list(await cluster.query(kept, "SELECT id FROM demo.payments")) == [(1,)]
+    await cluster.terminate(kept)
+    cluster.wipe(kept)
+    for number in cluster.numbers:
+        cluster.launch(number)
+    await cluster.wait_serving()
     await assert_identical(cluster)
 
 

@@ -42,10 +42,10 @@ class BreakableStorage(RaftStorage):
 
 
 def open_storage(directory: Path) -> BreakableStorage:
-    """Open a storage whose entries have their number as key; nothing is synced, to be quick."""
+    """Open a storage whose entries have their number as key."""
     storage = BreakableStorage.open(
         directory,
-        wal_options=WalOptions(fsync=False, segment_bytes=1 << 20),
+        wal_options=WalOptions(segment_bytes=1 << 20),
         key_of=lambda data: int(data) if data.isdigit() else 0,
     )
     assert isinstance(storage, BreakableStorage)

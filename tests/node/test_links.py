@@ -356,7 +356,7 @@ async def test_status_says_why_a_member_that_is_heard_from_cannot_be_reached(tmp
 async def test_status_tells_of_a_member_that_can_be_reached_and_gets_nothing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setitem(dialer.USER_TIMEOUTS_MS, "raft", 200)
+    monkeypatch.setitem(dialer.USER_TIMEOUTS_MS, "raft-with-history", 200)
 
     async def lose(_self: Links, _kind: str, _header: bytes, stream: NonblockingStream) -> None:
         """Take a stream as a network does whose MTU is too small for what follows."""

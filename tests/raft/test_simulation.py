@@ -62,7 +62,7 @@ def test_simulation_command_plays_a_seed_whatever_the_hash_seed() -> None:
 def test_simulation_reaches_what_it_is_for() -> None:
     """A simulation in which nothing happens proves nothing."""
     elections = commits = reads = installs = grown = 0
-    for seed in range(20):
+    for seed in range(24):
         schedule = Schedule(seed)
         schedule.run(150)
         cluster = schedule.cluster

@@ -7,6 +7,7 @@ were ready together. A pass also delivers ticks; an idle node lets them accumula
 
 import contextlib
 import random
+import secrets
 from collections.abc import Callable, Sequence
 from functools import partial
 from math import inf
@@ -28,6 +29,8 @@ from wolfscale.node.storage.ready_writer import ReadyWriter
 from wolfscale.node.waiters import CommitWaiters, ReadWaiters
 from wolfscale.raft.core import Raft
 from wolfscale.raft.errors import RaftError
+from wolfscale.raft.history import TOKEN_BYTES, History
+from wolfscale.raft.history_guard import HistoryGuard
 from wolfscale.raft.messages import Message
 from wolfscale.raft.ready import Ready
 from wolfscale.raft.types import Index, LogBase, Membership, NodeId, RaftConfig, Term
@@ -36,6 +39,8 @@ log = logs.logger("wolfscale.node.driver")
 
 NEWS_SECONDS = 0.5
 """While commits keep coming, the tasks that only monitor the node are woken this often."""
+HISTORY_SECONDS = 1.0
+"""While commits keep coming, the log's history is stored this often."""
 
 
 class Driver:
@@ -47,6 +52,7 @@ class Driver:
         tick_interval: seconds between ticks.
         loop: the event loop that serves the peers and learns of finished writes.
         send: a function that queues a message for a peer without blocking.
+        send_history: a function that queues the log's history for all peers, ahead of their messages.
         flush: a function that sends the queued messages, as far as the sockets have buffer space.
         on_role: a callback for changes of the role, term, leader or membership.
         changes: a notifier for those changes, and for commits within `NEWS_SECONDS`.
@@ -64,14 +70,15 @@ class Driver:
         tick_interval: float,
         loop: EventLoop,
         send: Callable[[NodeId, Message], None],
+        send_history: Callable[[], None],
         flush: Callable[[], None],
         on_role: Callable[[], None],
         changes: Changes,
     ) -> None:
         self._config = config
         self.storage = storage
-        self.raft = self._new_raft()
-        """Other code may read the Raft core freely, but must change it through the driver."""
+        self.raft, self.guard = self._new_raft()
+        """Other code may read the Raft core and its guard, but must change them through the driver."""
         self.changes = changes
         self.commits = Changes()
         self.commit_index = storage.base.index
@@ -97,6 +104,7 @@ class Driver:
         )
         """The writer holds the Readys that are waiting for the disk."""
         self._send = send
+        self._send_history = send_history
         self._flush = flush
         self._on_role = on_role
         self._passing = False
@@ -116,7 +124,15 @@ class Driver:
         """Pass a peer's messages to the Raft core."""
         self._tick()
         for message in messages:
-            self._tell(self.raft.step, sender, message)
+            self._tell(self.guard.step, sender, message)
+        self._mark()
+
+    def compare(self, peer: NodeId, history: History) -> None:
+        """Compare a peer's history with that of this node's log."""
+        was_known = peer in self.guard.conflicts
+        self.guard.compare(peer, history)
+        if not was_known and (conflict := self.guard.conflicts.get(peer)):
+            log.error("a peer is ignored, since its log has another history", peer=peer, reason=conflict)
         self._mark()
 
     def link_up(self, peer: NodeId) -> None:
@@ -128,6 +144,7 @@ class Driver:
     def link_lost(self, peer: NodeId) -> None:
         """Report to the Raft core that a peer's process is gone."""
         self._tick()
+        self.guard.forget(peer)
         self._tell(self.raft.link_lost, peer)
         self._mark()
 
@@ -203,23 +220,26 @@ class Driver:
         self._mark()
         return await outcome.wait()
 
-    def _new_raft(self) -> Raft:
-        return Raft(
+    def _new_raft(self) -> tuple[Raft, HistoryGuard]:
+        raft = Raft(
             config=self._config,
             log=self.storage,
             hard_state=self.storage.hard_state,
             random=random.Random(),
             memberships=self.storage.memberships(),
+            new_token=partial(secrets.token_bytes, TOKEN_BYTES),
         )
+        return raft, HistoryGuard(raft, self.storage, self.storage.history_file.stored)
 
     async def install(self, base: LogBase) -> None:
         """Durably replace the whole log with an empty log after `base`; call this before `run`."""
         self.storage.handed_out((), base)
         await trio.to_thread.run_sync(self.storage.persist, [Batch(base=base)])
-        self.raft = self._new_raft()
+        self.raft, self.guard = self._new_raft()
 
     async def truncate_prefix(self, index: Index) -> None:
         """Drop committed entries up to `index` at most, after any write in progress has finished."""
+        await self.storage.history_file.write(self.guard.history)
         base = await self._disk.run(partial(self.storage.base_after, index))
         self.storage.move_base(base)
         self.raft.compact(base.index)
@@ -248,7 +268,7 @@ class Driver:
             with self._scope:
                 self._pass()
                 task_status.started()
-                await trio.sleep_forever()
+                await self._keep_history()
         finally:
             self._stopped = True
             await self._disk.stop()
@@ -257,8 +277,18 @@ class Driver:
             self._reads.stop(stopped)
             self.commits.notify()
             self.changes.notify()
+            with trio.CancelScope(shield=True):
+                await self.storage.history_file.write(self.guard.history)
         if self.failure is not None:
             raise stopped from self.failure
+
+    async def _keep_history(self) -> None:
+        while True:
+            history = self.guard.history
+            await self.storage.history_file.write(history)
+            await trio.sleep(HISTORY_SECONDS)
+            if history == self.guard.history:
+                await self.commits.wait()
 
     def fail(self, error: WolfScaleError | OSError) -> None:
         """Stop the node because of an unrecoverable error."""
@@ -356,10 +386,16 @@ class Driver:
             self._tell(self._take_all)
             if self._stopped:
                 return
+            self._share_history()
             self._flush()
             # A follower blocks briefly: it has nothing else to do, and its leader awaits the write.
             if not self.writer.write() and (self.raft.is_leader or not self._disk.wait()):
                 return
+
+    def _share_history(self) -> None:
+        if self.guard.has_news:
+            self.guard.has_news = False
+            self._send_history()
 
     def _take_all(self) -> None:
         self._reads.ask(self.raft.read_index)
@@ -371,6 +407,7 @@ class Driver:
         commit_index = min(self.raft.commit_index, self.raft.persisted_index)
         if commit_index > self.commit_index:
             self.commit_index = commit_index
+            self.guard.committed(commit_index)
             self._commits.advance(commit_index)
             self._pending.committed(commit_index)
             self.commits.notify()
@@ -379,6 +416,8 @@ class Driver:
         """Execute a Ready; return whether doing so may have given the core a new input."""
         if ready.entries or ready.base is not None:
             self.storage.handed_out(ready.entries, ready.base)
+            self.guard.handed_out(ready)
+            self._share_history()
         for peer, message in ready.messages:
             self._send(peer, message)
         if ready.reads:

@@ -25,7 +25,7 @@ from wolfscale.node.options import (
 from wolfscale.node.peers.acceptor import Acceptor, StreamAdmission, StreamHandler
 from wolfscale.node.peers.dialer import Dialer
 from wolfscale.node.peers.leader_calls import READ_INDEX, AtTermEnd, LeaderCalls, ReadIndex
-from wolfscale.node.peers.links import Links
+from wolfscale.node.peers.links import KIND, OLDER_KIND, Links
 from wolfscale.node.peers.listener import Listener
 from wolfscale.node.peers.rpc import RpcClient, RpcHandler, RpcServer
 from wolfscale.node.peers.tls import Credentials
@@ -33,6 +33,7 @@ from wolfscale.node.statistics import RaftStatistics
 from wolfscale.node.status import NodeStatus, Notice, build_status
 from wolfscale.node.storage.raft_storage import RaftStorage
 from wolfscale.raft.errors import NotLeader, TransferRefused
+from wolfscale.raft.history import History
 from wolfscale.raft.messages import Message
 from wolfscale.raft.types import Index, Member, Membership, NodeId, RaftConfig, Role, Term
 
@@ -68,6 +69,8 @@ class Node:
             id=identity.id,
             name=identity.name,
             loop=self.loop,
+            history=self._history,
+            on_history=self._on_history,
             on_messages=self._on_messages,
             on_up=self._on_link_up,
             on_lost=self._on_link_lost,
@@ -85,6 +88,7 @@ class Node:
             tick_interval=options.tick_interval,
             loop=self.loop,
             send=self._links.send,
+            send_history=self._links.send_history,
             flush=self._links.flush,
             on_role=self._on_role,
             changes=self.changes,
@@ -117,7 +121,8 @@ class Node:
             changes=self.role_changes,
             learn_address=self._links.learn_address,
         )
-        self.acceptor.handle("raft", self._links.serve, self._links.admit)
+        for kind in (KIND, OLDER_KIND):
+            self.acceptor.handle(kind, self._links.serve, self._links.admit)
         self.acceptor.handle("rpc", self._rpc_server.serve)
         for name, handler in self._admission.handlers().items():
             self._rpc_server.handle(name, handler)
@@ -484,6 +489,12 @@ class Node:
                 del self._notices[id]
         self.role_changes.notify()
 
+    def _history(self) -> History:
+        return self._driver.guard.history
+
+    def _on_history(self, peer: NodeId, history: History) -> None:
+        self._driver.compare(peer, history)
+
     def _on_messages(self, peer: NodeId, messages: Sequence[Message]) -> None:
         self._driver.step(peer, messages)
 
@@ -496,6 +507,10 @@ class Node:
         self.role_changes.notify()
 
     def _on_notice(self, peer: NodeId, data: bytes) -> None:
+        if peer in self._driver.guard.conflicts:
+            # Without a notice, the peer is no donor of a clone and no source of a repair.
+            self._notices.pop(peer, None)
+            return
         # Keep any connected peer's notice: a new member hears its peers before it learns the membership.
         self._note(peer, data)
 

@@ -1,6 +1,6 @@
 """The Raft core implements one member, and has no clock, socket, disk or randomness of its own."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from random import Random
 
 from wolfscale.errors import InvariantError
@@ -54,6 +54,7 @@ class Raft:
         hard_state: HardState,
         random: Random,
         memberships: Sequence[tuple[Index, Membership]] | None = None,
+        new_token: Callable[[], bytes] = bytes,
     ) -> None:
         """Start a member from its durable log, term and vote.
 
@@ -62,9 +63,10 @@ class Raft:
             log: the member's log. A cluster's first member begins with a base at index 0 whose membership
                 contains only that member.
             hard_state: the member's stored term and vote.
-            random: the only source of randomness; equal seeds and inputs give equal outputs.
+            random: the source of the random waits; equal seeds and inputs give equal outputs.
             memberships: all `MEMBERSHIP` entries of the log, oldest first, if the owner knows them; otherwise
                 the whole log is scanned for them.
+            new_token: returns the token for the first entry of a term that this member leads.
         """
         last_term = log.term(log.last_index)
         if last_term > hard_state.term:
@@ -82,6 +84,7 @@ class Raft:
         self._election = Election(self._state, self._become_leader)
         self._following = Following(self._state)
         self._leadership: Leadership | None = None
+        self._new_token = new_token
         self._number = 0
         self._own_responses: list[tuple[int, Message]] = []
         self._reported_hard_state = hard_state
@@ -385,7 +388,7 @@ class Raft:
         state = self._state
         state.role = Role.LEADER
         state.leader = state.id
-        self._leadership = Leadership(state)
+        self._leadership = Leadership(state, self._new_token())
 
     def _become_follower(self, term: Term, leader: NodeId | None) -> None:
         state = self._state

@@ -62,6 +62,18 @@ class TransferRefused(RaftError):
         super().__init__(f"leadership was not handed over: {reason}")
 
 
+class HistoriesDiffer(RaftError):
+    """A majority follows a leader whose log contradicts this member's, so this member must stop."""
+
+    def __init__(self, leader: NodeId, conflict: str) -> None:
+        super().__init__(
+            f"the log of the leader {leader} has another history than this node's ({conflict}): "
+            "members were put back to snapshots or old copies of their disks. This node keeps its data, "
+            "which may hold acknowledged writes that the others lack. Delete nothing until you have chosen "
+            'which data to continue with: see "Members have different histories" in docs/troubleshooting.md'
+        )
+
+
 class BadMessage(RaftError):
     """The bytes are not a valid message or membership in this version's format."""
 

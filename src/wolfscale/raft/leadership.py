@@ -41,7 +41,7 @@ class Leadership:
         "transfer_to",
     )
 
-    def __init__(self, state: State) -> None:
+    def __init__(self, state: State, token: bytes) -> None:
         self._state = state
         self._heartbeat_elapsed = 0
         self._transfer_elapsed = 0
@@ -51,7 +51,7 @@ class Leadership:
         self.transfer_to: NodeId | None = None
         self.term_start = Index(state.log.last_index + 1)
         self._follow_membership()
-        self._append(EntryKind.NOOP, [b""])
+        self._append(EntryKind.NOOP, [token])
 
     # Requests from the owner
 

@@ -21,7 +21,10 @@ class EntryKind(IntEnum):
     """An entry's kind says how to interpret its data; the numbers are used on disk and on the wire."""
 
     NOOP = 0
-    """A new leader appends this empty entry so that it can commit earlier terms' entries (thesis 3.6.2)."""
+    """A new leader appends this entry so that it can commit earlier terms' entries (thesis 3.6.2).
+
+    Its data is the term's token (`history.py`), which is empty if a leader of an older release wrote it.
+    """
     MEMBERSHIP = 1
     """The entry holds a whole `Membership`, which is in force as soon as it is appended (thesis 4.1)."""
     EVENTS = 2

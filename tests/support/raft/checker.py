@@ -42,6 +42,8 @@ class Checker:
     def before_show(self, id: NodeId, raft: Raft, disk: Disk, ready: Ready) -> None:
         """A member hands out a Ready; its disk is still as it was before."""
         log = disk.shown
+        if raft.is_leader:
+            self._check_leader(id, raft, disk)
         if ready.base is not None:
             if ready.base.index <= self._commit_seen[id]:
                 raise Violation("state machine safety", f"{id} installs a base below its commit index")
@@ -136,6 +138,11 @@ class Checker:
         """A member is about to begin its log after `base`."""
         if base.membership != disk.shown.membership(base.index):
             raise Violation("membership", f"{id} gives its base {base.index} another membership than its log")
+
+    def conflicts_found(self, id: NodeId, conflicts: dict[NodeId, str]) -> None:
+        """The member takes these peers to have another history, which Raft alone never brings about."""
+        if conflicts:
+            raise Violation("one history", f"{id} finds {conflicts}")
 
     def read_started(self, context: bytes) -> None:
         """Somebody asks a member for a read index."""

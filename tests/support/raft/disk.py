@@ -13,6 +13,7 @@ from wolfscale.raft import (
     Term,
     decode_membership,
 )
+from wolfscale.raft.history import History
 
 ORIGIN = 0
 """The chain of a log before its first entry."""
@@ -111,6 +112,7 @@ class Disk:
         self.shown = ChainedLog(base)
         self.durable = ChainedLog(base)
         self.hard_state = HardState()
+        self.history = History()
         self.queue: list[tuple[Ready, int]] = []
 
     def show(self, ready: Ready, base_chain: int) -> None:
@@ -138,6 +140,13 @@ class Disk:
         """Drop everything up to `base`, here and on the platter; only what is durable may go."""
         self.shown.compact(base)
         self.durable.compact(base)
+
+    def snapshot(self) -> "Disk":
+        """An independent disk with what is durable on this one."""
+        other = Disk(self.durable.base)
+        other.durable, other.hard_state, other.history = self.durable.copy(), self.hard_state, self.history
+        other.crash()
+        return other
 
     def crash(self) -> None:
         """Lose whatever was not made durable."""

@@ -87,6 +87,8 @@ class Schedule:
             raft=raft,
             max_append_bytes=self._random.choice([1, 64, 1 << 20]),
         )
+        if seed % 4 == 0:
+            self.cluster.older = set(list(self.cluster.members)[::2])
         self._proposals = 0
         self.weather = weather or any_weather(self._random)
         self._is_seeded = weather is None and raft is Raft

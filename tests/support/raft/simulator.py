@@ -27,6 +27,9 @@ from wolfscale.raft import (
     decode_message,
     encode_message,
 )
+from wolfscale.raft.errors import HistoriesDiffer
+from wolfscale.raft.history import TOKEN_BYTES, History
+from wolfscale.raft.history_guard import HistoryGuard
 
 ELECTION_TICKS = 10
 HEARTBEAT_TICKS = 2
@@ -42,6 +45,8 @@ class Envelope:
     sender: NodeId
     receiver: NodeId
     data: bytes
+    history: History | None = None
+    """What the sender's stream has carried before the message."""
 
     @property
     def message(self) -> Message:
@@ -51,6 +56,10 @@ class Envelope:
 
 class SimulatedMember:
     """One member: its disk, and its core while it runs."""
+
+    guard: HistoryGuard
+    told: History
+    """The history that the member has last sent to its peers."""
 
     def __init__(self, id: NodeId, base: LogBase) -> None:
         self.id = id
@@ -100,6 +109,11 @@ class Cluster:
         self.raft_type = raft
         self.max_append_bytes = max_append_bytes
         self.sync = sync
+        self.older: set[NodeId] = set()
+        """These members neither send nor take histories, as in an older release."""
+        self.stopped: set[NodeId] = set()
+        """These members have stopped because their leader has another history."""
+        self._tokens = random.Random(seed)
         self._contexts = 0
         suffrages = [Suffrage.VOTER] * voters + [Suffrage.LEARNER] * learners + [Suffrage.WITNESS] * witnesses
         self._birth = Membership(
@@ -163,6 +177,8 @@ class Cluster:
             raft = member.running
             while (ready := raft.ready()) is not None:
                 self._carry_out(member, raft, ready)
+            member.guard.committed(min(raft.commit_index, raft.persisted_index))
+            member.disk.history = member.guard.history
             self.checker.observe(id, raft, self._disks())
             if not (self.sync and member.disk.queue):
                 return
@@ -177,6 +193,7 @@ class Cluster:
         if ready.base is not None:
             chain = self.checker.base_chain(ready.base.index, ready.base.term)
         member.disk.show(ready, chain)
+        member.guard.handed_out(ready)
         self.checker.after_show(member.id, member.disk, ready)
         self.checker.reads_done(member.id, ready.reads)
         member.reads += ready.reads
@@ -191,9 +208,15 @@ class Cluster:
             self._send(member.id, ready.messages_after_persist)
 
     def _send(self, sender: NodeId, messages: Iterable[tuple[NodeId, Message]]) -> None:
+        member = self.members[sender]
+        if member.guard.has_news:
+            member.told, member.guard.has_news = member.guard.history, False
+        history = None if sender in self.older else member.told
         for receiver, message in messages:
             if receiver in self.members and (sender, receiver) not in self.blocked:
-                self.network.append(Envelope(sender=sender, receiver=receiver, data=encode_message(message)))
+                self.network.append(
+                    Envelope(sender=sender, receiver=receiver, data=encode_message(message), history=history)
+                )
         while len(self.network) > self.MAX_MESSAGES:
             self.network.popleft()
 
@@ -267,7 +290,10 @@ class Cluster:
             log=member.disk.shown,
             hard_state=member.disk.hard_state,
             random=random.Random(self.random.getrandbits(64)),
+            new_token=lambda: b"" if id in self.older else self._tokens.randbytes(TOKEN_BYTES),
         )
+        member.guard = HistoryGuard(member.raft, member.disk.shown, member.disk.history)
+        member.told = member.guard.history
         self.checker.started(id, member.raft)
         self._drain(id)
 
@@ -299,7 +325,17 @@ class Cluster:
             return
         if (envelope.sender, envelope.receiver) in self.blocked:
             return
-        self.act(envelope.receiver, lambda raft: raft.step(envelope.sender, envelope.message))
+        guard = self.members[envelope.receiver].guard
+        if envelope.history is not None and envelope.receiver not in self.older:
+            guard.compare(envelope.sender, envelope.history)
+        try:
+            guard.step(envelope.sender, envelope.message)
+        except HistoriesDiffer:
+            self.stopped.add(envelope.receiver)
+            self.crash(envelope.receiver)
+        else:
+            self._drain(envelope.receiver)
+        self.checker.conflicts_found(envelope.receiver, guard.conflicts)
 
     def deliver(self, place: int = 0, *, keep: bool = False) -> None:
         """Deliver the message at a place in the network; `keep`: it will come again."""

@@ -19,14 +19,18 @@ from wolfscale.net.dead_peers import unheard_ms
 from wolfscale.net.frames import FrameError
 from wolfscale.net.reactor import EventLoop
 from wolfscale.net.streams import NOT_NOW, RECORD_BYTES, RECORDS, NonblockingStream
-from wolfscale.node.errors import LinkError
+from wolfscale.node.errors import LinkError, StreamRefused
 from wolfscale.node.peers.dialer import USER_TIMEOUTS_MS, Dialer, describe
 from wolfscale.node.peers.mailboxes import MAX_NOTICE_BYTES, Inbox, Outbox, SharedEncoder
 from wolfscale.raft.errors import RaftError
+from wolfscale.raft.history import History
 from wolfscale.raft.messages import Message
 from wolfscale.raft.types import Member, NodeId
 
 log = logs.logger("wolfscale.node.links")
+
+KIND, OLDER_KIND = "raft-with-history", "raft"
+"""Older releases accept only the second kind of stream, which carries no history."""
 
 BATCHES = 8
 """A node sends at most this many batches to one peer before it serves the other peers."""
@@ -104,6 +108,7 @@ class _Link:
         "retry",
         "scope",
         "stated",
+        "takes_history",
         "unsent",
     )
 
@@ -111,6 +116,8 @@ class _Link:
         self.peer = peer
         self.address = address
         self.stated: str | None = None
+        self.takes_history = False
+        """This flag is set while an outgoing stream of `KIND` is open."""
         self.outbox = Outbox(encoder.encode)
         self.unsent: memoryview | bytes = b""
         """These bytes of a batch did not fit into the socket's send buffer."""
@@ -134,6 +141,8 @@ class Links:
         id: this node's id.
         name: this node's name.
         loop: the event loop that serves the open streams.
+        history: a function that returns the history of this node's log.
+        on_history: a callback for a peer's history, which precedes the messages that were sent after it.
         on_messages: a callback for a peer's messages, in order; it runs in the loop and must not block.
         on_up: a callback for a peer that has become reachable.
         on_lost: a callback for a peer whose process is gone (both streams are closed).
@@ -148,6 +157,8 @@ class Links:
         id: NodeId,
         name: str,
         loop: EventLoop,
+        history: Callable[[], History],
+        on_history: Callable[[NodeId, History], None],
         on_messages: Callable[[NodeId, Sequence[Message]], None],
         on_up: Callable[[NodeId], None],
         on_lost: Callable[[NodeId], None],
@@ -158,6 +169,8 @@ class Links:
         self._id = id
         self._name = name
         self._loop = loop
+        self._history = history
+        self._on_history = on_history
         self._on_messages = on_messages
         self._on_up = on_up
         self._on_lost = on_lost
@@ -200,6 +213,12 @@ class Links:
         link = self._links.get(peer)
         if link is not None:
             link.outbox.put(message)
+
+    def send_history(self) -> None:
+        """Queue the log's history for the next `flush`, for every connected peer that takes it."""
+        for link in self._links.values():
+            if link.takes_history:
+                link.outbox.put_history(self._history())
 
     def flush(self) -> None:
         """Send the queued messages that fit into the sockets' buffers; the rest follow when they fit."""
@@ -245,7 +264,7 @@ class Links:
         log.debug("an outgoing stream broke", peer=link.peer, reason=describe(error))
         # If nothing arrives from the peer either, the network or the machine is down.
         heard = link.incoming is not None and unheard_ms(link.incoming.plain_socket) < HEARD_MS
-        if heard and unheard_ms(stream.plain_socket) >= USER_TIMEOUTS_MS["raft"]:
+        if heard and unheard_ms(stream.plain_socket) >= USER_TIMEOUTS_MS[KIND]:
             link.lost_streams = 1 if _is_steady(link) else link.lost_streams + 1
             if link.lost_streams == LOST_STREAMS:
                 log.warning(
@@ -365,6 +384,9 @@ class Links:
             log.warning("closed the stream of a peer that sent nonsense", peer=peer, reason=str(error))
             stream.close()
             return
+        if inbox.history is not None:
+            history, inbox.history = inbox.history, None
+            self._on_history(peer, history)
         if messages:
             self._on_messages(peer, messages)
         if inbox.notice is not None:
@@ -424,9 +446,17 @@ class Links:
     async def _connect(self, link: _Link) -> None:
         await self._before_dialing(link.address)
         hello = RaftHello(sender=self._id, name=self._name, address=self.address, recipient=link.peer)
-        stream = await self._dialer.open_nonblocking_stream(
-            link.address, "raft", msgspec.msgpack.encode(hello), timeout=OPEN_TIMEOUT
-        )
+        header = msgspec.msgpack.encode(hello)
+        dial = partial(self._dialer.open_nonblocking_stream, header=header, timeout=OPEN_TIMEOUT)
+        try:
+            stream = await dial(link.address, KIND)
+        except StreamRefused as refusal:
+            if KIND not in refusal.reason:
+                raise
+            stream = await dial(link.address, OLDER_KIND)
+        else:
+            link.takes_history = True
+            link.outbox.put_history(self._history())
         try:
             link.error, link.opened_at = None, trio.current_time()
             # Watch the stream before sending, since a send may have to wait for buffer space.
@@ -438,7 +468,7 @@ class Links:
             self._on_up(link.peer)
             await ended.wait()
         finally:
-            link.outgoing = None
+            link.outgoing, link.takes_history = None, False
             link.outbox.disconnect()
             link.unsent, link.crowded = b"", False
             stream.close(farewell=False)

@@ -1,4 +1,4 @@
-"""A Raft stream carries urgent messages, bulk messages in chunks, and notices (sans-IO).
+"""A Raft stream carries urgent messages, bulk messages in chunks, notices and histories (sans-IO).
 
 Each frame's payload begins with a type byte. Appends are bulk messages: they stay in order and are split into
 chunks. Heartbeats, votes and responses can pass between the chunks, so a slow network does not cost a leader
@@ -10,10 +10,11 @@ from collections.abc import Callable, Iterator
 
 from wolfscale.net.frames import HEADER, FrameBuffer, FrameError
 from wolfscale.raft.codec import decode_message, encode_message
+from wolfscale.raft.history import History, decode_history, encode_history
 from wolfscale.raft.messages import Append, InstallBase, Message
 from wolfscale.raft.types import data_bytes
 
-WHOLE, CHUNK, LAST_CHUNK, NOTICE = range(4)
+WHOLE, CHUNK, LAST_CHUNK, NOTICE, HISTORY = range(5)
 
 CHUNK_BYTES = 64 * 1024
 BATCH_BYTES = 128 * 1024
@@ -52,7 +53,17 @@ class SharedEncoder:
 class Outbox:
     """An outbox queues the messages for one peer, and turns them into batches of frames."""
 
-    __slots__ = ("_bulk", "_bulk_bytes", "_chunks", "_encode", "_notice", "_urgent", "connected", "dropped")
+    __slots__ = (
+        "_bulk",
+        "_bulk_bytes",
+        "_chunks",
+        "_encode",
+        "_history",
+        "_notice",
+        "_urgent",
+        "connected",
+        "dropped",
+    )
 
     def __init__(self, encode: Callable[[Message], bytes] = encode_message) -> None:
         self._encode = encode
@@ -61,6 +72,7 @@ class Outbox:
         self._bulk_bytes = 0
         self._chunks: Iterator[tuple[int, memoryview]] | None = None
         self._notice: bytes | None = None
+        self._history: History | None = None
         self.connected = False
         self.dropped = 0
         """This many messages were dropped because the queue was full or the peer was disconnected."""
@@ -88,6 +100,10 @@ class Outbox:
         """Queue a notice, replacing any notice that has not been sent yet."""
         self._notice = notice
 
+    def put_history(self, history: History) -> None:
+        """Queue the log's history ahead of everything else, replacing one that has not been sent yet."""
+        self._history = history
+
     def disconnect(self) -> None:
         """Drop the messages that were queued for a connection that has closed."""
         self.connected = False
@@ -95,17 +111,26 @@ class Outbox:
         self._urgent.clear()
         self._bulk.clear()
         self._bulk_bytes = 0
-        self._chunks = None
+        self._chunks = self._history = None
 
     @property
     def empty(self) -> bool:
         """Return whether the outbox has nothing to send."""
-        return not (self._urgent or self._bulk or self._chunks is not None or self._notice is not None)
+        return not (
+            self._urgent
+            or self._bulk
+            or self._history
+            or self._chunks is not None
+            or self._notice is not None
+        )
 
     def batch(self) -> bytes:
         """Dequeue the next frames: all urgent messages, then bulk messages up to about `BATCH_BYTES`."""
         out: list[bytes | memoryview] = []
         size = 0
+        if self._history is not None:
+            size += _write(out, HISTORY, encode_history(self._history))
+            self._history = None
         while self._urgent:
             size += _write(out, WHOLE, encode_message(self._urgent.popleft()))
         if self._notice is not None:
@@ -133,7 +158,7 @@ class Outbox:
 class Inbox:
     """An inbox reassembles messages and notices from one peer's incoming bytes."""
 
-    __slots__ = ("_frames", "_partial", "_partial_bytes", "notice")
+    __slots__ = ("_frames", "_partial", "_partial_bytes", "history", "notice")
 
     def __init__(self) -> None:
         self._frames = FrameBuffer(1 + max(CHUNK_BYTES, MAX_NOTICE_BYTES))
@@ -141,6 +166,8 @@ class Inbox:
         self._partial_bytes = 0
         self.notice: bytes | None = None
         """The peer's newest notice waits here; the consumer resets the attribute to None."""
+        self.history: History | None = None
+        """The peer's newest history waits here in the same way."""
 
     def feed(self, data: bytes | bytearray) -> list[Message]:
         """Consume received bytes, and return the messages that they complete.
@@ -165,6 +192,8 @@ class Inbox:
                     self._partial_bytes = 0
             elif kind == NOTICE:
                 self.notice = payload[1:]
+            elif kind == HISTORY:
+                self.history = decode_history(payload[1:])
             else:
                 raise FrameError(f"a frame of unknown kind {kind}")
         return messages

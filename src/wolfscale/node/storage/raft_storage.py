@@ -15,6 +15,7 @@ from wolfscale.errors import InvariantError
 from wolfscale.node.statistics import DiskStatistics
 from wolfscale.node.storage.handed_out import HandedOut, Persistable, merge
 from wolfscale.node.storage.hard_state import HardStateFile
+from wolfscale.node.storage.history_file import HistoryFile
 from wolfscale.node.storage.measured_files import MeasuredFiles
 from wolfscale.node.storage.recent_entries import RecentEntries
 from wolfscale.raft.codec import decode_membership, encode_membership
@@ -54,6 +55,7 @@ class RaftStorage:
         wal: Wal,
         hard_state_file: HardStateFile,
         hard_state: HardState,
+        history_file: HistoryFile,
         base: LogBase,
         key_of: Callable[[bytes], int],
         cache_bytes: int,
@@ -61,6 +63,7 @@ class RaftStorage:
     ) -> None:
         """Assemble a storage from its opened parts; callers use `RaftStorage.open` instead."""
         self.statistics = statistics
+        self.history_file = history_file
         self._lock = threading.Lock()
         self._wal = wal
         self._hard_state_file = hard_state_file
@@ -100,7 +103,9 @@ class RaftStorage:
             WalBusy: another process has the log open.
         """
         statistics = DiskStatistics()
-        files = MeasuredFiles(files or OsFiles(), statistics)
+        unmeasured = files or OsFiles()
+        files = MeasuredFiles(unmeasured, statistics)
+        synced = wal_options is None or wal_options.fsync
         files.make_directory(directory)
         hard_state_file = HardStateFile(files, directory)
         if hard_state_file.read() is None:
@@ -119,6 +124,7 @@ class RaftStorage:
                 wal=wal,
                 hard_state_file=hard_state_file,
                 hard_state=hard_state,
+                history_file=HistoryFile(unmeasured, directory / WAL_NAME, synced=synced),
                 base=_base_of(wal, directory),
                 key_of=key_of,
                 cache_bytes=cache_bytes,
