@@ -37,6 +37,7 @@ _GTID = struct.Struct("<QIB")
 _GTID_LIST_ENTRY = struct.Struct("<IIQ")
 _QUERY = struct.Struct("<IIBHH")
 _UINT32 = struct.Struct("<I")
+_GTID_LIST_UNTIL_REACHED = 1 << 28
 _GTID_LIST_COUNT_MASK = 0x0FFFFFFF
 _COMPRESSED_HEADER = 0x80
 _COMPRESSED_LENGTH_MASK = 0x07
@@ -225,9 +226,10 @@ def build_checkpoint(file: str, *, server_id: int, length: int, end_position: in
     return build_event(EventType.BINLOG_CHECKPOINT, body, server_id=server_id, end_position=end_position)
 
 
-def build_gtid_list(position: Sequence[Gtid], *, server_id: int) -> bytes:
-    """Build an artificial Gtid_list event with the GTID position from which a dump continues."""
-    body = _UINT32.pack(len(position)) + b"".join(
+def build_gtid_list(position: Sequence[Gtid], *, server_id: int, until_reached: bool = False) -> bytes:
+    """Build an artificial Gtid_list event with the GTID position at which a dump continues or ends."""
+    flags = _GTID_LIST_UNTIL_REACHED if until_reached else 0
+    body = _UINT32.pack(len(position) | flags) + b"".join(
         _GTID_LIST_ENTRY.pack(gtid.domain, gtid.server_id, gtid.sequence) for gtid in position
     )
     return build_event(EventType.GTID_LIST, body, server_id=server_id, flags=EventFlag.ARTIFICIAL)

@@ -3,13 +3,27 @@
 import msgspec
 
 
+class Until(msgspec.Struct, frozen=True, kw_only=True):
+    """A replica that was started with UNTIL and a GTID asks for the log between two GTID positions.
+
+    Attributes:
+        start: the replica's position.
+        position: the position at which the replica stops.
+        before: whether the replica stops before the transaction with that GTID, instead of after it.
+    """
+
+    start: str
+    position: str
+    before: bool = False
+
+
 class LogRequest(msgspec.Struct, frozen=True, kw_only=True):
     """A log request holds the settings that an outside replica gave when it asked for the binary log.
 
     Attributes:
         server_id: the replica's server id.
-        position: the replica's GTID position; "" if it has no transactions. With `file_position` it is a
-            string that is not a GTID, so that a node of release 0.1.0, which ignores that field, refuses the
+        position: the replica's GTID position; "" if it has no transactions. With `file_position` or `until`
+            it is a string that is not a GTID, so that an older node, which ignores those fields, refuses the
             request.
         oldest: whether the replica wants the log from its oldest retained entry, whatever its position.
         heartbeat_seconds: the replica's heartbeat period; None if it has not set one.
@@ -23,6 +37,7 @@ class LogRequest(msgspec.Struct, frozen=True, kw_only=True):
         annotations: whether the replica wants Annotate_rows events.
         gtids: whether the replica understands Gtid events.
         dummy_events: whether comments replace the statements that only the cluster's members need.
+        until: where the dump begins and ends, if the replica has an UNTIL position.
     """
 
     server_id: int
@@ -37,3 +52,4 @@ class LogRequest(msgspec.Struct, frozen=True, kw_only=True):
     annotations: bool = False
     gtids: bool = True
     dummy_events: bool = False
+    until: Until | None = None

@@ -10,7 +10,7 @@ from contextlib import suppress
 
 import trio
 
-from wolfscale.mysql.binlog.log_request import LogRequest
+from wolfscale.mysql.binlog.log_request import LogRequest, Until
 from wolfscale.mysql.buffer import PacketBuffer
 from wolfscale.mysql.commands import RegisterSlave
 from wolfscale.mysql.error_numbers import Errno
@@ -35,10 +35,19 @@ _NO_START = (
     "MASTER_USE_GTID=slave_pos, or set @mariadb_slave_capability=4 and @slave_connect_state. For "
     "mariadb-binlog say --to-last-log --start-position=GTID, or name the file 'oldest' to get the whole log"
 )
-_SETTINGS = select(
-    *("@slave_connect_state", "@master_heartbeat_period", "@master_binlog_checksum"),
-    *("@mariadb_slave_capability", "@rpl_semi_sync_slave", "@@GLOBAL.gtid_binlog_pos"),
+_TEXTS = ("@slave_connect_state", "@slave_until_gtid", "@master_binlog_checksum", "@@GLOBAL.gtid_binlog_pos")
+_NUMBERS = (
+    *("@master_heartbeat_period", "@mariadb_slave_capability"),
+    *("@rpl_semi_sync_slave", "@slave_gtid_until_before_gtids"),
 )
+_SETTINGS = select(*_TEXTS, *(f"CAST({name} AS UNSIGNED)" for name in _NUMBERS))
+"""MariaDB reads three more variables (sql/sql_repl.cc).
+
+`@slave_gtid_strict_mode` and `@slave_gtid_ignore_duplicates` only decide whether a start position that the
+log lacks is an error, as it always is here. `SET skip_replication` is refused.
+"""
+_MIN_HEARTBEAT_SECONDS, _MAX_HEARTBEAT_SECONDS = 0.001, 4_294_967.0
+"""These are the limits of MASTER_HEARTBEAT_PERIOD."""
 
 
 class BinlogDump:
@@ -87,38 +96,42 @@ class BinlogDump:
 
     async def _request(self, server_id: int, file: bytes, offset: int, flags: int) -> LogRequest:
         [row] = await self._runner.ask_leader(_SETTINGS)
-        position, heartbeat, checksum, capability, semi_sync, leader_position = (
-            (value or b"").decode() for value in row
-        )
+        values = [None if value is None else value.decode(errors="replace") for value in row]
+        start, stop, checksum, leader_position, heartbeat, capability, semi_sync, before = values
+        position, until = start or "", None
+        if start is not None and stop is not None:
+            until = Until(start=start, position=stop, before=bool(int(before or 0)))
+            position = f"{start} UNTIL {stop}"
         # A replica names the leader's checksum, CRC32. Tools say NONE, which means that they accept any.
-        is_tool = checksum.upper() == "NONE"
+        is_tool = (checksum or "").upper() == "NONE"
         knows_gtids = int(capability or 0) >= _WITH_GTIDS
-        oldest = is_tool and row[0] is None and file == _OLDEST and offset <= _FILE_BEGIN
+        oldest = is_tool and start is None and file == _OLDEST and offset <= _FILE_BEGIN
         file_position = None
-        if row[0] is None and file and not oldest:
+        if start is None and file and not oldest:
             file_position = (file.decode(errors="replace"), offset)
             position = f"{file_position[0]}:{offset}"
-        elif (row[0] is None and not oldest) or not knows_gtids:
+        elif (start is None and not oldest) or not knows_gtids:
             raise _refusal(_NO_START)
         if not checksum:
             raise _refusal("the events have checksums: set @master_binlog_checksum=@@global.binlog_checksum")
         if len(file) > _MAX_NAME:
             raise _refusal(f"no binary log has a name of {len(file)} bytes")
-        if semi_sync not in ("", "0"):
+        if int(semi_sync or 0):
             raise _refusal("no replica is waited for: set rpl_semi_sync_slave_enabled=OFF on it")
         return LogRequest(
             server_id=server_id,
             position=position,
-            heartbeat_seconds=int(heartbeat or 0) / 1e9 or None,
-            non_blocking=bool(flags & _NON_BLOCKING),
+            heartbeat_seconds=_heartbeat_seconds(heartbeat, is_tool=is_tool),
+            non_blocking=bool(flags & _NON_BLOCKING) or server_id == 0,
             sequence=self._client.next_sequence,
             oldest=oldest,
             tool_file=file if is_tool else None,
             file_position=file_position,
-            leader_position=leader_position,
+            leader_position=leader_position or "",
             annotations=bool(flags & _SEND_ANNOTATE_ROWS),
             gtids=knows_gtids,
             dummy_events=not is_tool,
+            until=until,
         )
 
     async def _pass_on(self, stream: trio.abc.Stream) -> None:
@@ -135,6 +148,13 @@ class BinlogDump:
                 async for data in stream:
                     await self._client.send_raw(data)
             nursery.cancel_scope.cancel()
+
+
+def _heartbeat_seconds(nanoseconds: str | None, *, is_tool: bool) -> float | None:
+    """Return a reader's heartbeat period, where 0 asks for none; None leaves the choice to the node."""
+    if nanoseconds is None or (is_tool and nanoseconds == "0"):
+        return None
+    return max(int(nanoseconds) / 1e9 or _MAX_HEARTBEAT_SECONDS, _MIN_HEARTBEAT_SECONDS)
 
 
 def _refusal(why: str) -> ProxyError:

@@ -23,6 +23,7 @@ from wolfscale.replication.feed.holds import Holds
 from wolfscale.replication.feed.joining import joined
 from wolfscale.replication.feed.preparation import Preparation
 from wolfscale.replication.feed.session import FEED_SERVER_ID, FEED_VERSION, ReplicaGone
+from wolfscale.replication.feed.until import UntilCondition
 from wolfscale.replication.log.group_reader import GroupSource, LoggedGroup
 from wolfscale.replication.mariadb.replica_threads import ReplicaThreads
 
@@ -216,8 +217,11 @@ class FeedDump:
         self._out: list[bytes] = []
         self._out_bytes = 0
 
-    async def run(self) -> None:
+    async def run(self, until: UntilCondition | None = None) -> None:
         """Send groups until the replica disconnects, or until the end of the log in a non-blocking dump.
+
+        Args:
+            until: the condition at which the dump ends, and tells the replica to stop.
 
         Raises:
             ReplicaGone: the replica disconnected.
@@ -232,6 +236,11 @@ class FeedDump:
         milestone, sent_bytes = None, self._statistics.bytes
         while True:
             groups = self._reader.read()
+            if until is not None:
+                groups = until.admit(groups)
+                if until.is_reached:
+                    await self._stop_replica_after(groups)
+                    return
             # Check before sending, so that groups committed while DDL is applied form the next batch and
             # share one sync.
             is_behind = self._reader.has_more
@@ -373,6 +382,13 @@ class FeedDump:
             ReplicaGone: the replica disconnected.
         """
         await self._write_end(build_error(error.errno, error.sqlstate, error.message))
+
+    async def _stop_replica_after(self, groups: list[LoggedGroup]) -> None:
+        await self._send_admitted(groups)
+        self._begin()
+        position = (self._last_sent,) if self._last_sent is not None else ()
+        self._queue_event(build_gtid_list(position, server_id=FEED_SERVER_ID, until_reached=True))
+        await self._end()
 
     async def _end(self) -> None:
         self._begin()

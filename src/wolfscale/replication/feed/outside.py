@@ -31,6 +31,7 @@ from wolfscale.replication.feed.dump import FeedDump, FeedStatistics, Gate
 from wolfscale.replication.feed.files import PrimaryFiles
 from wolfscale.replication.feed.outside_start import ADVICE, Start, find_outside_start, refusal
 from wolfscale.replication.feed.session import ReplicaGone
+from wolfscale.replication.feed.until import UntilCondition
 from wolfscale.replication.log.file_names import file_number
 from wolfscale.replication.log.group_reader import GroupReader, LoggedGroup
 from wolfscale.replication.log.interface import ReplicatedLog
@@ -76,6 +77,7 @@ class OutsideReplicas:
             if request.tool_file is None:
                 _check_server_id(request.server_id, term)
             start = await find_outside_start(self._log, request)
+            until = UntilCondition(request.until, start.gtids or ()) if request.until else None
         except (ServerError, BinlogError) as error:
             log.warning("an outside replica was refused", server_id=request.server_id, reason=str(error))
             refused = error if isinstance(error, ServerError) else refusal(str(error))
@@ -85,7 +87,7 @@ class OutsideReplicas:
         reader = GroupReader(self._log, start.index)
         dump = self._dump(packets, reader, request, start)
         try:
-            await dump.run()
+            await dump.run(until)
         except WolfScaleError:
             if reader.next_index >= self._log.first_index:
                 raise

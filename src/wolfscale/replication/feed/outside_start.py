@@ -72,7 +72,7 @@ async def find_outside_start(log: ReplicatedLog, request: LogRequest) -> Start:
     if request.oldest:
         gtids, index = oldest_start(log)
     else:
-        gtids = _newest_gtid(parse_gtid_position(request.position))
+        gtids = _newest_gtid(parse_gtid_position(request.until.start if request.until else request.position))
         index = await find_start(log, gtids, advice=ADVICE)
     position = max(newest_position(log, index - 1), FilePosition(first_file(0), FIRST_POSITION))
     return Start(index=index, position=position, gtids=gtids)
