@@ -42,7 +42,7 @@ CHANGES = (
     "UPDATE keyless SET b = y WHERE a = x",
     "DELETE FROM keyless WHERE a = x",
     "REPLACE INTO texts VALUES (x, CONCAT('word', y))",
-    "SET STATEMENT foreign_key_checks = 0 FOR INSERT INTO child VALUES (x, y)",
+    "SET STATEMENT foreign_key_checks = 0 FOR INSERT INTO child VALUES (x, y | 1)",
     "SAVEPOINT s; UPDATE parent SET u = NULL WHERE id = x; ROLLBACK TO s",
 )
 BUSY_WORKERS = (
@@ -63,13 +63,17 @@ async def write_backlog(run: Run, transactions: int, chance: random.Random) -> N
         # A key that is taken, a parent that is missing, a deadlock, a row that has changed.
         "DECLARE EXIT HANDLER FOR 1062, 1452, 1761, 1213, 1020 ROLLBACK; "
         "START TRANSACTION; INSERT INTO done VALUES (); "
-        f"SET x = FLOOR(RAND() * {KEYS}), y = FLOOR(RAND() * {KEYS}); "
+        f"SET x = FLOOR(RAND() * {KEYS}) & ~@read_committed, y = FLOOR(RAND() * {KEYS}); "
         f"CASE FLOOR(RAND() * {len(CHANGES)}) {cases} END CASE; COMMIT; END; END FOR; END"
     )
     async with trio.open_nursery() as nursery:
         for writer in range(WRITERS):
             level = "READ COMMITTED" if writer % 2 else "REPEATABLE READ"
             seeds = f"SET rand_seed1 = {chance.randrange(1 << 29)}, rand_seed2 = {chance.randrange(1 << 29)}"
-            nursery.start_soon(
-                run, ["USE busy", f"SET SESSION TRANSACTION ISOLATION LEVEL {level}", seeds, loop]
-            )
+            # READ COMMITTED changes only even parents, and unchecked children have odd ones: where the two
+            # meet, any replica of MariaDB diverges (MARIADB.md, 37.7).
+            session = [
+                f"SET SESSION TRANSACTION ISOLATION LEVEL {level}",
+                f"SET @read_committed = {writer % 2}",
+            ]
+            nursery.start_soon(run, ["USE busy", *session, seeds, loop])
