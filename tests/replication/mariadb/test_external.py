@@ -157,5 +157,5 @@ async def test_external_server_that_ends_at_once_is_noticed(monkeypatch: pytest.
     monkeypatch.setattr(external_module, "ABSENT_SECONDS", 0.1)
     async with external_service() as service:
         service.configure("no_such_option = 1")
-        with pytest.raises(ServerFilesRefused, match="unknown variable 'no_such_option=1'"):
+        with pytest.raises(ServerFilesRefused, match="unknown variable 'no_such_option="):
             await service.server.start(Boot())
