@@ -19,7 +19,7 @@ from wolfscale.mysql.literals import identifier, literal
 from wolfscale.mysql.privileges import SHIELDED
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.password_rules import query_unchecked
+from wolfscale.replication.mariadb.password_rules import never_expires, query_unchecked
 from wolfscale.replication.mariadb.process import Account, open_connection
 
 log = logs.logger("wolfscale.app.api_account")
@@ -50,7 +50,7 @@ def account_statements(account: Account) -> list[str]:
     return [
         idempotency.table_statement(),
         f"CREATE USER IF NOT EXISTS {name} {identified}",
-        f"ALTER USER {name} {identified}",
+        f"ALTER USER {name} {identified} PASSWORD EXPIRE NEVER",
         *(f"GRANT SHOW VIEW ON {identifier(schema)}.* TO {name}" for schema in SHIELDED),
         f"GRANT {_RIGHTS} ON `%`.* TO {name}",
         f"GRANT SELECT, INSERT, UPDATE, DELETE ON {idempotency.TABLE} TO {name}",
@@ -110,7 +110,11 @@ async def _is_there(database: Database, account: Account) -> bool:
         "SELECT table_comment FROM information_schema.tables "
         f"WHERE table_schema={literal(schema)} AND table_name={literal(table)}"
     )
-    return comment == _VERSION and _hash(account) in await database.native_password_hashes(account.user)
+    return (
+        comment == _VERSION
+        and _hash(account) in await database.native_password_hashes(account.user)
+        and await never_expires(database.query, account.user)
+    )
 
 
 async def _purge(database: Database, account: Account) -> None:

@@ -260,7 +260,9 @@ async def _check_running(candidate: Candidate, running: RunningServer) -> None:
     connection: Connection | None = None
     try:
         with trio.move_on_after(RESPONSE_SECONDS):
-            connection = await open_connection(socket_path, candidate.account, proxy_header=b"")
+            connection = await open_connection(
+                socket_path, candidate.account, proxy_header=b"", check_expiry=True
+            )
     except ServerError as error:
         raise access_denied(socket_path, candidate.account, error) from error
     except ConnectionLost as error:

@@ -1,4 +1,4 @@
-"""The node resets its own account's password if the server's data still has a former one.
+"""The node resets its own account's password if the server's data has a former or expired one.
 
 The password changes with the configuration or with the cluster's secret. Nobody else could set it, since the
 server runs only together with its node.

@@ -21,6 +21,7 @@ from wolfscale.replication.log.file_names import BINLOG_PREFIX
 from wolfscale.replication.log.gtid_position import parse_position
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.client_sessions import ClientSessions, make_room
+from wolfscale.replication.mariadb.password_rules import exempt_from_expiry
 from wolfscale.replication.mariadb.process import Account, Server, open_connection, program_version
 from wolfscale.replication.mariadb.replica_threads import ReplicaThreads
 from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
@@ -118,6 +119,7 @@ class Database:
         """Start the server as a replica with its replica threads stopped; see `Server.start`."""
         await self._drop_idle()
         await self.server.start(boot)
+        await exempt_from_expiry(self.query, self.account.user)
         version = await self.value("SELECT VERSION()") or ""
         if version != self.version and is_untried(version):
             log.warning(

@@ -153,7 +153,7 @@ class ExternalServer:
             run_statements,
             self.data_directory,
             program=self.program,
-            options=("--skip-log-bin",),
+            options=("--skip-log-bin", "--skip-strict-password-validation"),
             owner=self.owner,
             option_files=self.options,
         )
@@ -334,7 +334,9 @@ class ExternalServer:
             try:
                 # Only the server's response shows whether it expects the PROXY protocol.
                 with trio.move_on_after(RESPONSE_SECONDS):
-                    return await open_connection(self.socket_path, self.account, proxy_header=header)
+                    return await open_connection(
+                        self.socket_path, self.account, proxy_header=header, check_expiry=True
+                    )
             except ConnectionLost as error:
                 why = str(error)
             except ServerError as error:

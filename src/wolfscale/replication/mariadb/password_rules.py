@@ -1,12 +1,15 @@
-"""The node sets password hashes even on servers that use a password validation plugin.
+"""The cluster's own accounts work whatever rules a server has for the strength and age of passwords.
 
 MariaDB refuses a hash when a plugin such as simple_password_check is loaded, because the plugin cannot check
 it. A cleartext password is no alternative, since it would appear in the binary log.
 """
 
-from wolfscale.mysql.client import Connection
+from collections.abc import Awaitable, Callable
+
+from wolfscale.mysql.client import Connection, Result
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.literals import literal
 
 _REFUSED = frozenset({Errno.OPTION_PREVENTS_STATEMENT, Errno.CANNOT_USER})
 """A refused hash gives one of these errors; ALTER USER reports the second, whatever the cause."""
@@ -32,3 +35,23 @@ async def query_unchecked(connection: Connection, statement: str) -> None:
             "SET GLOBAL strict_password_validation = ON; "
             "END"
         )
+
+
+async def never_expires(query: Callable[[str], Awaitable[Result]], user: str) -> bool:
+    """Return whether an account at localhost has PASSWORD EXPIRE NEVER; errors of the query propagate."""
+    lifetime = await query(
+        "SELECT JSON_VALUE(Priv, '$.password_lifetime') FROM mysql.global_priv "
+        f"WHERE User={literal(user)} AND Host='localhost'"
+    )
+    return lifetime.value == "0"
+
+
+async def exempt_from_expiry(query: Callable[[str], Awaitable[Result]], user: str) -> None:
+    """Keep `default_password_lifetime` from expiring the node's account; errors of the query propagate.
+
+    Each server does this for itself, without a binlog; comparisons leave the node's account out.
+    """
+    has_lifetime = (await query("SELECT @@default_password_lifetime")).value != "0"
+    if has_lifetime and not await never_expires(query, user):
+        # The node's account on an external server may have another host than localhost.
+        await query("SET STATEMENT sql_log_bin=0 FOR ALTER USER CURRENT_USER PASSWORD EXPIRE NEVER")

@@ -32,7 +32,13 @@ POLL_SECONDS = 0.01
 ONCE_SECONDS = 600.0
 """A one-off recovery run counts as hung after this long; normally InnoDB takes as long as its log needs."""
 ACCESS_DENIED = frozenset(
-    {Errno.DBACCESS_DENIED_ERROR, Errno.ACCESS_DENIED_ERROR, Errno.ACCESS_DENIED_NO_PASSWORD_ERROR}
+    {
+        Errno.DBACCESS_DENIED_ERROR,
+        Errno.ACCESS_DENIED_ERROR,
+        Errno.ACCESS_DENIED_NO_PASSWORD_ERROR,
+        Errno.MUST_CHANGE_PASSWORD,
+        Errno.MUST_CHANGE_PASSWORD_LOGIN,
+    }
 )
 _LOG_EXCERPT_LINES = 12
 
@@ -138,7 +144,7 @@ class Server(Protocol):
 
 
 async def open_connection(
-    socket_path: str, account: Account, *, proxy_header: bytes = PROXY_HEADER
+    socket_path: str, account: Account, *, proxy_header: bytes = PROXY_HEADER, check_expiry: bool = False
 ) -> Connection:
     """Connect to the server's unix socket and log in as the node's account.
 
@@ -147,6 +153,7 @@ async def open_connection(
         account: the node's account.
         proxy_header: the bytes to send first; empty for a server that does not expect the PROXY protocol
             (yet).
+        check_expiry: whether to fail if the password has expired, which neither a login nor a SET shows.
 
     Raises:
         ConnectionLost, ServerError: as for `Connection.connect`.
@@ -160,6 +167,8 @@ async def open_connection(
     try:
         # A max_join_size in the server's own files is meant for its clients.
         await connection.query("SET SESSION sql_big_selects=1")
+        if check_expiry:
+            await connection.query("DO 0")
     except BaseException:
         await connection.aclose()
         raise
@@ -174,7 +183,7 @@ async def wait_until_open(socket_path: str, account: Account, log: "LogTail") ->
     """
     while True:
         try:
-            async with await open_connection(socket_path, account) as connection:
+            async with await open_connection(socket_path, account, check_expiry=True) as connection:
                 return connection.server_version
         except ConnectionLost:
             pass

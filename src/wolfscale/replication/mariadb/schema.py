@@ -74,6 +74,6 @@ def own_account_statements(user: str, native_hash: str) -> list[str]:
     return [
         "FLUSH PRIVILEGES;",  # in bootstrap mode no accounts are loaded, so CREATE USER would fail
         f"CREATE OR REPLACE USER {account} IDENTIFIED VIA mysql_native_password USING "
-        f"{literal(native_hash)};",
+        f"{literal(native_hash)} PASSWORD EXPIRE NEVER;",
         f"GRANT ALL PRIVILEGES ON *.* TO {account} WITH GRANT OPTION;",
     ]
