@@ -38,7 +38,9 @@ _SERVERS_OWN = (
     "schema_name IN ('information_schema', 'performance_schema', 'sys', 'lost+found') "
     "OR schema_name LIKE '#mysql50#%'"
 )
-_OWN_TABLES = re.compile(r"\w+_stats|\w+_log|help_\w+|gtid_slave_pos\w*|transaction_registry|plugin|user")
+_OWN_TABLES = re.compile(
+    r"\w+_stats|\w+_log|help_\w+|gtid_slave_pos\w*|transaction_registry|plugin|user|password_reuse_check_history"
+)
 """Each server fills these tables of the schema `mysql` for itself; `user` is a view."""
 _MISSING = frozenset({Errno.NO_SUCH_TABLE, Errno.BAD_DB_ERROR})
 _NEXT_ID = re.compile(r"(?m)(?<=^\) ENGINE=)(\w+) AUTO_INCREMENT=\d+")
