@@ -37,6 +37,7 @@ PROMISES = {
         "proxy/execution/test_read_only_transactions.py",
     ],
     "A diagnostic runs on the node that the client chooses": ["cluster/test_chosen_node.py::test_ch"],
+    "A hardening option of MariaDB works or is named": ["cluster/test_hardening.py::test_every_proxy"],
     "Nothing leaks between accounts": [
         "proxy/login/test_accounts.py",
         "proxy/login/test_client_tls.py",

@@ -19,6 +19,7 @@ from wolfscale.api.models import (
     LogStatus,
     MemberStatus,
     NodeStatus,
+    OptionStatus,
     RaftRole,
     VerificationStatus,
 )
@@ -438,6 +439,48 @@ ROWS: list[tuple[str, NodeStatus, Severity, str, str]] = [
         ERROR,
         "node-1 leads with MariaDB 10.11 and cannot apply what 11.8 wrote",
         "start a member with MariaDB 11.8",
+    ),
+    (
+        "an option",
+        node(
+            members=tuple(
+                one.model_copy(
+                    update={
+                        "database": DatabaseStatus(
+                            state=one.database.state,
+                            option_effects=(
+                                OptionStatus(option="x", effect="it fails", remedy="unset it", harmful=True),
+                            )
+                            if one.number > 1
+                            else (),
+                        )
+                    }
+                )
+                for one in node().members
+            )
+        ),
+        WARNING,
+        "the option x is set on node-2 and node-3: it fails",
+        "unset it",
+    ),
+    (
+        "password rules",
+        node(
+            members=tuple(
+                one.model_copy(
+                    update={
+                        "database": DatabaseStatus(
+                            state=one.database.state,
+                            password_rules={1: {}, 3: {"digits": "1"}}.get(one.number),
+                        )
+                    }
+                )
+                for one in node().members
+            )
+        ),
+        WARNING,
+        "such as digits: node-1 not loaded, node-3 1",
+        "the same plugins",
     ),
     (
         "time zones",

@@ -1,6 +1,7 @@
-"""`wolfscale validate` on certificates of the operator's."""
+"""`wolfscale validate` on certificates of the operator's, and on MariaDB's options."""
 
 import datetime
+import re
 from pathlib import Path
 
 import pytest
@@ -36,3 +37,48 @@ def test_key_of_another_certificate_is_told_before_the_node_starts(
     one, other = certificate(tmp_path / "one.pem"), certificate(tmp_path / "other.pem")
     assert validate(tmp_path, one, other) == Exit.USAGE
     assert "the key is another certificate's" in capsys.readouterr().err
+
+
+def named_options(directory: Path, capsys: pytest.CaptureFixture[str], keys: str) -> list[str]:
+    config = directory / "wolfscale.toml"
+    config.write_text(f'[node]\nid = "db1"\ndata_dir = "{directory}"\n{keys}')
+    with pytest.raises(SystemExit):
+        main(["validate", "--config", str(config)])
+    output = capsys.readouterr().out
+    assert "is valid" in output
+    return re.findall(r"^(?:warning|note): [^:]+", output, re.MULTILINE)
+
+
+@pytest.mark.mariadb
+@pytest.mark.parametrize(
+    ("options", "keys", "named"),
+    [
+        ("--local-infile=0 --max-connect-errors=3 --skip-name-resolve", "", []),
+        ("--require-secure-transport", "[api]\ntls = true", []),
+        ("--require_secure_transport=1", "[proxy]\ntls = false", ["warning: require_secure_transport"] * 2),
+        ("--tls-version=TLSv1.3", "[api]\ntls = true", ["note: tls_version"]),
+        ("--secure-timestamp=yes --skip-networking", "", ["note: secure_timestamp", "note: skip_networking"]),
+        ("--max-connect-errors=3", "", ["note: max_connect_errors"]),
+        ("--sql-mode=WRONG", "", ["warning: MariaDB's options were not checked"]),
+    ],
+)
+def test_options_that_act_otherwise_in_a_cluster_are_named(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], options: str, keys: str, named: list[str]
+) -> None:
+    assert named_options(tmp_path, capsys, f"[database]\noptions = {options.split()}\n{keys}") == named
+
+
+@pytest.mark.mariadb
+def test_options_of_an_external_server_are_read_from_its_files(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    file = tmp_path / "my.cnf"
+    file.write_text(
+        f"[mariadbd]\ndatadir = {tmp_path}\nplugin_load_add = password_reuse_check\nsecure_timestamp = YES\n"
+    )
+    keys = (
+        f'[database]\nhost = "127.0.0.1"\npassword = "secret"\noptions = ["--defaults-file={file}"]\n'
+        'start_command = "true"\nstop_command = "true"\nkill_command = "true"\n'
+    )
+    named = named_options(tmp_path, capsys, keys)
+    assert named == ["warning: password_reuse_check", "warning: secure_timestamp"]

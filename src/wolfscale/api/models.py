@@ -72,6 +72,15 @@ class LockStatus(Shown):
     seconds: float = 0.0
 
 
+class OptionStatus(Shown):
+    """This status names an option of MariaDB, its effect in a cluster, and whether that can do harm."""
+
+    option: str
+    effect: str
+    remedy: str
+    harmful: bool = False
+
+
 class DatabaseStatus(Shown):
     """This status describes a node's MariaDB.
 
@@ -82,6 +91,8 @@ class DatabaseStatus(Shown):
         version: the server's version; empty when unknown.
         needs_version: the version that the server needs to continue, since a newer server wrote the next
             transaction or has the only data to clone; empty when its own version is enough.
+        option_effects: the server's options that act otherwise than on a single server.
+        password_rules: the variables of its password validation plugins; None when unknown.
         time_zone: the server's global time zone, as an offset from UTC; empty when unknown.
         process_id: the server's process id; 0 when it does not run.
         lock: the session whose lock blocks the server's writes (on a follower, the replicated ones); None if
@@ -94,6 +105,8 @@ class DatabaseStatus(Shown):
     clone: CloneStatus | None = None
     version: str = ""
     needs_version: str = ""
+    option_effects: tuple[OptionStatus, ...] = ()
+    password_rules: dict[str, str] | None = None
     time_zone: str = ""
     process_id: int = 0
     lock: LockStatus | None = None

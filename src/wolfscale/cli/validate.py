@@ -1,7 +1,8 @@
 """`wolfscale validate` checks a configuration, and any external MariaDB that the node is to take over."""
 
+import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import trio
@@ -9,12 +10,17 @@ import typer
 
 from wolfscale.app.node.database import build_external_server
 from wolfscale.app.node.identity import certificate_files, given_certificates, node_account
+from wolfscale.app.node.option_effects import option_effects
 from wolfscale.cli.configuration import ConfigOption, locate, read
 from wolfscale.cli.exits import CommandError, Exit
 from wolfscale.config import Config, DatabaseMode
 from wolfscale.errors import WolfScaleError
 from wolfscale.node.peers.tls import Credentials
 from wolfscale.replication.mariadb.adoption import Obstacle
+from wolfscale.replication.mariadb.hardening import hardening_of
+from wolfscale.replication.mariadb.managed import find_program
+from wolfscale.replication.mariadb.server_files import read_server_files
+from wolfscale.replication.mariadb.settings import ServerOptions, managed_arguments
 from wolfscale.replication.recovery.node_record import RECORD_FILE, DataState, RecordStore
 from wolfscale.replication.server_errors import RecordDamaged
 from wolfscale.security.certificates import GivenCertificate
@@ -24,7 +30,8 @@ from wolfscale.security.expiry import expiries, shown_time
 def command(config: ConfigOption = None) -> None:
     """Check the configuration and list all that is wrong with it, with line and likely intended key.
 
-    Certificates that it names are loaded, and a warning tells which of them expires soon.
+    Certificates that it names are loaded, and a warning tells which of them expires soon. Options
+    of MariaDB that act otherwise in a cluster are named with their effect.
 
     With an external MariaDB server that the node has not taken over yet, also show what the server lacks,
     as commands for root; the exit code is 1 as long as it cannot be taken over. Nothing is changed or
@@ -34,6 +41,7 @@ def command(config: ConfigOption = None) -> None:
     settings = read(path)
     _check_certificates(settings)
     typer.echo(f"{path} is valid: node {settings.node.id}, {settings.database_mode.value} MariaDB")
+    _show_options(settings)
     if (
         settings.database_mode is DatabaseMode.EXTERNAL
         and not _is_taken_over(settings.data_dir / RECORD_FILE)
@@ -59,6 +67,32 @@ def _check_certificates(settings: Config) -> None:
     for expiry in expiries(given_certificates(settings)):
         if time.time() >= expiry.due:
             typer.echo(f"warning: the certificate {expiry.path} ends at {shown_time(expiry.ends)}")
+
+
+def _show_options(settings: Config) -> None:
+    """Print the options of MariaDB that the cluster does not fully honour."""
+    try:
+        variables = _server_variables(settings)
+    except (WolfScaleError, OSError) as error:
+        typer.echo(f"warning: MariaDB's options were not checked: {error}")
+        variables = {}
+    for found in option_effects(settings, hardening_of(variables)):
+        typer.echo(f"{'warning' if found.harmful else 'note'}: {found.option}: {found.effect}")
+        typer.echo(f"  next: {found.remedy}")
+
+
+def _server_variables(settings: Config) -> Mapping[str, str]:
+    """Ask mariadbd for the variables that it would start with, unless they are all defaults."""
+    database, mode = settings.database, settings.database_mode
+    if mode is DatabaseMode.NONE or (mode is DatabaseMode.MANAGED and not database.options):
+        return {}
+    program = database.mariadbd or find_program("mariadbd")
+    if mode is DatabaseMode.EXTERNAL:
+        return read_server_files(program, database.options).values
+    arguments = managed_arguments(ServerOptions(extra=database.options))
+    # The program would load the plugins that are installed in its default data directory.
+    with tempfile.TemporaryDirectory() as empty:
+        return read_server_files(program, ["--no-defaults", *arguments, f"--datadir={empty}"]).values
 
 
 def _is_taken_over(record: Path) -> bool:

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Sequence
 
 from wolfscale.api.dashboard_models import Event, Finding, History, Severity
-from wolfscale.api.findings import cluster, databases, failover, machines
+from wolfscale.api.findings import cluster, databases, failover, machines, options
 from wolfscale.api.findings.seen import Seen
 from wolfscale.api.health import cluster_summary
 from wolfscale.api.models import NodeStatus
@@ -32,6 +32,8 @@ CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
     machines.expiring_certificates,
     machines.mixed_versions,
     machines.mixed_time_zones,
+    options.limited_options,
+    options.mixed_password_rules,
     machines.differing_clocks,
     cluster.unstable_leadership,
     cluster.slow_commits,

@@ -5,6 +5,8 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 
+from msgspec.structs import asdict
+
 from wolfscale import __version__
 from wolfscale.api.models import (
     AppliedStatus,
@@ -19,6 +21,7 @@ from wolfscale.api.models import (
     LogStatus,
     MemberStatus,
     NodeStatus,
+    OptionStatus,
     ProcessStatus,
     ProxyStatus,
     RaftRole,
@@ -28,6 +31,7 @@ from wolfscale.app.node.cluster import FRESH_SECONDS
 from wolfscale.app.node.partitions import Partitions
 from wolfscale.node.node import Node
 from wolfscale.raft.types import NodeId, Role, Suffrage
+from wolfscale.replication.mariadb.hardening import password_rules
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import HostNotice, MemberNotice, decode_notice
 from wolfscale.replication.members.ranking import ranked, seconds_to_writable
@@ -205,6 +209,8 @@ def _database(notice: MemberNotice) -> DatabaseStatus:
         else None,
         version=notice.server_version,
         needs_version=notice.needs_version,
+        option_effects=tuple(OptionStatus(**asdict(each)) for each in notice.option_effects),
+        password_rules=None if notice.hardening is None else password_rules(notice.hardening),
         time_zone=notice.time_zone,
         process_id=notice.process_id,
         apply_retries=notice.apply_retries,

@@ -11,10 +11,11 @@ import trio
 
 from wolfscale import __version__
 from wolfscale.app.node.identity import given_certificates
+from wolfscale.app.node.option_effects import option_effects
 from wolfscale.config import Config
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.storage.raft_storage import WAL_NAME
-from wolfscale.replication.members.notice import HostNotice, MemberNotice, Pace
+from wolfscale.replication.members.notice import HostNotice, MemberNotice, OptionEffect, Pace
 from wolfscale.replication.recovery.clone_space import measure_data, missing_bytes
 from wolfscale.security.expiry import ExpiryWatch
 
@@ -54,6 +55,8 @@ class Announcement:
         self._wants_vote = config.node.voter
         self._polled_at = float("-inf")
         self._host = HostNotice()
+        self._hardening: dict[str, str] | None = None
+        self._option_effects: tuple[OptionEffect, ...] = ()
         self._clone_missing_bytes = 0
 
     async def watch_clone_room(self, data_directory: Path) -> None:
@@ -81,6 +84,9 @@ class Announcement:
             self._published_address = address
             self._api_url = self._config.api_url(address)
             self._mysql_address = self._config.mysql_address(address)
+        if notice.hardening is not None and notice.hardening != self._hardening:
+            self._hardening = notice.hardening
+            self._option_effects = tuple(option_effects(self._config, notice.hardening))
         host = msgspec.structs.replace(
             self._host,
             clock=time.time(),
@@ -93,6 +99,7 @@ class Announcement:
             leader=self._leader(),
             mysql_address=self._mysql_address,
             host=host,
+            option_effects=self._option_effects,
             pace=self.pace,
             hears=self.hears,
             priority=self._priority,

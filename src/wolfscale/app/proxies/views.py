@@ -25,7 +25,8 @@ from wolfscale.raft.types import Suffrage
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.log.positions import CommittedSequence
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.members.notice import decode_notice
+from wolfscale.replication.mariadb.hardening import requires_tls, tls_1_3_only
+from wolfscale.replication.members.notice import MemberNotice, decode_notice
 
 POLL_SECONDS = 0.5
 """The node checks this often whether it is cut off from the leader."""
@@ -147,7 +148,10 @@ class ViewPublisher:
     def _view(self) -> View:
         node, database, lifecycle = self._node, self._database, self._lifecycle
         leader, member = node.leader, node.member
-        writable, ending = self._leadership()
+        notice = self._leader_notice()
+        writable, ending = self._leadership(notice)
+        own = lifecycle.settings.hardening if lifecycle is not None else None
+        hardenings = own or {}, notice.hardening or {}
         view = View(
             node=node.id,
             address=member.address if member is not None else "",
@@ -157,6 +161,8 @@ class ViewPublisher:
             leader_address=leader.address if leader else None,
             writable=writable,
             ending=ending,
+            requires_tls=any(map(requires_tls, hardenings)),
+            tls_1_3_only=any(map(tls_1_3_only, hardenings)),
             peers=tuple(member.address for member in node.membership.members),
             cut_off=self._is_cut_off(),
             election_seconds=self._election_seconds,
@@ -182,13 +188,14 @@ class ViewPublisher:
             )
         return self._isolation.note(contact, trio.current_time())
 
-    def _leadership(self) -> tuple[bool, bool]:
+    def _leadership(self, notice: MemberNotice) -> tuple[bool, bool]:
         """Return whether the leader has announced itself writable in this term, and whether that will end."""
         if self._lifecycle is not None and self._lifecycle.writable:
             return True, self._lifecycle.ending
+        return notice.writable and notice.term == self._node.term, notice.ending
+
+    def _leader_notice(self) -> MemberNotice:
+        """Return the leader's latest notice; it is empty if this node leads, or has none."""
         leader = self._node.leader
         published = self._node.notices.get(leader.id) if leader and leader.id != self._node.id else None
-        if published is None:
-            return False, False
-        notice = decode_notice(published.data)
-        return notice.writable and notice.term == self._node.term, notice.ending
+        return MemberNotice() if published is None else decode_notice(published.data)

@@ -182,6 +182,8 @@ def reader_view(base: View, view: View, *, ready: bool, crowded: bool = False) -
     return msgspec.structs.replace(
         base,
         node=view.node,
+        requires_tls=base.requires_tls or view.requires_tls,
+        tls_1_3_only=base.tls_1_3_only or view.tls_1_3_only,
         elsewhere=True,
         is_leader=False,
         database_ready=ready,

@@ -30,6 +30,8 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
         database_ready: this node's MariaDB accepts connections.
         database_socket: the unix socket of this node's MariaDB.
         node_account: the name of the node's own MariaDB account.
+        requires_tls: this node's MariaDB or the leader's has `require_secure_transport`.
+        tls_1_3_only: one of these two has `tls_version=TLSv1.3`.
         peers: the addresses of all members.
         readable: standalone proxies may read from this node: its MariaDB serves, and it is not a learner.
         elsewhere: "this node" is the node that a standalone proxy has chosen for a session's reads. `node` is
@@ -54,6 +56,8 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     database_ready: bool = False
     database_socket: str | None = None
     node_account: str = ""
+    requires_tls: bool = False
+    tls_1_3_only: bool = False
     peers: tuple[str, ...] = ()
     readable: bool = False
     elsewhere: bool = False

@@ -32,19 +32,24 @@ class ClientTls:
 
 
 class InsecureTransport(ProxyError):
-    """The client did not ask for TLS, which this proxy requires (3159, as in MariaDB and MySQL)."""
+    """The client did not ask for TLS, which this proxy or MariaDB requires (3159)."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, offered: bool = True) -> None:
+        remedy = (
+            "Connect with TLS (mariadb --ssl; [proxy] require_tls)"
+            if offered
+            else "This proxy offers no TLS: set tls = true in its [proxy]"
+        )
         super().__init__(
             Errno.SECURE_TRANSPORT_REQUIRED,
             "08004",
             "Connections using insecure transport are prohibited while --require_secure_transport=ON. "
-            "Connect with TLS (mariadb --ssl; [proxy] require_tls)",
+            + remedy,
             fatal=True,
         )
 
 
-async def secure(client: PacketStream, tls: ClientTls) -> bytes:
+async def secure(client: PacketStream, tls: ClientTls, *, tls_1_3_only: bool) -> bytes:
     """Run the TLS handshake with a client that has asked for TLS.
 
     All bytes after the client's request go to TLS. So a packet that an attacker injects before the handshake
@@ -58,6 +63,7 @@ async def secure(client: PacketStream, tls: ClientTls) -> bytes:
     """
     if tls.refresh is not None:
         tls.refresh()
+    tls.context.minimum_version = ssl.TLSVersion.TLSv1_3 if tls_1_3_only else ssl.TLSVersion.TLSv1_2
     stream, fingerprint = client.stream, tls.fingerprint()
     if not isinstance(stream, NonblockingStream):
         await client.start_tls(tls.context, server_side=True)

@@ -42,6 +42,7 @@ from wolfscale.proxy.backend.pool import ConnectionPool
 from wolfscale.proxy.backend.server_tls import begin_tls
 from wolfscale.proxy.cluster.accounts import Account, Authenticated, AuthResponse
 from wolfscale.proxy.cluster.backends import Backends
+from wolfscale.proxy.cluster.view import View
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.login.authentication import (
     KeptChallenge,
@@ -170,7 +171,9 @@ async def relay_login(
         else:
             server = await connect()
             greeting = server.greeting
-        handshake = await _shake_hands(client, greeting, tls, session_id, proxy_header)
+        handshake = await _shake_hands(
+            client, greeting, tls, session_id, proxy_header, view=backends.views.current
+        )
         response, proof, encrypted = handshake.response, handshake.proof(), is_secure(client)
         user = response.user_name
         refuse_node_account(backends, user)
@@ -251,7 +254,13 @@ async def _connect(client: PacketStream, backends: Backends, proxy_header: bytes
 
 
 async def _shake_hands(
-    client: PacketStream, greeting: Greeting, tls: ClientTls | None, session_id: int, proxy_header: bytes
+    client: PacketStream,
+    greeting: Greeting,
+    tls: ClientTls | None,
+    session_id: int,
+    proxy_header: bytes,
+    *,
+    view: View,
 ) -> _Handshake:
     """Send the client a server's greeting, change to TLS if it asks for that, and read its response."""
     offered = greeting.capabilities & ~NOT_RELAYED
@@ -268,10 +277,10 @@ async def _shake_hands(
                 "This proxy does not take TLS ([proxy] tls = false): connect without it (mariadb --skip-ssl)",
                 fatal=True,
             )
-        fingerprint = await secure(client, tls)
+        fingerprint = await secure(client, tls, tls_1_3_only=view.tls_1_3_only)
         payload = await client.read()
-    elif tls is not None and tls.required:
-        raise InsecureTransport
+    elif view.requires_tls or (tls is not None and tls.required):
+        raise InsecureTransport(offered=tls is not None)
     response = parse_handshake_response(payload)
     user, node = user_and_node(response.user)
     shared = int(response.capabilities & (offered | Capability.MYSQL | Capability.CONNECT_WITH_DB))

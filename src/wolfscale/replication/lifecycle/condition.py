@@ -207,6 +207,7 @@ class Condition:
             server_version=database.version,
             needs_version=self._versions.needs_version(self.state),
             retiring=self.retiring,
+            hardening=context.settings.hardening,
             time_zone=database.time_zone,
             process_id=process_id,
             lock=context.held_up.notice(),

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 import trio
 
 from wolfscale import logs
+from wolfscale.changes import Changes
 from wolfscale.mariadb_versions import SNAPSHOT_ISOLATION as SNAPSHOT_ISOLATION_BY_DEFAULT
 from wolfscale.mariadb_versions import other_names, parse_version
 from wolfscale.mysql.client import Connection
@@ -25,6 +26,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.mariadb.hardening import SHOW_WATCHED, WATCHED, hardening_of
 from wolfscale.replication.mariadb.schema import GLOBAL_SETTINGS, SCHEMA
 from wolfscale.replication.mariadb.settings import SNAPSHOT_ISOLATION
 from wolfscale.replication.recovery.open_intents import OpenIntents
@@ -71,6 +73,10 @@ class GlobalSettings:
 
     Any task may call the methods, which run one at a time. They raise `ServerError` and `ConnectionLost` as
     those of `Database` do.
+
+    Attributes:
+        hardening: the server's security variables that are in effect; None until they have been read.
+        hardening_changes: the broadcast for each change of `hardening`.
     """
 
     def __init__(self, database: Database, intents: OpenIntents) -> None:
@@ -80,6 +86,8 @@ class GlobalSettings:
             database: the server.
             intents: sets the intent mark while the table is created, in a cluster whose data predates it.
         """
+        self.hardening: dict[str, str] | None = None
+        self.hardening_changes = Changes()
         self._database = database
         self._intents = intents
         self._lock = trio.Lock()
@@ -87,6 +95,7 @@ class GlobalSettings:
         self._configured: dict[str, Value] = {}
         self._applied: dict[str, Value] = {}
         self._isolation_is_open = False
+        self._hardening_is_stale = False
 
     def on_start(self) -> None:
         """Note that the server has restarted, and so has its configured values again."""
@@ -96,6 +105,7 @@ class GlobalSettings:
         """Set the server's global variables from the stored rows, and log each refused value once."""
         async with self._lock:
             if self._started:
+                self._hardening_is_stale = True
                 self._configured = await self._values()
                 self._applied = {}
                 self._started = False
@@ -109,6 +119,13 @@ class GlobalSettings:
                 if self._applied.get(name) != value:
                     await self._set(name, value)
                     self._applied[name] = value
+            if self._hardening_is_stale:
+                await self._read_hardening()
+
+    async def refresh_hardening(self) -> None:
+        """Read the security variables again, which somebody may have set on the server's own socket."""
+        async with self._lock:
+            await self._read_hardening()
 
     async def follow_versions(self, versions: Sequence[str], *, complete: bool) -> None:
         """Set `innodb_snapshot_isolation` to the default of the oldest MariaDB version in the cluster.
@@ -158,6 +175,7 @@ class GlobalSettings:
             for name in defaults:
                 await self._reset(name.lower())
             present = await self._values(names)
+            await self._read_hardening()
             try:
                 await self._write(present, defaults, user)
             except ServerError as error:
@@ -187,6 +205,14 @@ class GlobalSettings:
             for row in result.rows
         ]
 
+    async def _read_hardening(self) -> None:
+        rows = (await self._database.query(SHOW_WATCHED)).rows
+        hardening = hardening_of({name or "": value or "" for name, value in rows})
+        self._hardening_is_stale = False
+        if hardening != self.hardening:
+            self.hardening = hardening
+            self.hardening_changes.notify()
+
     async def _rows(self) -> dict[str, Value]:
         try:
             rows = (
@@ -207,6 +233,7 @@ class GlobalSettings:
 
     async def _set(self, name: str, value: Value | None) -> None:
         """Set a global variable to a value, or to MariaDB's own default if the value is None."""
+        self._hardening_is_stale |= name in WATCHED
         sql = "DEFAULT" if value is None else value.sql
         try:
             await self._database.query(f"SET GLOBAL {identifier(name)} = {sql}")

@@ -2,6 +2,8 @@
 
 import contextlib
 
+import trio
+
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.lifecycle.condition import SERVING, Condition
@@ -9,6 +11,7 @@ from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 
 POLL_SECONDS = 1.0
+HARDENING_SECONDS = 5.0
 
 
 class SettingsKeeper:
@@ -30,6 +33,20 @@ class SettingsKeeper:
         await self._settings.follow_versions(versions, complete=complete)
 
     async def run(self) -> None:
+        """Follow the cluster's settings, and publish the server's security variables, until cancelled."""
+        with self._settings.hardening_changes.calling(self._condition.publish):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._poll_hardening)
+                await self._poll_settings()
+
+    async def _poll_hardening(self) -> None:
+        while True:
+            await sleep_aligned(HARDENING_SECONDS)
+            if self._condition.reported_state in SERVING:
+                with contextlib.suppress(ServerError, ConnectionLost):
+                    await self._settings.refresh_hardening()
+
+    async def _poll_settings(self) -> None:
         """Poll for changed settings as groups are applied, in case the primary's notification was lost."""
         seen: tuple[object, ...] = ()
         while True:

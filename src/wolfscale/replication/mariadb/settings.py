@@ -244,6 +244,15 @@ SETTINGS: tuple[Setting, ...] = (
 )
 """The table has all settings except those that vary with the boot (`boot_arguments`) or configuration."""
 
+_SECURE_TIMESTAMP = Setting(
+    name="secure_timestamp",
+    value="REPLICATION",
+    shown=("NO", "SUPER", "REPLICATION", "0", "1", "2"),
+    reason="with YES a replica would store its own times, not the primary's",
+    dynamic=False,
+)
+"""A managed server gets this setting only in place of a stricter one, since it restricts clients."""
+
 LOGIN_PLUGINS = ("auth_ed25519",)
 """These authentication plugins ship with MariaDB; a missing one only costs a line in the error log."""
 
@@ -363,21 +372,26 @@ def managed_arguments(options: ServerOptions) -> list[str]:
         arguments.append("--skip-networking")
     else:
         arguments += ["--bind-address=127.0.0.1", f"--port={options.port}"]
+    needed = dict.fromkeys([*_needed(), *(setting for _, setting in overruled(options.extra))])
     # The last argument wins, so the required ones come last: with another binlog_format, say, the servers'
     # data would differ.
-    return [*arguments, *options.extra, *(setting.argument for setting in _needed())]
+    return [*arguments, *options.extra, *(setting.argument for setting in needed)]
 
 
 def overruled(extra: Sequence[str]) -> list[tuple[str, Setting]]:
     """Return the extra arguments that have no effect, each with the setting that overrides it."""
-    needed = {setting.name: setting for setting in _needed()}
+    needed = {setting.name: setting for setting in (*_needed(), _SECURE_TIMESTAMP)}
     found = []
     for argument in extra:
-        name, _, value = argument.lstrip("-").partition("=")
-        setting = needed.get(name.replace("-", "_").removeprefix("loose_"))
-        if setting is not None and not setting.holds(value or "ON"):
+        setting = needed.get(variable_of(argument))
+        if setting is not None and not setting.holds(argument.partition("=")[2] or "ON"):
             found.append((argument, setting))
     return found
+
+
+def variable_of(argument: str) -> str:
+    """Return the name of the variable that an argument of mariadbd sets."""
+    return argument.lstrip("-").partition("=")[0].replace("-", "_").removeprefix("loose_")
 
 
 def _needed() -> list[Setting]:

@@ -81,6 +81,22 @@ class HostNotice(msgspec.Struct, frozen=True, kw_only=True):
     certificate_file: str = ""
 
 
+class OptionEffect(msgspec.Struct, frozen=True, kw_only=True):
+    """An option of a member's MariaDB acts otherwise than on a single server.
+
+    Attributes:
+        option: the name of the variable or plugin.
+        effect: what happens in the cluster.
+        remedy: what the operator can do.
+        harmful: whether data, clients or their encryption are at risk.
+    """
+
+    option: str
+    effect: str
+    remedy: str
+    harmful: bool = False
+
+
 class Pace(msgspec.Struct, frozen=True, kw_only=True):
     """A leader reports its commit latency over the last second; a percentile is None without commits.
 
@@ -172,6 +188,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         retiring: whether the member is about to stop and does not want to lead.
         priority: the member's priority; among the members that can lead, the highest is preferred.
         wants_vote: whether the member should become a voter once its data is complete.
+        hardening: the server's security variables that are in effect; None when unknown.
         time_zone: the server's global time zone, in words; empty when unknown.
         process_id: MariaDB's process id; 0 when it does not run.
         lock: the session whose lock blocks the server's writes, or on a replica its applier; None if no
@@ -184,6 +201,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
             it.
         mysql_address: the address at which applications can connect.
         host: the facts about the member's machine.
+        option_effects: the server's options that the cluster does not fully honour.
         pace: the member's commit latency while it leads.
         hears: whether the member receives each other member's notices, by id; empty for an old version.
     """
@@ -208,6 +226,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     retiring: bool = False
     priority: int = 1
     wants_vote: bool = True
+    hardening: dict[str, str] | None = None
     time_zone: str = ""
     process_id: int = 0
     lock: LockNotice | None = None
@@ -217,6 +236,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     leader: str | None = None
     mysql_address: str = ""
     host: HostNotice = HostNotice()
+    option_effects: tuple[OptionEffect, ...] = ()
     pace: Pace = Pace()
     hears: dict[str, bool] = {}
 

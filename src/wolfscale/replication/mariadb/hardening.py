@@ -1,0 +1,70 @@
+"""The node watches these security variables of its MariaDB, since they act differently in a cluster.
+
+MariaDB sees every client on its unix socket, which it counts as secure, so the proxies enforce its rules for
+TLS. docs/security.md describes each variable.
+"""
+
+from collections.abc import Mapping
+
+from wolfscale.mysql.literals import literal
+
+_NEUTRAL = {
+    "aria_encrypt_tables": "OFF",
+    "init_connect": "",
+    "innodb_encrypt_log": "OFF",
+    "innodb_encrypt_tables": "OFF",
+    "max_connect_errors": "100",
+    "max_password_errors": "4294967295",
+    "max_user_connections": "0",
+    "require_secure_transport": "OFF",
+    "secure_timestamp": "NO",
+    "skip_name_resolve": "OFF",
+    "ssl_cipher": "",
+    "tls_version": "TLSv1.2,TLSv1.3",
+}
+"""With these values the variables demand nothing of the cluster."""
+_PASSWORD_RULES = (
+    "cracklib_password_check_dictionary",
+    "password_reuse_check_interval",
+    "simple_password_check_digits",
+    "simple_password_check_letters_same_case",
+    "simple_password_check_minimal_length",
+    "simple_password_check_other_characters",
+)
+"""These variables exist only while their plugins are loaded."""
+_FREE_TEXT = frozenset({"cracklib_password_check_dictionary", "init_connect", "ssl_cipher"})
+"""Peers learn only that these variables are set."""
+
+WATCHED = (*_NEUTRAL, *_PASSWORD_RULES)
+SHOW_WATCHED = f"SHOW GLOBAL VARIABLES WHERE variable_name IN ({', '.join(map(literal, WATCHED))})"
+
+
+def hardening_of(variables: Mapping[str, str]) -> dict[str, str]:
+    """Return those of a server's variables that the node watches and that are in effect."""
+    return {
+        name: "ON" if name in _FREE_TEXT else variables[name]
+        for name in WATCHED
+        if name in variables and variables[name] != _NEUTRAL.get(name)
+    }
+
+
+def requires_tls(hardening: Mapping[str, str]) -> bool:
+    """Return whether the server refuses TCP clients without TLS."""
+    return "require_secure_transport" in hardening
+
+
+def tls_1_3_only(hardening: Mapping[str, str]) -> bool:
+    """Return whether the server refuses TLS 1.2, the oldest version that WolfScale accepts."""
+    return hardening.get("tls_version") == "TLSv1.3"
+
+
+def blocks_hosts_early(hardening: Mapping[str, str]) -> bool:
+    """Return whether the server blocks a host after fewer broken logins than it does by default."""
+    default = _NEUTRAL["max_connect_errors"]
+    limit = hardening.get("max_connect_errors", default)
+    return int(limit) < int(default) and "skip_name_resolve" not in hardening
+
+
+def password_rules(hardening: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables of the server's password validation plugins."""
+    return {name: hardening[name] for name in _PASSWORD_RULES if name in hardening}
