@@ -16,6 +16,7 @@ from wolfscale.api.data.idempotency import RetryKey, retry_key
 from wolfscale.api.data.write_models import DdlRequest, Delete, Insert, Update
 from wolfscale.api.data.writing import Placed, Writer, Written
 from wolfscale.api.problems import Problem
+from wolfscale.app.http.ddl_checks import checked_ddl
 from wolfscale.mysql.client import Connection, Result
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.proxy.rules.summary import StatementSummary, summarize
@@ -75,6 +76,8 @@ class OneServer:
 
     def summarize(self, sql: str) -> StatementSummary:
         return summarize(sql)
+
+    checked_ddl = staticmethod(checked_ddl)
 
     @asynccontextmanager
     async def leader(
@@ -284,7 +287,7 @@ async def test_old_keys_are_purged_and_new_ones_kept(server: ScratchMariaDB) -> 
 
 async def test_definition_that_goes_by_the_order_of_rows_needs_a_key(server: ScratchMariaDB) -> None:
     gateway = OneServer(server)
-    await define(gateway, DdlRequest(ddl="CREATE OR REPLACE TABLE `it's` (v INT)"), None)
+    await define(gateway, DdlRequest(ddl="CREATE OR REPLACE TABLE `it's` SELECT 1 v UNION SELECT 2"), None)
     for addition in ("id INT AUTO_INCREMENT PRIMARY KEY", "id SERIAL"):
         with pytest.raises(Problem) as refused:
             await define(gateway, DdlRequest(ddl=f"ALTER TABLE `it's` ADD {addition}"), None)
@@ -292,3 +295,21 @@ async def test_definition_that_goes_by_the_order_of_rows_needs_a_key(server: Scr
     await define(gateway, DdlRequest(ddl="ALTER TABLE `it's` ADD PRIMARY KEY (v), AUTO_INCREMENT = 5"), None)
     await define(gateway, DdlRequest(ddl="ALTER TABLE `it's` ADD id INT AUTO_INCREMENT UNIQUE"), None)
     server.execute("DROP TABLE app.`it's`")
+
+
+async def test_definition_gets_the_checks_and_rewrites_of_the_mysql_port(server: ScratchMariaDB) -> None:
+    gateway = OneServer(server)
+    for ddl in (
+        "CREATE TABLE tree (id INT PRIMARY KEY, up INT REFERENCES tree (id) ON DELETE CASCADE)",
+        "CREATE TABLE heap (ä INT PRIMARY KEY) ENGINE=MyISAM SELECT 7 ä UNION SELECT 5",
+        "ALTER TABLE heap ADD id SERIAL",
+        "CREATE PROCEDURE unchecked() SET unique_checks = 0",
+    ):
+        await define(gateway, DdlRequest(ddl=ddl), None)
+    assert server.execute("SELECT * FROM app.heap") == ((5, 1), (7, 2))
+    assert server.execute("CALL app.unchecked()", "SELECT @@unique_checks") == ((1,),)
+    for ddl in ("ALTER TABLE tree ADD SYSTEM VERSIONING", "ALTER TABLE heap ENGINE=SPIDER"):
+        with pytest.raises(Problem) as refused:
+            await define(gateway, DdlRequest(ddl=ddl), None)
+        assert (refused.value.status, refused.value.body.error) == (403, "refused")
+    server.execute("DROP TABLE app.tree, app.heap", "DROP PROCEDURE app.unchecked")

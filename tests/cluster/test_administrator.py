@@ -186,8 +186,7 @@ async def test_administrator_gets_no_further_privilege(follower: Follower) -> No
     by_the_proxy = (
         f"REVOKE SELECT, SHOW VIEW, EVENT, LOCK TABLES ON mysql.* FROM {CHIEF}",
         "REVOKE SHOW VIEW ON mysql.* FROM wolfscale_api@localhost",
-        f"GRANT ALL ON `%`.* TO {CLERK}",
-        "EXECUTE IMMEDIATE CONCAT('GRANT UPDATE ON `my', '%`.* TO PUBLIC')",
+        rf"GRANT ALL ON `mysq\l`.* TO {CLERK}",
         "REVOKE PROCESS ON *.* FROM wolfscale@localhost",
         "SET GLOBAL init_connect = 'DO 1'",
     )

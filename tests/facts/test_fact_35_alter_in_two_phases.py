@@ -48,14 +48,16 @@ def test_fact_35_start_alter_of_a_dead_primary_holds_its_table_until_the_replica
 
 @pytest.mark.cluster
 def test_fact_35_alter_whose_start_alone_is_in_the_log_runs_on_the_next_leader(cluster: FactCluster) -> None:
-    """The proxy cannot refuse a SET that a program puts together."""
+    """The proxy cannot rewrite a SET in a function that is older than the cluster."""
     leader, follower = cluster.leader(), cluster.follower()
     if not cluster.on_server(leader, HAS_TWO_PHASES):
         pytest.skip("this version logs every ALTER TABLE as one group")
     client, holder = cluster.client(follower), cluster.client(leader)
-    run_all(client, (*TABLE, "CREATE OR REPLACE PROCEDURE runs35(text TEXT) EXECUTE IMMEDIATE text"))
-    rows(client, "CALL runs35(CONCAT('SET binlog_alter_', 'two_phase = ON'))")
-    rows(client, "INSERT INTO t35 VALUES (2)")
+    run_all(client, TABLE)
+    body = "BEGIN SET binlog_alter_two_phase = ON; RETURN 1; END"
+    cluster.on_server(leader, f"CREATE OR REPLACE FUNCTION demo.sets35() RETURNS INT DETERMINISTIC {body}")
+    rows(client, "DO sets35()")
+    rows(client, "INSERT INTO t35 VALUES (1 + @@binlog_alter_two_phase)")
     run_all(holder, HOLD)
     with ThreadPoolExecutor() as threads:
         response = threads.submit(error_of, client, ALTER)

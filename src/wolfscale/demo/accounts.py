@@ -18,7 +18,7 @@ def account_statements(user: str = ACCOUNT, password: str = PASSWORD) -> tuple[s
         f"USING PASSWORD('{password}')",
         f"GRANT {', '.join(ADMINISTRATOR_PRIVILEGES)}, SHOW DATABASES, BINLOG MONITOR, SLAVE MONITOR ON *.* "
         f"TO {account} WITH GRANT OPTION",
-        *(f"GRANT SELECT, SHOW VIEW, LOCK TABLES ON `{schema}`.* TO {account}" for schema in SHIELDED),
+        *(f"GRANT SELECT, SHOW VIEW, EVENT, LOCK TABLES ON `{schema}`.* TO {account}" for schema in SHIELDED),
         f"GRANT EXECUTE ON sys.* TO {account}",
         f"GRANT ALL PRIVILEGES ON `%`.* TO {account} WITH GRANT OPTION",
     )

@@ -8,6 +8,7 @@ Character sets whose second bytes may be ASCII (gbk, big5, sjis, cp932) are deco
 """
 
 import functools
+import itertools
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -15,7 +16,7 @@ from enum import Enum, auto
 
 import msgspec
 
-from wolfscale.mariadb_versions import REVERSED_COMMENTS
+from wolfscale.mariadb_versions import REVERSED_COMMENTS, parse_version
 
 
 class TokenKind(Enum):
@@ -153,11 +154,13 @@ class LexerMode(msgspec.Struct, frozen=True):
         backslash_escapes: false under NO_BACKSLASH_ESCAPES.
         ansi_quotes: whether double quotes enclose identifiers.
         server_version: the version of the server that parses the SQL, as a number (10.11.2 is 101102).
+        oracle: whether sql_mode has ORACLE, in which compound statements are written differently.
     """
 
     backslash_escapes: bool = True
     ansi_quotes: bool = False
     server_version: int = 101100
+    oracle: bool = False
 
     def with_other_escapes(self) -> "LexerMode":
         """Return this mode with NO_BACKSLASH_ESCAPES toggled."""
@@ -166,6 +169,15 @@ class LexerMode(msgspec.Struct, frozen=True):
     def escapes_between(self, quote: str) -> bool:
         """Return whether a backslash is an escape between these quotes; in an identifier it never is."""
         return self.backslash_escapes and (quote == "'" or (quote == '"' and not self.ansi_quotes))
+
+
+def version_number(server_version: str) -> int:
+    """Convert a version like "5.5.5-10.11.19-MariaDB-log" to the number of executable comments (101119)."""
+    version = parse_version(server_version)
+    if version is None:
+        return 101100
+    major, minor, patch = version
+    return major * 10000 + minor * 100 + patch
 
 
 def tokenize(text: str, mode: LexerMode) -> Tokens:
@@ -300,3 +312,17 @@ def starts_with(tokens: Sequence[Token], words: Sequence[str]) -> bool:
 def words_of(tokens: Sequence[Token]) -> set[str]:
     """Return the unquoted words among the tokens, in upper case."""
     return {token.word for token in tokens if token.kind is TokenKind.WORD}
+
+
+def sql_of(text: str, tokens: Sequence[Token]) -> str:
+    """Return tokens as they were written, but without comments, which a part might cut in two."""
+    pieces = [text[token.start : token.end] for token in tokens[:1]]
+    for before, token in itertools.pairwise(tokens):
+        pieces.append(" " * (before.end != token.start) + text[token.start : token.end])
+    return "".join(pieces)
+
+
+def quoted(value: str, mode: LexerMode) -> str:
+    """Return the string literal that has this value in a lexer mode."""
+    escaped = value.replace("\\", "\\\\") if mode.backslash_escapes else value
+    return "'" + escaped.replace("'", "''") + "'"

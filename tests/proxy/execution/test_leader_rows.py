@@ -9,7 +9,9 @@ from typing import Any
 import pymysql
 import pytest
 import trio
+from pymysql.constants import CLIENT
 
+from tests.support.leftovers import HELPER_COLUMNS
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import raw_client
 from wolfscale.proxy.execution.leader_rows import LeaderRows
@@ -328,3 +330,48 @@ async def test_fault_after_any_step_loses_no_write_and_a_second_run_finishes(
     assert "wolfscale" not in definition
     assert [row[1] for row in found] == [2, 3, 5, 7, 8, 9]
     assert len({row[3] for row in found}) == 6
+
+
+NUMBER = "ALTER TABLE moved ADD id SERIAL"
+LOCK = "LOCK TABLES moved WRITE"
+
+
+@pytest.mark.parametrize(
+    ("lacking", "statements", "errno"),
+    [
+        ("LOCK TABLES", [NUMBER], 0),
+        ("UPDATE", [f"{NUMBER}, ORDER BY i -- c"], 0),
+        ("TRIGGER", [f"PREPARE s FROM '{NUMBER}'", "EXECUTE s"], 0),
+        ("USAGE", ["CREATE TRIGGER moved_up BEFORE UPDATE ON moved FOR EACH ROW SET NEW.j = 0", NUMBER], 0),
+        (
+            "USAGE",
+            [LOCK, "ALTER TABLE moved ADD id INT AUTO_INCREMENT, ADD KEY (id) PARTITION BY KEY (j)"],
+            0,
+        ),
+        ("USAGE", [f"DO 0; {NUMBER}; ALTER TABLE moved {UUID}"], 0),
+        ("USAGE", [f"SET STATEMENT max_statement_time = 0 FOR /*! {NUMBER} */"], 0),
+        ("USAGE", [f"IF 1 THEN {NUMBER}; END IF"], 0),
+        ("USAGE", ["ALTER TABLE moved ADD wide VARBINARY(65513)", NUMBER], 0),
+        ("USAGE", ["SET NAMES gbk", NUMBER], 0),
+        ("USAGE", [LOCK, f"{NUMBER}, ENGINE=InnoDB"], 1235),
+        ("TRIGGER", ["ALTER TABLE moved MODIFY j INT NULL", NUMBER], 1235),
+    ],
+)
+async def test_myisam_table_with_a_key_is_numbered_alike_without_the_steps(
+    servers: Pair, lacking: str, statements: list[str], errno: int
+) -> None:
+    servers.create_account("mover")
+    servers.change(
+        "ALTER TABLE demo.moved ENGINE=MyISAM, MODIFY j INT NOT NULL UNIQUE",
+        f"REVOKE {lacking} ON demo.* FROM mover",
+    )
+    error = await _run(servers, *statements, user="mover", client_flag=CLIENT.MULTI_STATEMENTS)
+    servers.change("DROP USER mover")
+    definition, _ = _state(servers)
+    assert (error[0], "`id`" in definition, "wolfscale" in definition) == (errno, not errno, False), error
+
+
+async def test_helper_columns_that_were_left_do_not_block_drop_column(servers: Pair) -> None:
+    servers.change(f"ALTER TABLE demo.moved {HELPER_COLUMNS}")
+    assert await _run(servers, "ALTER TABLE moved DROP COLUMN i") == (0, "")
+    assert _state(servers)[0] == _model(servers, "ALTER TABLE moved DROP COLUMN i")[1]

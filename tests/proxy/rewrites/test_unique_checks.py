@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.proxy.pair import Pair, cluster, rows
 from wolfscale.mysql.lexer import LexerMode
-from wolfscale.proxy.rewrites.unique_checks import with_unique_checks
+from wolfscale.proxy.rewrites.fixed_variables import with_fixed_variables
 from wolfscale.proxy.rules.long_statements import shortened
 
 MODE = LexerMode()
@@ -16,7 +16,7 @@ DATA = "INSERT INTO t VALUES " + "(1, 'one'), " * 1000
 
 async def rewritten(text: str) -> str:
     sql = text.encode()
-    return with_unique_checks(sql, await shortened(sql, MODE, ""), MODE, "").decode()
+    return with_fixed_variables(sql, await shortened(sql, MODE, ""), MODE, "").decode()
 
 
 @pytest.mark.parametrize(("old", "new"), [("0", "1"), ("off", "1"), ("IF(?, 0, @a)", "1 OR (IF(?, 0, @a))")])
@@ -97,3 +97,27 @@ async def test_import_with_checks_off_keeps_the_same_rows_everywhere(
 
         await proxy.run(client)
     servers.primary.execute("DROP TABLE demo.imported", "DROP PROCEDURE demo.checks_off")
+
+
+@pytest.mark.mariadb
+@pytest.mark.parametrize(
+    "statements",
+    [
+        ["SET {} = 0", "SET {} = 1"],
+        ["SET @on = 'ON'", "SET @@session.{} = @on"],
+        ["SET STATEMENT {0} = ON FOR SELECT @@{0} INTO @seen"],
+        ["SET sql_mode = ORACLE", "BEGIN {0} := 1; SET @seen = @@{0}; END"],
+        ["EXECUTE IMMEDIATE CONCAT('SET {}', ' = ?') USING 1"],
+        ["BEGIN NOT ATOMIC EXECUTE IMMEDIATE CONCAT('SET {}', ' = 1'); END"],
+        ["SET GLOBAL {} = ON"],
+    ],
+)
+async def test_two_phase_alter_is_accepted_and_stays_off(servers: Pair, statements: list[str]) -> None:
+    name = "binlog_alter_two_phase"
+    servers.need((10, 8), name)
+    async with cluster(servers) as proxy:
+        with await proxy.run(proxy.connect) as connection:
+            for sql in statements:
+                await proxy.run(rows, connection, sql.format(name))
+            query = f"SELECT @@{name}, @@global.{name}, @seen IS TRUE FOR UPDATE"
+            assert await proxy.run(rows, connection, query) == [(0, 0, 0)]

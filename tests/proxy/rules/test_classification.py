@@ -495,7 +495,6 @@ def test_a_comment_hides_no_refused_statement(content: str) -> None:
     ("harmless", "refused"),
     [
         ("SET old_passwords = 0", "SET old_passwords = 1"),
-        ("SET binlog_alter_two_phase = 0", "SET binlog_alter_two_phase = 1"),
         ("SET old_passwords = 'OFF'", "SET old_passwords = 'ON'"),
         ("SELECT 1; SET SESSION old_passwords = 0", "SELECT 1; SET SESSION old_passwords = 1"),
         (

@@ -1,4 +1,4 @@
-"""The proxy refuses a GRANT or REVOKE only if it could open a system schema to a database pattern."""
+"""A GRANT is refused only if it names a system schema in a way that no narrower grant can override."""
 
 import pytest
 
@@ -6,23 +6,17 @@ from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.proxy.rules.refusals import compound_refusal
 
 REFUSED = (
-    "GRANT ALL ON `%`.* TO a_role",
-    "grant select, update on table my_ql . * to a",
     r"GRANT INSERT ON `mysq\l`.* TO a",
-    "GRANT CREATE VIEW ON `WOLF%`.* TO a",
-    "GRANT ALL ON * TO a",
-    "BEGIN NOT ATOMIC GRANT ALL ON `%`.* TO a; END",
-    "REVOKE SELECT, SHOW VIEW ON `mysql`.* FROM a",
-    "REVOKE SHOW VIEW ON TABLE * FROM a",
-    "PREPARE s FROM 'REVOKE SHOW VIEW ON sys.* FROM a'",
+    r"BEGIN NOT ATOMIC GRANT ALL ON TABLE `\sys`.* TO a; END",
 )
 ALLOWED = (
+    "GRANT ALL ON `%`.* TO a_role",
+    r"GRANT SELECT, SHOW VIEW ON `mysq\l`.* TO a",
     "GRANT ALL ON *.* TO a",
     "GRANT ALL ON mysql.* TO a",
     "GRANT ALL ON `shop%`.* TO a",
     r"GRANT ALL ON `my\_ql`.* TO a",
     "GRANT ALL ON `*`.* TO a",
-    f"GRANT ALL ON `{'%' * 63}x`.* TO a",
     "GRANT ALL ON s_s.t TO a",
     "GRANT SELECT, SHOW VIEW ON `%`.* TO a",
     "GRANT a_role TO a",

@@ -256,3 +256,32 @@ async def test_server_that_is_written_as_a_row_is_known_everywhere(servers: Pair
             rows(connection, "FLUSH PRIVILEGES")
 
     await _try(servers, work)
+
+
+@pytest.mark.parametrize(
+    ("sql", "is_refused"),
+    [
+        ("ALTER ONLINE TABLE t ENGINE Spider", True),
+        ("CREATE OR REPLACE TABLE temporary (event INT) ENGINE = 'connect'", True),
+        ("CREATE TABLE t (i INT) PARTITION BY KEY (i) (PARTITION p STORAGE ENGINE `SPIDER`)", True),
+        ("EXECUTE IMMEDIATE 'ALTER TABLE t ENGINE=S3'", True),
+        ("CREATE TEMPORARY TABLE t (i INT) ENGINE=SPHINX", False),
+        ("CREATE TABLE t (engine TEXT CHECK (engine = 'sphinx')) SELECT 1 FROM u WHERE engine = 's3'", False),
+        ("ALTER TABLE t CHANGE engine spider INT", False),
+    ],
+)
+def test_engine_whose_rows_lie_elsewhere_is_refused(sql: str, is_refused: bool) -> None:
+    assert (Classifier().classify(sql.encode(), LexerMode()).refusal is not None) == is_refused
+
+
+@pytest.mark.mariadb
+async def test_remote_engine_that_a_statement_does_not_name_is_refused(servers: Pair, remote: str) -> None:
+    def work(proxy: Cluster) -> None:
+        with proxy.connect(database="engines") as connection:
+            rows(connection, f"CREATE TEMPORARY TABLE passing (i INT) {remote}")
+            rows(connection, "SET default_storage_engine = FEDERATED")
+            for rest in ("LIKE older", "(LIKE passing)", f"(event INT) {remote.partition(' ')[2]}"):
+                assert "once for each node" in _refusal(connection, f"CREATE TABLE f {rest}")
+
+    servers.change(f"CREATE TABLE engines.older (i INT) {remote}")
+    await _try(servers, work)

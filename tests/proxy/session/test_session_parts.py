@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from wolfscale.mysql.constants import Capability, Status
 from wolfscale.mysql.framing import packet
-from wolfscale.mysql.lexer import LexerMode, TokenKind, string_value, tokenize
+from wolfscale.mysql.lexer import LexerMode, TokenKind, string_value, tokenize, version_number
 from wolfscale.mysql.results import Column, Ok, build_ok, build_text_result
 from wolfscale.mysql.session_track import SessionChanges, build_session_changes
 from wolfscale.proxy.backend.response import Rewriter
@@ -16,7 +16,6 @@ from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Effect
 from wolfscale.proxy.state.settings_journal import MAX_ENTRIES, SettingsJournal
-from wolfscale.proxy.state.tracking import version_number
 
 
 def _set(journal: SettingsJournal, sql: str) -> None:

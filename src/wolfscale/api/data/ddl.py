@@ -1,12 +1,11 @@
 """This module executes `/write/ddl`: it runs one DDL statement on the leader, under the intent mark."""
 
 import contextlib
-from collections.abc import Sequence
 
 import msgspec
 
 from wolfscale.api.data import idempotency
-from wolfscale.api.data.gateway import LeaderSession, SqlGateway, StatementSummary
+from wolfscale.api.data.gateway import LeaderSession, SqlGateway
 from wolfscale.api.data.idempotency import RetryKey
 from wolfscale.api.data.sql_problems import SERVER_GOES, problem_of
 from wolfscale.api.data.write_models import DdlRequest, RowResult
@@ -28,14 +27,11 @@ from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerEr
 _READABLE = frozenset({"information_schema"})
 
 
-def check_definition(gateway: SqlGateway, request: DdlRequest) -> StatementSummary:
+def check_definition(gateway: SqlGateway, request: DdlRequest) -> None:
     """Check that a request holds exactly one DDL statement on an application's database.
 
     The account that runs the statement has no privileges on the system databases. This check reports that
     early and with a clear message.
-
-    Returns:
-        The statement's summary.
 
     Raises:
         Problem: 4xx, the statement is not acceptable.
@@ -71,7 +67,6 @@ def check_definition(gateway: SqlGateway, request: DdlRequest) -> StatementSumma
         refuse_system_schema(name, "ddl")
     if request.database is not None:
         refuse_system_schema(request.database, "database")
-    return seen
 
 
 async def define(gateway: SqlGateway, request: DdlRequest, key: RetryKey | None) -> Written:
@@ -80,26 +75,13 @@ async def define(gateway: SqlGateway, request: DdlRequest, key: RetryKey | None)
     Raises:
         Problem: the error response for the client.
     """
-    seen = check_definition(gateway, request)
+    check_definition(gateway, request)
 
     async def attempt(session: LeaderSession) -> Written:
-        await _check_order(session, seen.order_queries)
-        return await _attempt(session, request.ddl, key)
+        return await _attempt(session, await gateway.checked_ddl(session.connection, request.ddl), key)
 
     database = request.database or gateway.default_database
     return await run_on_leader(gateway, attempt, retries_unknown=False, database=database)
-
-
-async def _check_order(session: LeaderSession, queries: Sequence[str]) -> None:
-    for query in queries:
-        if (await session.connection.query(query)).rows:
-            raise Problem(
-                422,
-                "unordered_rows",
-                "the table has no primary key, so its rows may be in another order on each server, which "
-                "would number them or choose among them differently: send the statement to the MySQL port",
-                field="ddl",
-            )
 
 
 async def _attempt(session: LeaderSession, ddl: str, key: RetryKey | None) -> Written:

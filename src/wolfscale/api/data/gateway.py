@@ -103,11 +103,6 @@ class StatementSummary(Protocol):
         ...
 
     @property
-    def order_queries(self) -> Sequence[str]:
-        """Return queries that yield a row if each server would number or choose rows in its own order."""
-        ...
-
-    @property
     def parameters(self) -> Sequence[NamedPlace]:
         """Return the statement's named parameters, in order."""
         ...
@@ -133,6 +128,14 @@ class SqlGateway(Protocol):
 
     def summarize(self, sql: str) -> StatementSummary:
         """Analyse SQL without running it, and return its summary."""
+        ...
+
+    async def checked_ddl(self, connection: Connection, ddl: str) -> str:
+        """Check DDL against the leader's tables as the MySQL port does, and return the SQL to send.
+
+        Raises:
+            Problem: the servers would get different results from the statement.
+        """
         ...
 
     def leader(

@@ -1,6 +1,6 @@
 """The gateway runs the HTTP API's SQL on this node's MariaDB or the leader's (`api.data.gateway`)."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Collection
 from contextlib import asynccontextmanager
 
 import trio
@@ -8,9 +8,11 @@ import trio
 from wolfscale import logs
 from wolfscale.api.data.gateway import NoLeaderError, NoReplicaError
 from wolfscale.app.http.connection_pool import Pool
+from wolfscale.app.http.ddl_checks import checked_ddl
 from wolfscale.app.proxies.intent_calls import IntentCalls
 from wolfscale.app.proxies.leader_links import LeaderLinks
 from wolfscale.mysql.binlog.gtid import parse_gtid_position
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import DEFAULT_CAPABILITIES, Connection
 from wolfscale.mysql.constants import Capability
 from wolfscale.mysql.error_numbers import Errno
@@ -94,11 +96,11 @@ class GatewaySession:
         return True
 
     @asynccontextmanager
-    async def definition(self) -> AsyncIterator[None]:
+    async def definition(self, tables: Collection[TableName] | None = None) -> AsyncIterator[None]:
         """Hold the leader's intent mark (DDL-in-progress marker) while the caller executes DDL."""
         number = self.connection.connection_id
         try:
-            await self._intents.begin(number, term=self._term)
+            await self._intents.begin(number, term=self._term, tables=tables)
         except NodeError as error:
             raise NoLeaderError(f"the leader's mark before a definition: {error}") from error
         finished = False
@@ -192,6 +194,10 @@ class Gateway:
     def summarize(self, sql: str) -> StatementSummary:
         """Classify an SQL statement and return its summary."""
         return summarize(sql, node_account=self._node_account)
+
+    async def checked_ddl(self, connection: Connection, ddl: str) -> str:
+        """Check DDL against the leader's tables, and return the SQL to send."""
+        return await checked_ddl(connection, ddl, self._node_account)
 
     @asynccontextmanager
     async def leader(

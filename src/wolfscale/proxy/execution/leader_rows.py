@@ -8,7 +8,9 @@ The steps run in the client's session, with its privileges, under LOCK TABLES:
 4. The client's statement runs, and takes its new columns from the helper columns (`rules.alterations`).
 
 Each step has the same result on every server, and only the last changes what applications see. After an error
-the helper columns are dropped. If the connection is lost they stay until the statement runs again.
+the helper columns are dropped. If the connection is lost the leader's node drops them.
+
+If the steps cannot run, a MyISAM, Aria or MEMORY table is still numbered in the order of a unique key.
 """
 
 import contextlib
@@ -31,7 +33,15 @@ from wolfscale.proxy.execution.intent_mark import LeaderReplaced
 from wolfscale.proxy.execution.keepalive import Keepalive
 from wolfscale.proxy.execution.outcomes import Outcomes
 from wolfscale.proxy.execution.table_checks import TableChecks, not_exact
-from wolfscale.proxy.rules.alterations import HELPER_PREFIX, Alteration, Helper, NotExact, with_helpers
+from wolfscale.proxy.rules.alterations import (
+    HELPER_COMMENT,
+    HELPER_PREFIX,
+    IS_HELPER,
+    Alteration,
+    Helper,
+    NotExact,
+    with_helpers,
+)
 from wolfscale.proxy.rules.statement import Statement, other_statement
 from wolfscale.proxy.rules.table_changes import HEAP_ENGINES
 from wolfscale.proxy.rules.table_definitions import qualified
@@ -44,14 +54,19 @@ FEW_ROWS = 100
 
 _QUERY = bytes((Command.QUERY,))
 _STEP = other_statement("a step of an ALTER TABLE", intent=True, may_write=True)
-_COMMENT = "WolfScale: part of an unfinished ALTER TABLE"
-_HIDDEN = f"INVISIBLE COMMENT '{_COMMENT}'"
+_HIDDEN = f"INVISIBLE COMMENT '{HELPER_COMMENT}'"
 _NUMBER = Helper(name=f"{HELPER_PREFIX}number", data_type="BIGINT", value="ROWNUM()")
 _HASH = f"{HELPER_PREFIX}hash"
 _UNVERSIONED = "TABLE_TYPE='BASE TABLE'"
 _ALL_ROWS = f"LIMIT {2**63}"
 """With a LIMIT, an UPDATE of all rows is allowed under sql_safe_updates."""
 _DENIED = (Errno.DBACCESS_DENIED_ERROR, Errno.TABLEACCESS_DENIED_ERROR, Errno.COLUMNACCESS_DENIED_ERROR)
+_INTERRUPTED = (
+    Errno.QUERY_INTERRUPTED,
+    Errno.STATEMENT_TIMEOUT,
+    Errno.LOCK_WAIT_TIMEOUT,
+    Errno.LOCK_DEADLOCK,
+)
 _PRIVILEGES = "the account lacks one of the privileges ALTER, LOCK TABLES, SELECT, TRIGGER and UPDATE"
 
 
@@ -63,7 +78,7 @@ class Unfinished(ProxyError):
             Errno.LOCK_DEADLOCK,
             "40001",
             "The cluster's leader was lost in the middle of this ALTER TABLE, which was not executed: run it "
-            f"again, which also removes the invisible columns {HELPER_PREFIX}... that it may have left",
+            "again",
         )
 
 
@@ -105,7 +120,7 @@ class LeaderRows:
         outcomes: Outcomes,
         keepalive: Keepalive,
         statistics: Statistics,
-        intent_mark: Callable[[], AbstractAsyncContextManager[None]],
+        intent_mark: Callable[[bytes], AbstractAsyncContextManager[None]],
     ) -> None:
         self._writer = writer
         self._alteration = alteration
@@ -116,7 +131,8 @@ class LeaderRows:
         self._statistics = statistics
         self._intent_mark = intent_mark
         self._table = qualified(alteration.schema, alteration.name)
-        self._schema, self._name = checks.literal(alteration.schema), checks.literal(alteration.name)
+        self._queries = checks.queries(writer)
+        self._schema, self._name = map(self._queries.literal, (alteration.schema, alteration.name))
         self._this = f"TABLE_SCHEMA={self._schema} AND TABLE_NAME={self._name}"
         self._has_helpers = False
 
@@ -135,18 +151,11 @@ class LeaderRows:
         """
         fills = statement.tables is not None and statement.tables.filled
         try:
-            if not await self._lock(fills=fills):
-                yield request, payload
-                return
-            try:
-                sql = await self._prepare(fills=fills)
-            except ConnectionLost as error:
-                self._connections.check_alive()
-                raise Unfinished from error
+            sql = await self._steps(fills=fills)
             last_step = None
             if sql is not None:
                 # The response to an ALTER TABLE is the same in the text and the binary protocol.
-                payload = _QUERY + sql.encode("latin-1")
+                payload = _QUERY + sql
                 request = last_step = _LastStep(payload)
             try:
                 yield request, payload
@@ -160,6 +169,34 @@ class LeaderRows:
             raise not_exact(str(error), fills=fills) from error
         finally:
             await self._finish()
+
+    async def _steps(self, *, fills: bool) -> bytes | None:
+        """Lock and prepare the table, and return the statement's new SQL if it has to be rewritten."""
+        try:
+            if not await self._lock(fills=fills):
+                return None
+        except NotExact as failure:
+            return await self._in_key_order(failure, fills=fills)
+        try:
+            try:
+                sql = await self._prepare(fills=fills)
+            except (NotExact, ServerError) as failure:
+                # The helper columns may also exceed a limit of the table that the client's statement keeps.
+                return await self._in_key_order(failure, fills=fills)
+        except ConnectionLost as error:
+            self._connections.check_alive()
+            raise Unfinished from error
+        return None if sql is None else sql.encode("latin-1")
+
+    async def _in_key_order(self, failure: NotExact | ServerError, *, fills: bool) -> bytes:
+        """Return SQL that needs no steps, or raise their failure if there is none."""
+        if fills or (isinstance(failure, ServerError) and failure.errno in _INTERRUPTED):
+            raise failure
+        if (sql := await self._checks.in_key_order(self._writer, self._alteration)) is None:
+            raise failure
+        if self._has_helpers:
+            await self._drop_helpers()
+        return sql
 
     async def _lock(self, *, fills: bool) -> bool:
         """Lock the table, or return False if the statement may run as it is without a lock."""
@@ -184,7 +221,7 @@ class LeaderRows:
 
     async def _order_matters(self) -> bool:
         change = self._alteration
-        return await self._checks.order_matters(self._writer, change.schema, change.name, change.numbered)
+        return await self._queries.order_matters(change.schema, change.name, change.numbered)
 
     async def _prepare(self, *, fills: bool) -> str | None:
         """Run all steps but the last, and return the statement's new SQL if it has to be rewritten."""
@@ -195,7 +232,7 @@ class LeaderRows:
         sql, helpers = with_helpers(self._alteration, [c.name for c in columns]) if fills else (None, [])
         if not helpers and not (self._alteration.ordered and await self._order_matters()):
             return None
-        keyless = await self._checks.is_keyless(self._writer, self._alteration.schema, self._alteration.name)
+        keyless = await self._queries.is_keyless(self._alteration.schema, self._alteration.name)
         await self._check_table()
         if keyless and any(column.is_virtual for column in columns):
             raise NotExact("replicas may not find the rows of a table that has a virtual column and no key")
@@ -249,14 +286,13 @@ class LeaderRows:
 
     async def _drop_helpers(self) -> list[_Column]:
         """Drop the table's helper columns, and return its other columns."""
-        character_set = self._writer.variables.get(b"character_set_client", b"utf8mb4").decode("ascii")
         asked = (
-            f"CONVERT(COLUMN_NAME USING `{character_set}`)",
+            f"CONVERT(COLUMN_NAME USING `{self._queries.character_set}`)",
             "DATA_TYPE='timestamp'",
-            "IS_GENERATED='ALWAYS'",
+            "IS_GENERATED='ALWAYS' OR EXTRA LIKE '%auto_increment%'",  # no DEFAULT may read the latter
             "EXTRA LIKE '%VIRTUAL%'",
             "EXTRA LIKE '%on update%'",
-            f"COLUMN_COMMENT='{_COMMENT}' AND INSTR(COLUMN_NAME,'{HELPER_PREFIX}')=1",
+            IS_HELPER,
         )
         rows = await self._ask(
             f"SELECT {','.join(f'CAST({value} AS BINARY)' for value in asked)} "
@@ -287,7 +323,9 @@ class LeaderRows:
                 self._connections.waits.begin_command()
                 with contextlib.suppress(*expected):
                     await self._drop_helpers()
-            if not writer.closed:
+                    self._has_helpers = False
+            # The leader's node drops what is left once this connection has ended.
+            if not writer.closed and not self._has_helpers:
                 self._connections.waits.begin_command()
                 with contextlib.suppress(*expected):
                     await self._run("UNLOCK TABLES")
@@ -303,7 +341,9 @@ class LeaderRows:
         """Run a step, and apply its response to the session like that of a client's statement."""
         writer, failure = self._writer, None
         self._connections.waits.check()
-        async with self._intent_mark() if is_ddl else nullcontext():
+        # The mark names the table to the node, also if the client's statement is prepared or long.
+        marked = _QUERY + f"ALTER TABLE {self._table}".encode("latin-1")
+        async with self._intent_mark(marked) if is_ddl else nullcontext():
             try:
                 await self._keepalive.while_away(writer.run((_QUERY + sql.encode("latin-1"),)), writer)
             except ServerError as error:
@@ -332,4 +372,4 @@ def _row_hash(columns: Sequence[_Column]) -> str:
     plain = [column for column in columns if not column.is_generated]
     values = (f"UNIX_TIMESTAMP({column.sql})" if column.is_timestamp else column.sql for column in plain)
     checksums = ",".join(f"IFNULL(CRC32({value}),1)" for value in values)
-    return f"CRC32(CONCAT_WS(',',{checksums}))"
+    return f"CRC32(CONCAT_WS(',',{checksums or 0}))"

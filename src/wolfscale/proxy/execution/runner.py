@@ -44,7 +44,7 @@ from wolfscale.proxy.execution.prepared_requests import ExecuteRequest
 from wolfscale.proxy.execution.responses import Responses, is_sent_once
 from wolfscale.proxy.execution.second_runs import may_write_twice, reading_only
 from wolfscale.proxy.execution.statement_meter import StatementMeter
-from wolfscale.proxy.execution.table_checks import TableChecks
+from wolfscale.proxy.execution.table_checks import NotAlone, TableChecks
 from wolfscale.proxy.execution.transaction_record import TransactionRecord
 from wolfscale.proxy.execution.user_variable_reads import UserVariableReads
 from wolfscale.proxy.execution.waits import LeaderWait
@@ -299,8 +299,10 @@ class Runner:
                 alteration = await self.table_checks.before(writer, statement, request, sql)
                 payload = await request.payload_for(writer)
                 await mark_commit(writer, statement)
-            except RefusedStatement:
-                self._statistics.refused_statements += 1
+            except RefusedStatement as refusal:
+                # A query may still run statement by statement.
+                is_final = not isinstance(refusal, NotAlone) or request.command != Command.QUERY
+                self._statistics.refused_statements += is_final
                 raise
             except (ConnectionLost, RemoteProtocolError):
                 # Nothing was sent yet. The retry finds the connection closed and reports what was lost.
@@ -313,7 +315,10 @@ class Runner:
                 if runs_again and may_write_twice(statement, self.facts, sql):
                     around = reading_only(writer)
                 steps: AbstractAsyncContextManager[tuple[Request, bytes]] = nullcontext((request, payload))
-                if alteration is not None:
+                if isinstance(alteration, bytes):
+                    rewritten = bytes((Command.QUERY,)) + alteration
+                    steps = nullcontext((TextRequest(rewritten), rewritten))
+                elif alteration is not None:
                     # Several groups are logged, so the log cannot stand in for a lost response.
                     statement = replace(statement, defines=False)
                     steps = LeaderRows(
@@ -324,7 +329,7 @@ class Runner:
                         outcomes=self.outcomes,
                         keepalive=self.keepalive,
                         statistics=self._statistics,
-                        intent_mark=partial(self._intent_mark.around, writer, request, payload),
+                        intent_mark=partial(self._intent_mark.around, writer, request),
                     ).around(statement, request, payload)
                 async with steps as command, around:
                     done = await self._send(

@@ -11,14 +11,14 @@ acknowledgement. The proxy refuses the statement rather than rewriting it, becau
 client should decide on strictness and row formats.
 """
 
+import functools
 import itertools
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
-from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.lexer import (
     LexerMode,
     Token,
@@ -33,12 +33,10 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.errors import RefusedStatement
 from wolfscale.proxy.execution.prepared_requests import ExecuteRequest
-from wolfscale.proxy.rules.alterations import Alteration, parse_alteration
-from wolfscale.proxy.rules.refusals import CASCADES_IN_HISTORY
+from wolfscale.proxy.rules.alterations import Alteration, nested_alteration, parse_alteration
 from wolfscale.proxy.rules.statement import Effect, Statement
-from wolfscale.proxy.rules.table_changes import order_query
 from wolfscale.proxy.rules.table_definitions import LoggedTables, TableCopy, expression_settings, qualified
-from wolfscale.proxy.rules.versioned_cascades import cascades_query, versioned_query
+from wolfscale.proxy.rules.table_queries import TableQueries
 from wolfscale.proxy.sql.splitting import split_statements
 from wolfscale.proxy.state.tracking import SettingsTracker
 
@@ -51,6 +49,10 @@ _PLAIN_MODE = LexerMode()
 # not restore its collation afterwards, and clients see that collation in each column's metadata.
 _SETTINGS = "SET STATEMENT sql_mode='',max_statement_time=0,sql_big_selects=1 FOR "
 _TEMPORARY = re.compile(r"CREATE TEMPORARY (TABLE|SEQUENCE)\b")
+
+
+class NotAlone(RefusedStatement):
+    """An ALTER TABLE is refused only because it does not come as a statement of its own."""
 
 
 class TableChecks:
@@ -69,7 +71,7 @@ class TableChecks:
 
     async def before(
         self, writer: BackendConnection, statement: Statement, request: Request, sql: bytes
-    ) -> Alteration | None:
+    ) -> Alteration | bytes | None:
         """Check a statement's table DDL, and any DDL prepared in SQL that the statement may execute.
 
         Args:
@@ -79,7 +81,8 @@ class TableChecks:
             sql: the statement's SQL.
 
         Returns:
-            The ALTER TABLE that the statement runs, if it needs the steps of `leader_rows`.
+            The ALTER TABLE that the statement runs, if it needs the steps of `leader_rows`; the SQL
+            to send instead, if a rewrite is enough; otherwise None.
 
         Raises:
             RefusedStatement: a replica would build a different table.
@@ -91,14 +94,18 @@ class TableChecks:
         fills = tables is not None and tables.filled
         may_run_named = bool(self._named) and bool(statement.effects & _USES_NAMED)
         differs = fills or (tables is not None and bool(tables.numbered))
-        tokens = self._only_statement(writer, request, sql) if differs or may_run_named else ()
+        drops = tables is not None and tables.altered and b"drop" in sql.lower()
+        tokens = self._only_statement(writer, request, sql) if differs or may_run_named or drops else ()
         verb, name = _named_statement(tokens)
         alteration = parse_alteration(sql.decode("latin-1"), tokens) if tokens else None
         if alteration is None and fills:
             raise not_exact(_NOT_ALONE, fills=True)
         if alteration is None and differs:
             alteration = self._dynamic_alteration(tokens)
-        if alteration is not None and tables is not None:
+        ordered = (
+            await self._nested_in_order(writer, request, sql) if alteration is None and differs else None
+        )
+        if (alteration or ordered) and tables is not None:
             tables = replace(tables, numbered=())
         await self._check_tables(writer, statement, tables)
         if verb == "EXECUTE":
@@ -112,8 +119,32 @@ class TableChecks:
             for named in self._named.values():
                 await self._check_order(writer, named.schema, named.name, named.numbered)
         if alteration is None:
+            return ordered
+        return await self._plan(writer, alteration, fills=fills)
+
+    async def _nested_in_order(self, writer: BackendConnection, request: Request, sql: bytes) -> bytes | None:
+        """Return SQL whose ALTER TABLE cannot run in steps with an ORDER BY, if it needs and can have one."""
+        character_set = self._settings.character_set
+        if len(sql) > MAX_ALTERATION_BYTES or request.command != Command.QUERY:
             return None
-        return alteration if await self._needs_rows(writer, alteration, fills=fills) else None
+        text = decode_sql(sql, character_set)
+        tokens = tokenize(text, self._settings.mode).tokens
+        runs_one_by_one = len(split_statements(tokens)) > 1 and not character_set
+        change = nested_alteration(text, tokens)
+        if change is None or runs_one_by_one or encode_sql(text, character_set) != sql:
+            return None
+        if not await self._is_unordered(writer, change.schema, change.name, change.numbered):
+            return None
+        return await self.in_key_order(writer, change)
+
+    async def in_key_order(self, writer: BackendConnection, alteration: Alteration) -> bytes | None:
+        """Return SQL that alters a table in the order of a unique key, or None if there is no such SQL."""
+        settings, schema = self._settings, alteration.prepared_in
+        # Dynamic SQL is sent as a plain statement, which must mean the same.
+        if schema is not None and (schema != settings.journal.schema or not alteration.text.isascii()):
+            return None
+        text = await self.queries(writer).in_key_order(alteration)
+        return None if text is None else encode_sql(text, settings.character_set)
 
     def _only_statement(self, writer: BackendConnection, request: Request, sql: bytes) -> Sequence[Token]:
         """Return the tokens of SQL that is one statement and that the proxy can take apart, otherwise ()."""
@@ -144,18 +175,30 @@ class TableChecks:
         schema = alteration.schema or self._settings.journal.schema.decode("latin-1")
         # Other names may not be in the character set that the session has at the execution.
         is_ascii = f"{schema}{alteration.name}{alteration.numbered}".isascii()
-        return replace(alteration, schema=schema) if is_ascii else None
+        return (
+            replace(alteration, schema=schema, prepared_in=self._settings.journal.schema)
+            if is_ascii
+            else None
+        )
 
-    async def _needs_rows(self, writer: BackendConnection, alteration: Alteration, *, fills: bool) -> bool:
-        schema, name = alteration.schema, alteration.name
-        if await self._temporary_definition(writer, qualified(schema, name)) is not None:
-            return False
-        if not self._settings.facts.effects & Effect.TABLE_LOCKS:
-            return fills or await self.is_keyless(writer, schema, name)
-        # Another LOCK TABLES would release the session's locks.
-        if fills or await self.order_matters(writer, schema, name, alteration.numbered):
-            raise not_exact("the session holds table locks; run UNLOCK TABLES first", fills=fills)
-        return False
+    async def _plan(
+        self, writer: BackendConnection, alteration: Alteration, *, fills: bool
+    ) -> Alteration | bytes | None:
+        schema, name, queries = alteration.schema, alteration.name, self.queries(writer)
+        if fills or (alteration.ordered and await queries.is_keyless(schema, name)):
+            if await self._temporary_definition(writer, qualified(schema, name)) is not None:
+                return None
+            # Another LOCK TABLES would release the session's locks.
+            if not self._settings.facts.effects & Effect.TABLE_LOCKS:
+                return alteration
+            if fills or await queries.order_matters(schema, name, alteration.numbered):
+                if fills or (ordered := await self.in_key_order(writer, alteration)) is None:
+                    raise not_exact("the session holds table locks; run UNLOCK TABLES first", fills=fills)
+                return ordered
+        if alteration.prepared_in is not None:
+            return None
+        text = await queries.without_helpers(alteration)
+        return None if text is None else encode_sql(text)
 
     async def _check_tables(
         self, writer: BackendConnection, statement: Statement, tables: LoggedTables | None
@@ -168,6 +211,7 @@ class TableChecks:
         if tables is None:
             return
         status = writer.tracker.status
+        await self.queries(writer).check(tables, self._settings.engine)
         loses_options = self._settings.loses_table_options or tables.changes_mode
         if tables.from_query and not tables.alone and loses_options:
             raise _refused("CREATE TABLE ... SELECT in this sql_mode", _BY_ITSELF)
@@ -179,10 +223,6 @@ class TableChecks:
             await self._check_expressions(writer, tables)
         for schema, name, column in tables.numbered:
             await self._check_order(writer, schema, name, column)
-        for schema, name in tables.versioned:
-            await self._check_history(writer, schema, name, cascades_query)
-        for schema, name in tables.cascading:
-            await self._check_history(writer, schema, name, versioned_query)
         for copy in tables.copies:
             await self._check(writer, copy, tables, loses_options=loses_options)
         writer.tracker.status = status
@@ -240,57 +280,26 @@ class TableChecks:
     async def _check_order(
         self, writer: BackendConnection, schema: str | None, name: str, column: str | None
     ) -> None:
-        is_temporary = await self._temporary_definition(writer, qualified(schema, name)) is not None
-        if not is_temporary and await self.order_matters(writer, schema, name, column):
+        if await self._is_unordered(writer, schema, name, column):
             raise not_exact(_NOT_ALONE, fills=False)
 
-    async def is_keyless(self, writer: BackendConnection, schema: str | None, name: str) -> bool:
-        """Return whether a table has no key that gives its rows the same order on each server."""
-        return bool(await self.ask(writer, order_query(self.literal(schema), self.literal(name))))
-
-    async def order_matters(
+    async def _is_unordered(
         self, writer: BackendConnection, schema: str | None, name: str, column: str | None
     ) -> bool:
-        """Return whether servers may number a table's rows differently, in a new or an existing column."""
-        table = qualified(schema, name)
-        if not await self.is_keyless(writer, schema, name):
-            return False
-        try:
-            if len(await self.ask(writer, f"SELECT 1 FROM {table} LIMIT 2")) < 2:
-                return False
-            if column is None:
-                return True
-            # A value below 1, or a non-numeric value, may count as missing in the new type.
-            unnumbered = f"({qualified(None, column)}>=1) IS NOT TRUE"
-            return bool(await self.ask(writer, f"SELECT 1 FROM {table} WHERE {unnumbered} LIMIT 1"))
-        except ServerError:
-            return True  # the table cannot be read, so it may have rows
+        is_temporary = await self._temporary_definition(writer, qualified(schema, name)) is not None
+        return not is_temporary and await self.queries(writer).order_matters(schema, name, column)
 
-    async def _check_history(
-        self, writer: BackendConnection, schema: str | None, name: str, query: Callable[[str, str], str]
-    ) -> None:
-        if await self.ask(writer, query(self.literal(schema), self.literal(name))):
-            raise CASCADES_IN_HISTORY.error()
-
-    def literal(self, name: str | None) -> str:
-        """Return a schema or table name as a SQL literal, or DATABASE() for None."""
-        if name is None:
-            return "DATABASE()"
-        text = name.replace("'", "''")
-        if self._settings.mode.backslash_escapes:
-            text = text.replace("\\", "\\\\")
-        return f"'{text}'"
+    def queries(self, writer: BackendConnection) -> TableQueries:
+        """Return the queries about tables for the session's leader connection."""
+        return TableQueries(
+            ask=functools.partial(self.ask, writer),
+            mode=self._settings.mode,
+            character_set=writer.variables.get(b"character_set_client", b"utf8mb4").decode("ascii"),
+        )
 
     async def _temporary_definition(self, writer: BackendConnection, table: str) -> str | None:
         """Return the output of SHOW CREATE TABLE if the table is temporary, otherwise None."""
-        try:
-            rows = await self.ask(writer, f"SHOW CREATE TABLE {table}")
-        except ServerError:
-            # The table is missing or not accessible, so the client's statement gets its own error.
-            return None
-        shown = rows[0][1] if rows and len(rows[0]) > 1 else None
-        # The result is in character_set_results, and UTF-16 and UTF-32 pad ASCII with zero bytes.
-        definition = decode_sql((shown or b"").replace(b"\0", b""), self._settings.character_set)
+        definition = await self.queries(writer).definition(table)
         return definition if _TEMPORARY.match(definition) else None
 
     async def _temporary_collation(self, writer: BackendConnection, copy: TableCopy) -> str | None:
@@ -315,7 +324,7 @@ class TableChecks:
         rows = await self.ask(
             writer,
             "SELECT CAST(DEFAULT_COLLATION_NAME AS BINARY) FROM information_schema.SCHEMATA "
-            f"WHERE SCHEMA_NAME={self.literal(copy.schema)} LIMIT 1",
+            f"WHERE SCHEMA_NAME={self.queries(writer).literal(copy.schema)} LIMIT 1",
         )
         return rows[0][0].decode("ascii") if rows and rows[0][0] is not None else None
 
@@ -345,7 +354,7 @@ def not_exact(reason: str, *, fills: bool) -> RefusedStatement:
     else:
         danger = "the table has no primary key, so each server would number or choose rows in its own order"
         instead = "make a new table with the key, INSERT INTO new SELECT ... FROM old, and RENAME TABLE"
-    return RefusedStatement(
+    return (NotAlone if reason == _NOT_ALONE else RefusedStatement)(
         Errno.NOT_SUPPORTED_YET,
         "42000",
         f"WolfScale does not allow this: {danger}, and the leader cannot send its rows because {reason}. "

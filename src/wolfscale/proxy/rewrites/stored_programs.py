@@ -14,7 +14,8 @@ import itertools
 import re
 from collections.abc import Callable, Iterator, Sequence
 
-from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize, words_of
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, quoted, tokenize, words_of
+from wolfscale.proxy.rules.system_grants import end_of_accounts
 from wolfscale.proxy.sql.set_statement import split_list
 from wolfscale.proxy.sql.splitting import is_compound, split_statements
 
@@ -76,14 +77,16 @@ def in_literals(tokens: Sequence[Token], mode: LexerMode, rewrite: Callable[[str
     for number, token in enumerate(tokens):
         if token.kind is not TokenKind.STRING:
             continue
-        before = [other.word for other in tokens[max(0, number - 3) : number]]
+        # A parenthesis or a character set may precede the literal.
+        last = tokens[number - 1].word if number else ""
+        first = number - (last in ("(", "N") or last.startswith("_"))
+        before = [other.word for other in tokens[max(0, first - 3) : first]]
         after = tokens[number + 1].word if number + 1 < len(tokens) else ";"
         is_dynamic = before[-2:] == ["EXECUTE", "IMMEDIATE"] or before[::2] == ["PREPARE", "FROM"]
-        if is_dynamic and after in (";", "USING"):
+        if is_dynamic and after in (";", "USING", ")"):
             inner = rewrite(token.value)
             if inner != token.value:
-                inner = inner.replace("\\", "\\\\") if mode.backslash_escapes else inner
-                yield token.start, token.end, "'" + inner.replace("'", "''") + "'"
+                yield token.start, token.end, quoted(inner, mode)
 
 
 def edited(text: str, edits: Sequence[Edit]) -> str:
@@ -162,15 +165,9 @@ def _each(text: str, tokens: Sequence[Token]) -> str:
     if before not in words or ("ALL" in words and "ON" not in words):
         return ""
     start = next(number for number, token in enumerate(tokens) if token.word == before) + 1
-    end = start
-    while end < len(tokens) and not _ends_accounts(tokens[end - 1].word, tokens[end].word):
-        end += 1
+    end = end_of_accounts(tokens, start)
     accounts = list(split_list(tokens[start:end]))
     if len(accounts) < 2 or not all(accounts):
         return ""
     head, tail = text[tokens[0].start : tokens[start].start], text[tokens[end - 1].end : tokens[-1].end]
     return "".join(f"{head}{text[account[0].start : account[-1].end]}{tail}; " for account in accounts)
-
-
-def _ends_accounts(last: str, word: str) -> bool:
-    return word == "REQUIRE" or (word == "WITH" and last != "IDENTIFIED")

@@ -9,13 +9,17 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from wolfscale.errors import WolfScaleError
-from wolfscale.mysql.lexer import Token, TokenKind, words_of
+from wolfscale.mysql.lexer import Token, TokenKind, sql_of, words_of
 from wolfscale.proxy.rules.table_changes import depends_on_order, differs_between_servers, numbered_column
 from wolfscale.proxy.rules.table_definitions import altered_table, qualified
 from wolfscale.proxy.sql.set_statement import split_list
 
 HELPER_PREFIX = "wolfscale_helper_"
 """The name of each helper column begins with this prefix."""
+HELPER_COMMENT = "WolfScale: part of an unfinished ALTER TABLE"
+"""Each helper column has this comment."""
+IS_HELPER = f"COLUMN_COMMENT='{HELPER_COMMENT}' AND INSTR(COLUMN_NAME,'{HELPER_PREFIX}')=1"
+"""This condition finds the helper columns in information_schema.COLUMNS."""
 
 _ATTRIBUTES = frozenset(
     {
@@ -31,6 +35,7 @@ _NOT_COLUMNS = (
     *(("VECTOR", "INDEX"), ("VECTOR", "KEY"), ("VECTOR", "(")),
 )
 _CHANGES = ("CHANGE", "MODIFY", "DROP", "RENAME")
+_MAY_CHANGE_TABLES = frozenset({"ALTER", "CREATE", "DROP", "RENAME", "USE", "CALL", "EXECUTE"})
 
 
 class NotExact(WolfScaleError):
@@ -50,6 +55,7 @@ class Alteration:
         ordered: whether the result depends on the order of the rows.
         numbered: the existing column that becomes AUTO_INCREMENT, if nothing else depends on that order.
         text: the SQL to which the offsets of the tokens refer.
+        prepared_in: the default schema in which dynamic SQL runs, or None for other SQL.
     """
 
     schema: str | None
@@ -60,6 +66,7 @@ class Alteration:
     ordered: bool
     numbered: str | None
     text: str
+    prepared_in: bytes | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -101,13 +108,51 @@ def parse_alteration(text: str, tokens: Sequence[Token]) -> Alteration | None:
     return Alteration(
         schema=schema,
         name=name,
-        head=_sql(text, tokens[:end]),
-        wait=_sql(text, tokens[place:end]),
+        head=sql_of(text, tokens[:end]),
+        wait=sql_of(text, tokens[place:end]),
         clauses=tokens[end:],
         ordered=ordered,
         numbered=numbered_column(tokens) if ordered else None,
         text=text,
     )
+
+
+def nested_alteration(text: str, tokens: Sequence[Token]) -> Alteration | None:
+    """Return the ALTER TABLE inside other SQL, or None unless it alone can change a table's keys."""
+    words = [*(token.word for token in tokens), ";"]
+    start = words.index("ALTER") if "ALTER" in words else 0
+    end = words.index(";", start)
+    others = {*words[:start], *words[end:]}
+    if others & _MAY_CHANGE_TABLES or "MAX_SORT_LENGTH" in others:
+        return None
+    return parse_alteration(text, tokens[start:end])
+
+
+def with_order(alteration: Alteration, columns: Sequence[str]) -> str:
+    """Return the SQL with these columns at the end of the ORDER BY clause of its ALTER TABLE."""
+    text, tokens = alteration.text, alteration.clauses
+    pairs = list(itertools.pairwise(token.word for token in tokens))
+    ends = (pairs.index(pair) for pair in (("PARTITION", "BY"), ("REMOVE", "PARTITIONING")) if pair in pairs)
+    if not (count := min(ends, default=len(tokens))):
+        return text  # without a clause, no row is numbered or dropped
+    place = tokens[count - 1].end
+    clause = "" if ("ORDER", "BY") in pairs else "ORDER BY "
+    return f"{text[:place]}, {clause}{','.join(qualified(None, name) for name in columns)}{text[place:]}"
+
+
+def drops_column(alteration: Alteration) -> bool:
+    """Return whether an ALTER TABLE drops a column, and names no helper column itself."""
+    return HELPER_PREFIX not in alteration.text.lower() and any(
+        _begins(item, ("DROP",)) and next(_clauses(item)).is_about_column
+        for item in split_list(alteration.clauses)
+    )
+
+
+def without_columns(alteration: Alteration, columns: Sequence[str]) -> str:
+    """Return the SQL with clauses in its ALTER TABLE that drop these columns."""
+    text, place = alteration.text, alteration.clauses[0].start
+    clauses = "".join(f"DROP IF EXISTS {qualified(None, name)}, " for name in columns)
+    return text[:place] + clauses + text[place:]
 
 
 def with_helpers(alteration: Alteration, columns: Collection[str]) -> tuple[str, list[Helper]]:
@@ -129,7 +174,7 @@ def with_helpers(alteration: Alteration, columns: Collection[str]) -> tuple[str,
     # ADD puts a column after those that earlier clauses have appended, while CHANGE leaves it in its place.
     last: str | None = None
     for clause in clauses:
-        parts.append(f"{_sql(text, clause.prefix)} {_sql(text, clause.body)}")
+        parts.append(f"{sql_of(text, clause.prefix)} {sql_of(text, clause.body)}")
         if not clause.is_about_column:
             continue
         adds, name = clause.verb == "ADD", clause.names[-1]
@@ -143,7 +188,7 @@ def with_helpers(alteration: Alteration, columns: Collection[str]) -> tuple[str,
         if adds and differs_between_servers(clause.body) and "DEFAULT" in words_of(clause.body):
             helpers.append(_helper(f"{HELPER_PREFIX}{len(helpers) + 1}", text, attributes, named))
             place = f" AFTER {qualified(None, last)}" if appends and last is not None else ""
-            parts[-1] = f"CHANGE {helpers[-1].name} {_sql(text, clause.body)}{place}"
+            parts[-1] = f"CHANGE {helpers[-1].name} {sql_of(text, clause.body)}{place}"
         after = [_folded(token.value) for token in attributes.get("AFTER", ())[1:]]
         if appends or (last is not None and after == [_folded(last)]):
             last = name
@@ -162,8 +207,8 @@ def _helper(name: str, text: str, attributes: dict[str, list[Token]], named: Col
         is_name = token.kind in (TokenKind.WORD, TokenKind.QUOTED)
         if is_name and not is_function and _folded(token.value) in named:
             raise NotExact("the DEFAULT reads a column that the statement changes; split the statement")
-    data_type = _sql(text, attributes[""] + attributes.get("COLLATE", []))
-    return Helper(name=name, data_type=data_type, value=_sql(text, value))
+    data_type = sql_of(text, attributes[""] + attributes.get("COLLATE", []))
+    return Helper(name=name, data_type=data_type, value=sql_of(text, value))
 
 
 def _clauses(tokens: Sequence[Token]) -> Iterator[_Clause]:
@@ -204,14 +249,6 @@ def _attributes(definition: Sequence[Token]) -> dict[str, list[Token]]:
 def _begins(tokens: Sequence[Token], words: tuple[str, ...]) -> bool:
     """Return whether the tokens begin with these words and symbols."""
     return tuple(token.word for token in tokens[: len(words)]) == words
-
-
-def _sql(text: str, tokens: Sequence[Token]) -> str:
-    """Return tokens as they were written, but without comments, which a part might cut in two."""
-    pieces = [text[token.start : token.end] for token in tokens[:1]]
-    for before, token in itertools.pairwise(tokens):
-        pieces.append(" " * (before.end != token.start) + text[token.start : token.end])
-    return "".join(pieces)
 
 
 def _folded(name: str) -> str:

@@ -104,12 +104,14 @@ def _around_strings(sql: bytes) -> bytes | None:
 
 
 _NEEDS_TASK = re.compile(
-    rb"connection_id|processlist|unique_checks|\A\s*show\s+(?:(?:session|local)\s+)?status\b", re.IGNORECASE
+    rb"connection_id|processlist|unique_checks|binlog_alter_two_phase"
+    rb"|\A\s*show\s+(?:(?:session|local)\s+)?status\b",
+    re.IGNORECASE,
 )
 """SQL that matches this pattern is never cached, so that the relay leaves it to the session's task.
 
 The task may produce all or part of the response to CONNECTION_ID(), the process list, and SHOW STATUS, which
-may ask about the client's TLS (`session.stream_status`). It rewrites assignments to `unique_checks`.
+may ask about the client's TLS (`session.stream_status`). See also `rewrites.fixed_variables`.
 """
 
 

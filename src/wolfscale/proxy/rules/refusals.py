@@ -83,11 +83,13 @@ _TABLE_FILE = Refusal(
     "from there (mariadb-dump)",
     Errno.NOT_SUPPORTED_YET,
 )
-_FEDERATED = Refusal(
+ROWS_ELSEWHERE = Refusal(
     "each server would send the changes of this table to the remote server, which would get them once for "
     "each node; make it a TEMPORARY table",
     Errno.NOT_SUPPORTED_YET,
 )
+"""This refusal also applies when the engine is the default one, or that of a table which LIKE copies."""
+
 _SERVER = Refusal(
     "MariaDB does not log it, so the other servers would not know of it; change the rows of mysql.servers "
     "instead, then FLUSH PRIVILEGES",
@@ -131,10 +133,6 @@ REFUSED_VARIABLES: dict[str, str] = {
     "SKIP_REPLICATION": _OWN_LOG,
     "BINLOG_FORMAT": "the log must hold rows, or replicas may compute other values",
     "BINLOG_ROW_IMAGE": "the log must hold full rows",
-    "BINLOG_ALTER_TWO_PHASE": (
-        "a leader that dies during an ALTER TABLE would leave it unfinished in the log; use an online schema "
-        "change tool"
-    ),
     "SERVER_ID": _OWN_GTID,
     "PSEUDO_SLAVE_MODE": _OWN_LOG,
     "OLD_MODE": "the other servers would go on with another meaning of `utf8` and the like",
@@ -155,7 +153,7 @@ REFUSED_VARIABLES: dict[str, str] = {
 """No SET may change these variables in any scope; `_refused_variable` adds two families by prefix."""
 
 _OFF = frozenset({"OFF", "FALSE", "0", "DEFAULT"})
-_PASSING_WHEN_OFF = frozenset({"BINLOG_ALTER_TWO_PHASE", "OLD_PASSWORDS"})
+_PASSING_WHEN_OFF = frozenset({"OLD_PASSWORDS"})
 """These otherwise refused variables may be switched off."""
 
 WATCHED_VARIABLES = frozenset(
@@ -245,7 +243,7 @@ def refusal_of(tokens: Sequence[Token], node_account: str = "", *, nested: bool 
     if exchanges_file(tokens):
         return _TABLE_FILE
     if keeps_rows_elsewhere(tokens):
-        return _FEDERATED
+        return ROWS_ELSEWHERE
     if starts_with(tokens, ("PREPARE",)) or starts_with(tokens, ("EXECUTE", "IMMEDIATE")):
         return _literal_refusal(tokens, node_account)
     if (reason := why_not_granted(tokens)) is not None:

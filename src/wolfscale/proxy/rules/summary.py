@@ -4,14 +4,11 @@ The classifier knows more, but its parser adds about 40 MiB to a process, which 
 """
 
 import itertools
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, decode_sql, tokenize
-from wolfscale.mysql.literals import literal
 from wolfscale.proxy.rules.refusals import compound_refusal
-from wolfscale.proxy.rules.table_changes import order_query
-from wolfscale.proxy.rules.table_definitions import logged_tables
 from wolfscale.proxy.sql.splitting import split_statements
 
 _QUERY_VERBS = frozenset({"SELECT", "WITH", "VALUES", "SHOW", "DESCRIBE", "DESC", "EXPLAIN"})
@@ -45,8 +42,6 @@ class StatementSummary:
         is_temporary: whether the DDL is on a temporary table.
         schemas: the names, in lower case, that appear where a database name may appear.
         refusal: the reason why no client may run the statement, or None.
-        order_queries: queries to run first. If one returns a row, the statement would give different results
-            on different servers, since a table's rows may be in a different order on each.
         parameters: the named parameters, in order.
     """
 
@@ -58,7 +53,6 @@ class StatementSummary:
     is_temporary: bool = False
     schemas: frozenset[str] = frozenset()
     refusal: str | None = None
-    order_queries: tuple[str, ...] = ()
     parameters: tuple[NamedParameter, ...] = ()
 
 
@@ -88,19 +82,8 @@ def summarize(sql: str, *, node_account: str = "") -> StatementSummary:
         is_temporary=is_ddl and "TEMPORARY" in head,
         schemas=frozenset(_schemas(tokens)),
         refusal=refusal.reason if refusal is not None else None,
-        order_queries=tuple(_order_queries(tokens)) if is_ddl else (),
         parameters=tuple(_named_parameters(tokens)),
     )
-
-
-def _order_queries(tokens: Sequence[Token]) -> Iterator[str]:
-    tables = logged_tables(tokens)
-    for schema, name, _ in tables.numbered if tables is not None else ():
-        yield order_query("DATABASE()" if schema is None else _literal(schema), _literal(name))
-
-
-def _literal(name: str) -> str:
-    return literal(name.encode("latin-1").decode(errors="replace"))
 
 
 def _is_about_accounts(tokens: Sequence[Token]) -> bool:

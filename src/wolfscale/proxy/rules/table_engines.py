@@ -4,6 +4,7 @@ MariaDB logs such a statement as it was sent. Replicas then use their own defaul
 `default_storage_engine` was, and so may silently choose another engine.
 """
 
+import itertools
 from collections.abc import Sequence
 
 from wolfscale.mysql.lexer import Token, TokenKind
@@ -11,24 +12,39 @@ from wolfscale.mysql.lexer import Token, TokenKind
 REPLICAS_ENGINE = "InnoDB"
 """A server uses this default engine unless it was started with another one."""
 
+REMOTE_ENGINES = frozenset({"FEDERATED", "SPIDER", "CONNECT", "SPHINX", "S3"})
+"""These engines keep a table's rows on another server, or in files that are not the server's own."""
+
 _ENGINE_WORDS = frozenset({"ENGINE", "TYPE"})
-_REMOTE_ENGINE = "FEDERATED"
+_MODIFIERS = frozenset({"OR", "REPLACE", "ONLINE", "IGNORE"})
+_BEFORE_COLUMN = frozenset({"CHANGE", "COLUMN", "EXISTS"})
 
 
 def keeps_rows_elsewhere(tokens: Sequence[Token]) -> bool:
-    """Return whether DDL makes a non-temporary FEDERATED table, whose rows are on a remote server.
+    """Return whether DDL makes a non-temporary table in one of `REMOTE_ENGINES`.
 
     Replicas have that table too, and would send every change that they apply to the remote server again.
     """
-    head = [token.word for token in tokens[:4]]
-    if head[:1] not in (["CREATE"], ["ALTER"]) or "TABLE" not in head or "TEMPORARY" in head:
-        return False
-    engines = (
-        tokens[number + 1 + (tokens[number + 1].word == "=")]
-        for number, token in enumerate(tokens[:-2])
-        if token.word in _ENGINE_WORDS
-    )
-    return any(engine.value.upper() == _REMOTE_ENGINE for engine in engines)
+    match [token.word for token in tokens[:4] if token.word not in _MODIFIERS]:
+        case ["CREATE" | "ALTER", "TABLE" | "SEQUENCE", *_]:
+            return names_remote_engine(tokens)
+    return False
+
+
+def names_remote_engine(tokens: Sequence[Token]) -> bool:
+    """Return whether a table's definition names one of `REMOTE_ENGINES` for the table or a partition."""
+    depth, in_partitions = 0, False
+    for number, (before, token) in enumerate(itertools.pairwise(tokens), start=1):
+        word = "" if before.word == "." else token.word
+        if word == "SELECT":
+            break
+        depth += (word == "(") - (word == ")")
+        in_partitions |= word == "PARTITION"
+        if word == "ENGINE" and (in_partitions or not depth) and before.word not in _BEFORE_COLUMN:
+            engine = next((each.value for each in tokens[number + 1 : number + 3] if each.word != "="), "")
+            if engine.upper().rstrip() in REMOTE_ENGINES:
+                return True
+    return False
 
 
 def engine_place(tokens: Sequence[Token], after_name: int, *, sequence: bool) -> int | None:

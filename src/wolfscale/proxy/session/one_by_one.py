@@ -90,6 +90,16 @@ class JoinedResults(trio.abc.Stream):
         await self.inner.aclose()
 
 
+async def can_run_one_by_one(sql: bytes, mode: LexerMode) -> bool:
+    """Return whether `run_one_by_one` accepts a query."""
+    return len(sql) <= MAX_EXPRESSION_BYTES and len(await _statements(sql, mode)) > 1
+
+
+async def _statements(sql: bytes, mode: LexerMode) -> list[bytes]:
+    # The packets of a LOAD DATA LOCAL file would be numbered within the whole joined response.
+    return [sql] if b"INFILE" in sql.upper() else await trio.to_thread.run_sync(statement_texts, sql, mode)
+
+
 async def run_one_by_one(
     client: PacketStream,
     sql: bytes,
@@ -110,9 +120,8 @@ async def run_one_by_one(
     if len(sql) > MAX_EXPRESSION_BYTES:
         raise ExpressionTooLong
     read_in = mode()
-    statements = await trio.to_thread.run_sync(statement_texts, sql, read_in)
-    # The packets of a LOAD DATA LOCAL file would be numbered within the whole joined response.
-    if len(statements) < 2 or b"INFILE" in sql.upper():
+    statements = await _statements(sql, read_in)
+    if len(statements) < 2:
         raise SOURCE_AMONG_OTHERS.error()
     joined = JoinedResults(client.stream, client.next_sequence)
     client.stream = joined

@@ -21,8 +21,11 @@ from wolfscale.proxy.execution.connections import Phase
 from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.execution.table_checks import NotAlone
 from wolfscale.proxy.rewrites.dynamic_sql import answer, error_of, has_settings, question
+from wolfscale.proxy.rewrites.fixed_variables import mentions_fixed_variables, with_fixed_variables
 from wolfscale.proxy.rewrites.new_ids import IdTemplate, id_template, mentions_ids, take_ids, with_ids
+from wolfscale.proxy.rewrites.pattern_grants import mentions_grants, with_closed_schemas
 from wolfscale.proxy.rewrites.process_tables import (
     judged,
     mentions_processes,
@@ -31,7 +34,6 @@ from wolfscale.proxy.rewrites.process_tables import (
 )
 from wolfscale.proxy.rewrites.row_counts import mentions_counts
 from wolfscale.proxy.rewrites.stored_programs import loggable, may_be_unloggable
-from wolfscale.proxy.rewrites.unique_checks import mentions_unique_checks, with_unique_checks
 from wolfscale.proxy.rewrites.variable_scopes import may_lack_scope, with_scopes
 from wolfscale.proxy.rules.classification import SOURCE_AMONG_OTHERS, classify_tokens, other_mode_refusal
 from wolfscale.proxy.rules.classifier import Classifier
@@ -39,7 +41,7 @@ from wolfscale.proxy.rules.long_statements import classify, classify_beginning, 
 from wolfscale.proxy.rules.refusals import NESTED_GLOBAL, NESTED_KILL
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.rules.table_definitions import LOSSLESS
-from wolfscale.proxy.rules.table_engines import with_engine
+from wolfscale.proxy.rules.table_engines import REMOTE_ENGINES, with_engine
 from wolfscale.proxy.session.admin.delegation import delegate_globals
 from wolfscale.proxy.session.admin.kill import Killing
 from wolfscale.proxy.session.admin.process_lists import SHOWN, ProcessLists
@@ -59,7 +61,7 @@ from wolfscale.proxy.session.admin.statement_list import (
     visible_statements,
 )
 from wolfscale.proxy.session.ids import with_session_id
-from wolfscale.proxy.session.one_by_one import run_one_by_one
+from wolfscale.proxy.session.one_by_one import can_run_one_by_one, run_one_by_one
 from wolfscale.proxy.session.stream_status import asked_stream_status, stream_status
 from wolfscale.proxy.sql.digest_text import DigestText
 from wolfscale.proxy.sql.kill_statement import first_kill
@@ -201,13 +203,19 @@ class QueryHandler:
         logged = sql
         if settings.loses_table_options or settings.engine:
             statement, logged = _as_logged(statement, sql, settings)
-        if may_be_unloggable(short) and not settings.character_set:
-            logged = loggable(logged, settings.mode)
+        logged = _with_programs_and_grants(logged, short, settings)
         if lists_sessions:
             logged = await self._process_lists.fill(logged)
         # A long command that is sent unchanged is not copied.
         request = TextRequest(payload if logged is received else payload[:1] + logged)
-        await self._executor.execute(statement, request, sql)
+        try:
+            await self._executor.execute(statement, request, sql)
+        except NotAlone:
+            may_split = options & Capability.MULTI_STATEMENTS and not settings.character_set
+            if not may_split or not await can_run_one_by_one(asked, settings.mode):
+                self._statistics.refused_statements += 1
+                raise
+            await run_one_by_one(self._client, asked, lambda: settings.mode, self._run_one)
 
     async def _run_one(self, sql: bytes) -> bool:
         """Run one statement of a multi-statement query; return false if the session ends with it."""
@@ -375,10 +383,9 @@ class QueryHandler:
         if refusal is not None:
             self._statistics.refused_statements += 1
             raise refusal.error()
-        if mentions_unique_checks(inner_sql):
-            inner_sql = with_unique_checks(inner_sql, inner_sql, mode, "")
-        if may_be_unloggable(inner_sql):
-            inner_sql = loggable(inner_sql, mode)
+        if mentions_fixed_variables(inner_sql):
+            inner_sql = with_fixed_variables(inner_sql, inner_sql, mode, "")
+        inner_sql = _with_programs_and_grants(inner_sql, inner_sql, runner.settings)
         literal = b" CONVERT(x'" + inner_sql.hex().encode() + b"' USING utf8mb4) "
         runs = not statement.effects & Effect.NAMED_STATEMENTS
         classified = Statement(
@@ -427,8 +434,7 @@ class QueryHandler:
             raise NESTED_KILL.error()
         # Rewrite it now, whatever sql_mode it is later executed in. No CREATE TABLE contains generated ids.
         statement, sql = _as_logged(statement, sql, settings)
-        if may_be_unloggable(short) and not settings.character_set:
-            sql = loggable(sql, settings.mode)
+        sql = _with_programs_and_grants(sql, short, settings)
         if (digest := self._describe(read, prepared=True)) != statement.digest:
             statement = replace(statement, digest=digest)
         renewal = None
@@ -468,14 +474,22 @@ class QueryHandler:
 
 def _with_variables(sql: bytes, short: bytes, settings: SettingsTracker) -> bytes:
     """Rewrite the assignments to system variables that MariaDB must get in other words."""
-    if mentions_unique_checks(short):
-        sql = with_unique_checks(sql, short, settings.mode, settings.character_set)
+    if mentions_fixed_variables(short):
+        sql = with_fixed_variables(sql, short, settings.mode, settings.character_set)
     return with_scopes(sql, settings.mode, settings.character_set) if may_lack_scope(short) else sql
+
+
+def _with_programs_and_grants(sql: bytes, short: bytes, settings: SettingsTracker) -> bytes:
+    """Rewrite the stored programs, GRANT and REVOKE statements that MariaDB must get in other words."""
+    if may_be_unloggable(short) and not settings.character_set:
+        sql = loggable(sql, settings.mode)
+    return with_closed_schemas(sql, settings.mode, settings.character_set) if mentions_grants(short) else sql
 
 
 def _adds_engine(settings: SettingsTracker) -> bool:
     """Return whether CREATE TABLE needs an ENGINE clause, because the session has its own default engine."""
-    return bool(settings.engine) and not settings.character_set
+    # Without the clause, the table checks refuse an engine whose rows lie elsewhere.
+    return settings.engine.upper() not in {"", *REMOTE_ENGINES} and not settings.character_set
 
 
 def _as_logged(statement: Statement, sql: bytes, settings: SettingsTracker) -> tuple[Statement, bytes]:

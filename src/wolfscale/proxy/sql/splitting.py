@@ -1,5 +1,6 @@
 """This module splits a multi-statement query, and recognizes compound statements (pure)."""
 
+import itertools
 from collections.abc import Sequence
 
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, starts_with, tokenize
@@ -47,8 +48,9 @@ def is_compound(tokens: Sequence[Token]) -> bool:
     """Return whether a statement may contain others: it defines a stored program or is a SQL/PSM block."""
     first = tokens[0].word
     if first in ("CREATE", "ALTER"):
-        head = {token.word for token in tokens[:16] if token.kind is TokenKind.WORD}
-        return bool(head & _STORED_PROGRAMS)
+        # A table or a column may be named `event`.
+        head = itertools.takewhile(lambda word: word != "TABLE", (token.word for token in tokens[:16]))
+        return not _STORED_PROGRAMS.isdisjoint(head)
     if first == "BEGIN":
         # This is BEGIN NOT ATOMIC, or a block in sql_mode ORACLE; anything else would be a syntax error.
         return len(tokens) > 1 and tokens[1].word != "WORK"

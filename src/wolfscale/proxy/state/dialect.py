@@ -44,5 +44,6 @@ def dialect(
         backslash_escapes=escapes and "NO_BACKSLASH_ESCAPES" not in modes,
         ansi_quotes="ANSI_QUOTES" in modes,
         server_version=server_version,
+        oracle="ORACLE" in modes,
     )
     return Dialect(mode, character_set, not set(LOSSY_MODES).isdisjoint(modes), foreign_syntax)

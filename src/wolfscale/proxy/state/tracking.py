@@ -11,10 +11,10 @@ import contextlib
 import re
 from collections.abc import Callable
 
-from wolfscale.mariadb_versions import TRANSACTION_VARIABLES, Version, parse_version
+from wolfscale.mariadb_versions import TRANSACTION_VARIABLES, Version
 from wolfscale.mysql.constants import Command, Status
 from wolfscale.mysql.errors import ServerError
-from wolfscale.mysql.lexer import LexerMode, decode_sql, tokenize
+from wolfscale.mysql.lexer import LexerMode, decode_sql, tokenize, version_number
 from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.tracked_variables import KEEP_TRACKING, MISREPORTED_VARIABLES
@@ -281,7 +281,7 @@ class SettingsTracker:
                 self._add_value(name.decode("ascii", "replace").upper(), value)
         connection.applied_settings = self.journal.last_number
         if variables.get(b"unique_checks") == b"OFF":
-            # This entry is replayed before the next statement; see `rewrites.unique_checks`.
+            # This entry is replayed before the next statement; see `rewrites.fixed_variables`.
             self._add_value("UNIQUE_CHECKS", b"ON")
 
     def _add_value(self, name: str, value: bytes | None) -> None:
@@ -341,15 +341,6 @@ def _passing(statement: Statement) -> frozenset[bytes]:
 
 def _engine_of(connection: BackendConnection) -> str:
     return connection.variables.get(b"default_storage_engine", REPLICAS_ENGINE.encode()).decode("ascii")
-
-
-def version_number(server_version: str) -> int:
-    """Convert a version like "5.5.5-10.11.19-MariaDB-log" to the number of executable comments (101119)."""
-    version = parse_version(server_version)
-    if version is None:
-        return 101100
-    major, minor, patch = version
-    return major * 10000 + minor * 100 + patch
 
 
 def _variable_name(name: str, version: Version) -> str:

@@ -1,8 +1,11 @@
-"""The proxy rewrites each assignment to `unique_checks`, so that the variable stays on (pure).
+"""The proxy rewrites each assignment to two variables, so that they keep their values (pure).
 
 With `unique_checks` and `foreign_key_checks` off, as in every dump, InnoDB fills an empty table in bulk.
 After a duplicate or a bad row it then discards the earlier rows, which the binary log keeps. The variable
 only permits an engine to skip checks, so no statement with valid data depends on it.
+
+With `binlog_alter_two_phase`, a leader that dies during an ALTER TABLE leaves it unfinished in the log. The
+variable changes only when replicas begin the statement.
 """
 
 import re
@@ -13,24 +16,26 @@ from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, decode_sql, encod
 from wolfscale.proxy.rewrites.stored_programs import Edit, edited, in_literals
 from wolfscale.proxy.sql.splitting import is_compound, split_statements
 
-NAME = "UNIQUE_CHECKS"
-
-_MENTION = re.compile(NAME, re.IGNORECASE)
+_VALUES = {"UNIQUE_CHECKS": "1", "BINLOG_ALTER_TWO_PHASE": "0"}
+_MENTION = re.compile("|".join(_VALUES), re.IGNORECASE)
 _OPERATORS = frozenset({"=", ":="})
 _SCOPES = frozenset({"SESSION", "LOCAL", "GLOBAL"})
 _ROW_CHANGES = frozenset({"UPDATE", "INSERT", "REPLACE", "LOAD"})
 _END_OF_LIST = frozenset({";", "FOR"})
-_OFF = frozenset({"0", "OFF", "FALSE", "DEFAULT"})
-_ON = frozenset({"1", "ON", "TRUE"})
+_BEFORE_STATEMENT = frozenset({";", "BEGIN", "THEN", "ELSE", "LOOP"})
+_CONSTANTS = {"0": "0", "OFF": "0", "FALSE": "0", "1": "1", "ON": "1", "TRUE": "1", "DEFAULT": ""}
+_ABSORBING = {"0": "AND", "1": "OR"}
+"""With each value on its left, this operator gives that value whatever is on its right."""
 
 
-def mentions_unique_checks(sql: bytes) -> bool:
-    """Return whether the SQL contains the variable's name."""
-    return b"unique_checks" in sql.lower()
+def mentions_fixed_variables(sql: bytes) -> bool:
+    """Return whether the SQL contains the name of one of the variables."""
+    upper = sql.upper()
+    return any(name.encode() in upper for name in _VALUES)
 
 
-def with_unique_checks(sql: bytes, short: bytes, mode: LexerMode, character_set: str) -> bytes:
-    """Return the SQL with 1 as the value of each assignment to `unique_checks`.
+def with_fixed_variables(sql: bytes, short: bytes, mode: LexerMode, character_set: str) -> bytes:
+    """Return the SQL with the fixed value in each assignment to one of the variables.
 
     Args:
         sql: the SQL, which may have several statements, stored programs and dynamic SQL in literals.
@@ -66,24 +71,31 @@ def _edits(text: str, mode: LexerMode) -> list[Edit]:
     tokens = tokenize(text, mode).tokens
     edits = list(in_literals(tokens, mode, lambda inner: edited(inner, _edits(inner, mode))))
     for statement in split_statements(tokens):
-        shadowed = is_compound(statement) and _declares(statement)
-        for item in _set_items(statement):
-            if not (value := _value(item, shadowed=shadowed)):
-                continue
-            start, end = value[0].start, value[-1].end
-            word = value[0].value.upper() if len(value) == 1 else ""
-            if word in _OFF:
-                edits.append((start, end, "1 " if value[0].kind is TokenKind.STRING else "1"))
-            elif word not in _ON and not (len(value) > 2 and value[0].value + value[1].word == "1OR"):
-                # The expression stays, since it may have parameters.
-                edits += (start, start, "1 OR ("), (end, end, ")")
+        for name, fixed in _VALUES.items():
+            shadowed = is_compound(statement) and _declares(statement, name)
+            for item in _set_items(statement):
+                if value := _value(item, name, shadowed=shadowed):
+                    edits += _fixing(value, fixed)
     return edits
 
 
-def _declares(tokens: Sequence[Token]) -> bool:
+def _fixing(value: Sequence[Token], fixed: str) -> list[Edit]:
+    """Return the edits that give an expression the fixed value."""
+    start, end, operator = value[0].start, value[-1].end, _ABSORBING[fixed]
+    constant = _CONSTANTS.get(value[0].value.upper()) if len(value) == 1 else None
+    is_rewritten = [token.value.upper() for token in value[:3]] == [fixed, operator, "("]
+    if constant == fixed or (is_rewritten and value[-1].word == ")"):
+        return []
+    if constant is not None:
+        return [(start, end, f"{fixed} " if value[0].kind is TokenKind.STRING else fixed)]
+    # The expression stays, since it may have parameters.
+    return [(start, start, f"{fixed} {operator} ("), (end, end, ")")]
+
+
+def _declares(tokens: Sequence[Token], name: str) -> bool:
     """Return whether a stored program may have a parameter or local variable of that name."""
     return any(
-        token.name == NAME and before.word not in {"@", "@@", "."} and after.word not in _OPERATORS
+        token.name == name and before.word not in {"@", "@@", "."} and after.word not in _OPERATORS
         for before, token, after in zip(tokens, tokens[1:], tokens[2:], strict=False)
     )
 
@@ -101,6 +113,8 @@ def _set_items(tokens: Sequence[Token]) -> Iterator[Sequence[Token]]:
             start = number + 1 if word == "," else 0
         if word == ";":
             changes_rows = False
+        elif word == ":=" and not start and number > 1 and tokens[number - 2].word in _BEFORE_STATEMENT:
+            start = number - 1  # In sql_mode ORACLE an assignment needs no SET.
         elif word != "UPDATE" and number + 1 < len(tokens) and tokens[number + 1].word == "(":
             pass  # This is the type SET, or the function INSERT() or REPLACE().
         elif word in _ROW_CHANGES and before not in {"OR", "BEFORE", "AFTER"}:
@@ -111,7 +125,7 @@ def _set_items(tokens: Sequence[Token]) -> Iterator[Sequence[Token]]:
         yield tokens[start:]
 
 
-def _value(item: Sequence[Token], *, shadowed: bool) -> Sequence[Token]:
+def _value(item: Sequence[Token], variable: str, *, shadowed: bool) -> Sequence[Token]:
     """Return the value that an item of a SET assigns to the system variable, or no tokens."""
     operator = next((number for number, token in enumerate(item) if token.word in _OPERATORS), 0)
     match [token.name for token in item[:operator]]:
@@ -123,4 +137,4 @@ def _value(item: Sequence[Token], *, shadowed: bool) -> Sequence[Token]:
             pass
         case _:
             return ()
-    return item[operator + 1 :] if name == NAME else ()
+    return item[operator + 1 :] if name == variable else ()
