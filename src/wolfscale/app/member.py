@@ -19,6 +19,7 @@ from wolfscale.app.database_parts import DatabaseParts, build_database_parts
 from wolfscale.app.http.access import http_options
 from wolfscale.app.http.api_account import api_account, keep_account
 from wolfscale.app.http.gateway import Gateway
+from wolfscale.app.http.helper_columns import HelperColumns
 from wolfscale.app.http.status import NodeStatusSource
 from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.node.bootstrap import check_not_bootstrapped_before, keep_note
@@ -303,6 +304,7 @@ class _Member:
                     priority=self._config.node.priority,
                 )
             )
+            nursery.start_soon(HelperColumns(self._parts.database, self._parts.lifecycle, self._gateway).run)
             nursery.start_soon(keep_account, self._parts.database, self._parts.lifecycle, self._api_account)
             nursery.start_soon(
                 watch_programs, self._parts.database, self._parts.lifecycle, self._config.database.user

@@ -6,6 +6,7 @@ in MariaDB may still be executing. So an intent stays open until the server no l
 
 from collections.abc import Collection
 
+from wolfscale.changes import Changes
 from wolfscale.mysql.changed_tables import TableName, changed_tables
 from wolfscale.mysql.errors import ServerError
 from wolfscale.net.timers import sleep_aligned
@@ -25,6 +26,9 @@ class OpenIntents:
         self._database = database
         self._mark = mark
         self._open: dict[int, int] = {}
+        self._named: dict[int, set[TableName]] = {}
+        self._changed: dict[TableName, int] = {}
+        self._changes = Changes()
 
     @property
     def count(self) -> int:
@@ -44,6 +48,17 @@ class OpenIntents:
         reason = f"session {connection_id} runs a statement that is no plain transaction"
         await self._mark.begin(reason, session=connection_id, tables=tables)
         self._open[connection_id] = self._open.get(connection_id, 0) + 1
+        self._named.setdefault(connection_id, set()).update(tables or ())
+
+    def take_changed(self) -> dict[TableName, int]:
+        """Return the tables of the intents that were closed since the last call, each with its session."""
+        changed, self._changed = self._changed, {}
+        return changed
+
+    async def wait_changed(self) -> dict[TableName, int]:
+        """Wait until `take_changed` has a table, and return its result."""
+        await self._changes.wait_until(lambda: bool(self._changed))
+        return self.take_changed()
 
     def end(self, connection_id: int, *, finished: bool) -> None:
         """Close a session's intent if its statement got a response; otherwise leave it to `sweep`."""
@@ -97,6 +112,8 @@ class OpenIntents:
             return
         if count == 1:
             del self._open[connection_id]
+            self._changed |= dict.fromkeys(self._named.pop(connection_id), connection_id)
+            self._changes.notify()
         else:
             self._open[connection_id] = count - 1
         self._mark.end(connection_id)

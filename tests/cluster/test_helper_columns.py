@@ -1,0 +1,42 @@
+"""The leader drops the helper columns of an ALTER TABLE whose session or leader has died."""
+
+import pymysql
+import pytest
+import trio
+
+from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from wolfscale.demo import Part
+
+pytestmark = pytest.mark.cluster
+
+COLUMNS = "SELECT column_name FROM information_schema.columns WHERE table_name = 'halted'"
+WAITING = "SELECT id FROM information_schema.processlist WHERE info LIKE 'UPDATE `halted`%'"
+# Computing this default for every row takes minutes.
+ALTER = "ALTER TABLE halted ADD u TEXT DEFAULT SHA2(REPEAT(UUID(), 400000), 512)"
+
+
+@pytest.mark.parametrize("victim", ["session", "leader"])
+async def test_interrupted_alter_leaves_no_helper_column(cluster: ClusterUnderTest, victim: str) -> None:
+    await cluster.on_writable(["CREATE OR REPLACE TABLE demo.halted SELECT seq i FROM demo.seq_1_to_5000"])
+    leader = await cluster.wait_writable()
+
+    def alter() -> None:
+        with cluster.clients.connect(cluster.followers(leader)[0]) as client, pytest.raises(pymysql.Error):
+            client.query(ALTER)
+
+    with trio.fail_after(PATIENCE):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(trio.to_thread.run_sync, alter)
+            while not (waiting := await cluster.query(leader, WAITING)):
+                await trio.sleep(POLL_SECONDS)
+            if victim == "session":
+                await cluster.query(leader, f"KILL {waiting[0][0]}")
+            else:
+                cluster.kill(leader, Part.BOTH)
+    if victim == "leader":
+        cluster.launch(leader)
+    await cluster.wait_level()
+    with trio.fail_after(PATIENCE):
+        for number in cluster.numbers:
+            while await cluster.query(number, COLUMNS) != (("i",),):
+                await trio.sleep(POLL_SECONDS)
