@@ -61,7 +61,8 @@ def changed_tables(
     text = sql[:MAX_CHARACTERS]
     # A comment that begins with /*!! runs on older versions only.
     is_legible = text == sql and "/*!!" not in text and (is_utf8 or not _SECOND_BYTE.search(text))
-    quotings = _QUOTINGS if "\\" in text else _QUOTINGS[:1]
+    # Most statements are read in the default mode alone, in which the proxy has just tokenized them.
+    quotings = _QUOTINGS if "\\" in text else ((True, '"' in text),)
     readings = [tokenize(text, LexerMode(*quoting, server_version)) for quoting in quotings]
     tables: set[TableName] = set()
     for reading in [each for each in readings if each.complete and is_legible] or readings:
