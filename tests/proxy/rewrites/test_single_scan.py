@@ -5,6 +5,7 @@ import pytest
 from tests.support.proxy.pair import PASSWORD, Pair, cluster
 from wolfscale.mysql import lexer
 from wolfscale.mysql.client import Connection
+from wolfscale.proxy.rules.classifier import Classifier
 
 pytestmark = pytest.mark.mariadb
 WORDS = "connection_id processlist wolfscale_id found_rows @@sql_mode PROCEDURE GRANT"
@@ -15,6 +16,9 @@ async def test_statement_that_every_rewrite_looks_at_is_scanned_once(servers: Pa
     async with cluster(servers, leads=True) as proxy:
         host, port = proxy.address
         async with await Connection.connect(user="app", password=PASSWORD, host=host, port=port) as client:
+            # The digest's own text is scanned once in a process, which an earlier test may have done.
+            mode = lexer.LexerMode(server_version=lexer.version_number(client.server_version))
+            Classifier().digests(mode, prepared=False).describe(b"SELECT 'a'", "")
             before = lexer._shared_scan.cache_info()
             assert (await client.query(f"SELECT '{WORDS}'")).value == WORDS
             after = lexer._shared_scan.cache_info()
