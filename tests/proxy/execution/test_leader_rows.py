@@ -352,6 +352,7 @@ LOCK = "LOCK TABLES moved WRITE"
         ("USAGE", [f"SET STATEMENT max_statement_time = 0 FOR /*! {NUMBER} */"], 0),
         ("USAGE", [f"IF 1 THEN {NUMBER}; END IF"], 0),
         ("USAGE", ["ALTER TABLE moved ADD wide VARBINARY(65513)", NUMBER], 0),
+        ("USAGE", [f"IF 1 THEN {NUMBER}; GRANT ALL ON `%`.* TO mover; END IF"], 1235),
         ("USAGE", ["SET NAMES gbk", NUMBER], 0),
         ("USAGE", [LOCK, f"{NUMBER}, ENGINE=InnoDB"], 1235),
         ("TRIGGER", ["ALTER TABLE moved MODIFY j INT NULL", NUMBER], 1235),

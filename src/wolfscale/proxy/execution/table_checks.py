@@ -127,6 +127,8 @@ class TableChecks:
         character_set = self._settings.character_set
         if len(sql) > MAX_ALTERATION_BYTES or request.command != Command.QUERY:
             return None
+        if await request.payload_for(writer) != _QUERY + sql:
+            return None  # another rewrite, such as that of a GRANT, would be lost
         text = decode_sql(sql, character_set)
         tokens = tokenize(text, self._settings.mode).tokens
         runs_one_by_one = len(split_statements(tokens)) > 1 and not character_set
