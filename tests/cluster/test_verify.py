@@ -107,7 +107,6 @@ async def test_each_kind_of_difference_is_found_and_repaired(cluster):
     code, report, words = await verify(cluster, "--repair")
     assert code == 0, (words, report)
     assert "('only here')" in saved_rows(cluster, follower)
-    await cluster.on_writable(["DROP TRIGGER kinds.counting"])  # it has a new time of creation there
     await assert_identical(cluster)
     await cluster.on_writable(["DROP DATABASE kinds", "DROP USER somebody"])
 

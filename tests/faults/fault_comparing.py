@@ -36,7 +36,7 @@ async def compared(rig, schema="demo"):
         ]
         comparison = Comparison(members, leader.log, report, node_user=leader.database.account.user, share=1)
         for name in await comparison.objects(TableName(schema, "")):
-            await comparison.compare(name)
+            await comparison.compare(name, programs_of=schema)
     return report
 
 

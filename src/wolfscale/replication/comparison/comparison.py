@@ -4,9 +4,11 @@ Equal results need no further proof. A difference is reported only if it is foun
 DDL under way that could explain it.
 """
 
+from bisect import bisect_left
 from collections.abc import Awaitable, Callable, Hashable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Generic, TypeVar
 
 import trio
@@ -19,6 +21,7 @@ from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import literal
 from wolfscale.replication.comparison.definitions import (
     PROGRAM_TABLES,
+    as_shown,
     comparable,
     list_objects,
     read_definition,
@@ -26,14 +29,17 @@ from wolfscale.replication.comparison.definitions import (
 from wolfscale.replication.comparison.reader import Reader, ReaderLost, on_each, rows_of
 from wolfscale.replication.comparison.report import Difference, Report
 from wolfscale.replication.comparison.rows import Column, Table, describe
+from wolfscale.replication.comparison.small_tables import MAX_OBJECTS, SmallTables, equal_in
 from wolfscale.replication.errors import ReplicationError
 from wolfscale.replication.log.group_tables import GroupTables, visit_groups
 from wolfscale.replication.log.interface import ReplicatedLog
-from wolfscale.replication.recovery.scope import Scope
+from wolfscale.replication.recovery.scope import SYSTEM_SCHEMA, Scope
 
 ATTEMPTS = 10
 """An object is left out after this many attempts in a row that locks or DDL have disturbed."""
 RETRY_SECONDS = 0.2
+FRESH_SECONDS = 60.0
+"""A small table that was compared ahead of its turn counts as equal for this long."""
 
 PASSING_ERRNOS = frozenset(
     {Errno.LOCK_WAIT_TIMEOUT, Errno.LOCK_DEADLOCK, Errno.TABLE_DEF_CHANGED, Errno.QUERY_INTERRUPTED}
@@ -124,6 +130,10 @@ class Comparison:
         self._share = share
         self._corrupt: set[str] = set()
         """These members have reported the current object as corrupt; the others are still compared."""
+        self._ahead: list[TableName] = []
+        """These listed objects have not been read yet."""
+        self._equal: dict[TableName, int] = {}
+        self._equal_until = 0.0
         self._busy_since = trio.current_time()
 
     async def objects(self, only: TableName | None) -> list[TableName]:
@@ -138,10 +148,11 @@ class Comparison:
         sql = f"SELECT SUM(table_rows) FROM information_schema.tables WHERE {where}"
         [[(rows,)]] = await self._on_all(self.members[:1], lambda reader: rows_of(reader, sql))
         self._report.estimated_rows, self._report.total_objects = int(rows or 0), len(found)
+        self._ahead = sorted(name for name in found if name.name and name.schema != SYSTEM_SCHEMA)
         return sorted(found)
 
     async def compare(self, name: TableName, *, programs_of: str = "") -> None:
-        """Compare one object's definition and rows.
+        """Compare one object's definition and rows, and the small tables that `objects` has listed next.
 
         Args:
             name: the object.
@@ -149,8 +160,12 @@ class Comparison:
         """
         where = f"db = {literal(programs_of)}" if programs_of and name in PROGRAM_TABLES else "TRUE"
         self._report.current = str(name)
-        self._corrupt.clear()
         try:
+            await self._look_ahead(name)
+            self._corrupt.clear()
+            if name in self._equal and trio.current_time() < self._equal_until:
+                self._report.rows += self._equal.pop(name)
+                return
             for _ in range(ATTEMPTS):
                 try:
                     await self._compare(name, where)
@@ -167,15 +182,32 @@ class Comparison:
         finally:
             self._report.objects += 1
 
-    async def _compare(self, name: TableName, where: str) -> None:
-        async def definition(reader: Reader) -> Hashable:
-            return comparable(await read_definition(reader, name))
+    async def _look_ahead(self, name: TableName) -> None:
+        """Find out which small objects are equal, from this one on, unless it has been read before."""
+        first = bisect_left(self._ahead, name)
+        names = [each for each in self._ahead[first : first + MAX_OBJECTS] if each.schema == name.schema]
+        if name not in names or not self._has_one_version:
+            return
+        del self._ahead[: first + len(names)]
+        self._corrupt.clear()
+        await self._pause(0)
+        with suppress(ServerError):  # the object that causes it will do so again by itself
+            choose = partial(SmallTables.among, names=names, node_user=self._node_user)
+            [small] = await self._on_all(self.members[:1], choose)
+            if len(small.names) > 1:
+                _, found = await self._at_one_position((), small.read)
+                self._equal = {} if self._corrupt else equal_in(found.results.values())
+                self._equal_until = trio.current_time() + FRESH_SECONDS
 
+    @property
+    def _has_one_version(self) -> bool:
+        return len({member.version for member in self.members}) == 1
+
+    async def _compare(self, name: TableName, where: str) -> None:
         # SHOW CREATE words a definition differently from one version to the next.
-        if len({member.version for member in self.members}) > 1:
+        if not self._has_one_version:
             self._report.leave_out("definitions: the members run different versions of MariaDB")
-        elif not (found := await self._confirmed(None, (), definition)).is_equal:
-            self._report.add(self._difference(name, "definition", found))
+        elif not await self._compare_definition(name):
             return
         while name.name and self._sound:
             guide = self._sound[0]
@@ -185,6 +217,25 @@ class Comparison:
         if self._corrupt:
             rest = _Round({member.name: None for member in self._sound})
             self._report.add(self._difference(name, "rows", rest))
+
+    async def _compare_definition(self, name: TableName) -> bool:
+        """Report a definition that differs, and return whether the rows can be compared."""
+        has_files = None not in await self._on_all(self.members, lambda reader: reader.files(()))
+
+        async def read(reader: Reader) -> tuple[Hashable, Hashable]:
+            definition = await read_definition(reader, name)
+            if not has_files and name.name and definition is not None and definition.needs_files:
+                self._report.leave_out("what SHOW CREATE does not show: a member runs WolfScale 0.2.0")
+            return comparable(as_shown(definition)), has_files and comparable(definition)
+
+        found = await self._confirmed(None, (), read)
+        if found.is_equal:
+            return True
+        difference = self._difference(name, "definition", found)
+        texts = {each if isinstance(each, int) else each[0] for each in found.results.values()}
+        difference.shown_alike = len(texts) == 1
+        self._report.add(difference)
+        return difference.shown_alike
 
     @property
     def _sound(self) -> list[Member]:

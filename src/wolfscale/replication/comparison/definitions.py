@@ -4,14 +4,17 @@ Stored routines, events and accounts are rows of tables in the schema `mysql`, a
 """
 
 import re
-from dataclasses import dataclass
+from collections.abc import Hashable, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Row
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import literal
-from wolfscale.replication.comparison.reader import Reader, quoted, rows_of
+from wolfscale.replication.comparison.reader import Reader, quoted, rows_by_table, rows_of
+from wolfscale.replication.mariadb.definition_files import DefinitionFiles, file_stems
 from wolfscale.replication.recovery.scope import SYSTEM_SCHEMA
 
 PROGRAM_TABLES = (TableName(SYSTEM_SCHEMA, "event"), TableName(SYSTEM_SCHEMA, "proc"))
@@ -43,40 +46,84 @@ _OWN_TABLES = re.compile(
 )
 """Each server fills these tables of the schema `mysql` for itself; `user` is a view."""
 _MISSING = frozenset({Errno.NO_SUCH_TABLE, Errno.BAD_DB_ERROR})
-_NEXT_ID = re.compile(r"(?m)(?<=^\) ENGINE=)(\w+) AUTO_INCREMENT=\d+")
+_NEXT_ID = re.compile(r"(?m)(?<=^\) ENGINE=)(\w+) AUTO_INCREMENT=(\d+)")
 """The next id is higher on a server that has rolled an INSERT back."""
 _SEARCH_INDEX = re.compile(r",\n  KEY `wolfscale_row_search` [^\n]*\)(?: USING BTREE)?")
 """A replica may have this index for a moment; see `lifecycle.row_searches`."""
+_INEXACT = re.compile(r"\?|` float\b.* DEFAULT -?\d")
+_DEFAULT_NULL = re.compile(r"(`[^`]*`|'(?:[^'\\]|\\.)*+')| DEFAULT NULL\b")
+"""Only replicas show this default for a column that CREATE TABLE ... SELECT took from an outer join."""
+_TRIGGERS = (
+    "SELECT event_object_table, trigger_name, action_timing, event_manipulation, action_statement, sql_mode, "
+    "definer, collation_connection FROM information_schema.triggers "
+    "WHERE event_object_schema = {schema} AND event_object_table IN ({names}) "
+    "ORDER BY event_manipulation, action_timing, action_order"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Definition:
-    """A definition is what SHOW CREATE shows of an object.
+    """A definition is what SHOW CREATE shows of an object, and the files that hold what it does not show.
 
     Attributes:
-        statement: the statement that creates the object.
+        statement: the statement that creates the object, or one much like it.
         collation: a view's `collation_connection`; empty for other objects.
         triggers: a table's triggers in their order of execution, as information_schema lists them.
+        files: the object's files; None for a schema, and if the member's WolfScale does not send them.
     """
 
     statement: str
     collation: str = ""
     triggers: tuple[Row, ...] = ()
+    files: DefinitionFiles | None = None
 
     @property
     def is_view(self) -> bool:
         """Return whether the object is a view."""
-        return bool(self.collation)
+        return bool(self.collation) or (self.files is not None and self.files.is_view)
 
     @property
-    def shape(self) -> tuple[str, str]:
+    def needs_files(self) -> bool:
+        """Return whether the text alone may stand for several definitions."""
+        return bool(self.triggers) or may_be_inexact(self.statement)
+
+    @property
+    def next_id(self) -> int:
+        """Return a table's next AUTO_INCREMENT value, or 0 if it shows none."""
+        found = _NEXT_ID.search(self.statement)
+        return int(found[2]) if found else 0
+
+    @property
+    def shape(self) -> Hashable:
         """Return the definition without its triggers, and without what may differ between equal servers."""
-        return _SEARCH_INDEX.sub("", _NEXT_ID.sub(r"\1", self.statement)), self.collation
+        text = _SEARCH_INDEX.sub("", _NEXT_ID.sub(r"\1", self.statement))
+        stored = self.files and (self.files.values, "?" in text and self.files.characters)
+        return _DEFAULT_NULL.sub(r"\1", text), self.collation, stored
+
+    @property
+    def actions(self) -> Hashable:
+        """Return the triggers without what may differ between equal servers."""
+        return self.triggers, self.files and self.files.trigger_bodies
 
 
-def comparable(definition: Definition | None) -> object:
-    """Return a hashable value that is equal for equal definitions, and for two missing ones."""
-    return None if definition is None else (definition.shape, definition.triggers)
+def may_be_inexact(statement: str) -> bool:
+    """Return whether SHOW CREATE may have replaced a character, or rounded a FLOAT, in this statement."""
+    return _INEXACT.search(statement) is not None
+
+
+def comparable(definition: Definition | None) -> Hashable:
+    """Return a value that is equal for equal definitions, and for two missing ones."""
+    return None if definition is None else (definition.shape, definition.actions)
+
+
+def as_shown(definition: Definition | None) -> Definition | None:
+    """Return a definition without its files."""
+    return definition and replace(definition, files=None)
+
+
+def as_far_as(definition: Definition | None, other: Definition | None) -> Definition | None:
+    """Return as much of a definition as can be compared with another, which may lack its files."""
+    return as_shown(definition) if other is not None and other.files is None else definition
 
 
 async def list_objects(reader: Reader, only: TableName | None = None) -> set[TableName]:
@@ -97,8 +144,34 @@ async def list_objects(reader: Reader, only: TableName | None = None) -> set[Tab
     return {name for name in found if only in (None, name, TableName(name.schema, ""))}
 
 
+async def read_files(reader: Reader, names: Sequence[TableName]) -> Sequence[DefinitionFiles | None]:
+    """Return the files of tables and views, or None for each if the member does not send them."""
+    stems = await file_stems(partial(rows_of, reader), names)
+    found = await reader.files([stem + suffix for stem in stems for suffix in (".frm", ".TRG")])
+    if found is None:
+        return [None] * len(names)
+    return [DefinitionFiles(frm=frm, triggers=trg) for frm, trg in zip(found[::2], found[1::2], strict=True)]
+
+
 async def read_definition(reader: Reader, name: TableName) -> Definition | None:
     """Return an object's present definition, or None if the server has no such object."""
+    return (await read_definitions(reader, [name]))[0] if name.name else await _show_create(reader, name)
+
+
+async def read_definitions(reader: Reader, names: Sequence[TableName]) -> list[Definition | None]:
+    """Return the present definitions of tables and views of one schema, and None for each missing one."""
+    # The files come first: SHOW CREATE then waits for any DDL that wrote them, so `Reader.newest` covers it.
+    files = dict(zip(names, await read_files(reader, names), strict=True))
+    shown = {name: await _show_create(reader, name) for name in names}
+    triggered = [name for name, each in files.items() if shown[name] and (each is None or each.triggers)]
+    triggers = await rows_by_table(reader, _TRIGGERS, triggered)
+    return [
+        definition and replace(definition, triggers=tuple(triggers.get(name, ())), files=files[name])
+        for name, definition in shown.items()
+    ]
+
+
+async def _show_create(reader: Reader, name: TableName) -> Definition | None:
     try:
         [shown] = await rows_of(reader, f"SHOW CREATE {'TABLE' if name.name else 'DATABASE'} {quoted(name)}")
     except ServerError as error:
@@ -107,18 +180,7 @@ async def read_definition(reader: Reader, name: TableName) -> Definition | None:
         if error.errno in _MISSING or (is_unlocked and not await list_objects(reader, name)):
             return None
         raise
-    statement = shown[1] or ""
-    if len(shown) > 2 or not name.name:
-        return Definition(statement=statement, collation=(shown[3] or "") if name.name else "")
-    triggers = await rows_of(
-        reader,
-        "SELECT trigger_name, action_timing, event_manipulation, action_statement, sql_mode, definer, "
-        "collation_connection FROM information_schema.triggers "
-        f"WHERE event_object_schema = {literal(name.schema)} "
-        f"AND event_object_table = {literal(name.name)} "
-        "ORDER BY event_manipulation, action_timing, action_order",
-    )
-    return Definition(statement=statement, triggers=tuple(triggers))
+    return Definition(statement=shown[1] or "", collation=(shown[3] or "") if len(shown) > 2 else "")
 
 
 async def cascades(reader: Reader) -> set[tuple[TableName, TableName]]:

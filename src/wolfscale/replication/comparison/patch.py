@@ -1,87 +1,57 @@
-"""A patch is the statements that make objects of this server equal the leader's, at one position of the log.
+"""A patch makes objects of this server equal the leader's, at one position of the log.
 
 All of it is fetched into a file before anything is changed, so losing the leader leaves no table half done.
 The rows that it replaces are saved as SQL first.
 """
 
 import contextlib
-import os
 import tempfile
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from base64 import b64encode
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from pathlib import Path
 from typing import IO
 
 import trio
 
-from wolfscale.host.durability import sync_directory
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.mysql.client import Row
+from wolfscale.mysql.client import Connection, Row
 from wolfscale.mysql.error_numbers import is_corruption
 from wolfscale.mysql.errors import ServerError
-from wolfscale.mysql.literals import identifier, literal
+from wolfscale.mysql.literals import identifier
 from wolfscale.net.frames import HEADER
 from wolfscale.replication.comparison.comparison import PASSING_ERRNOS
-from wolfscale.replication.comparison.definitions import Definition, comparable, list_objects, read_definition
+from wolfscale.replication.comparison.definitions import (
+    Definition,
+    as_far_as,
+    comparable,
+    list_objects,
+    read_definition,
+    read_files,
+)
 from wolfscale.replication.comparison.reader import ROW_SESSION, Reader, on_each, quoted, rows_of
+from wolfscale.replication.comparison.redefinition import Redefinition
 from wolfscale.replication.comparison.rows import Table, describe
+from wolfscale.replication.comparison.saved_rows import SavedRows, append_with_room, as_inserts
 from wolfscale.replication.errors import BeyondRepair
 from wolfscale.replication.mariadb.applier_limits import lift_limits
 from wolfscale.replication.mariadb.database import DAMAGE_ERRNOS, Database
+from wolfscale.replication.mariadb.definition_files import file_stems
+from wolfscale.replication.mariadb.local_changes import alter_locally
 from wolfscale.replication.recovery.scope import SYSTEM_SCHEMA
 
 BUCKETS = 4096
 """A chunk that differs is cut into this many parts by a hash of its rows, and only parts are fetched."""
-INSERT_BYTES = 1 << 18
-RESERVED_BYTES = 1 << 30
 
 _WRITING = "SET SESSION sql_log_bin=0, foreign_key_checks=0, unique_checks=1, check_constraint_checks=0"
 _FOR_DEFINITIONS = "SET SESSION collation_connection=utf8mb4_general_ci, sql_mode='NO_ENGINE_SUBSTITUTION'"
-_WITHOUT_DELETE = frozenset({"ARCHIVE", "MEMORY"})
-"""Tables of these engines are always filled anew; a MEMORY table gets its size limit when it is created."""
 
-
-def _append_with_room(file: IO[bytes], data: bytes) -> None:
-    """Append to a file, unless it would take the last of the space that the node's log needs."""
-    disk = os.fstatvfs(file.fileno())
-    if disk.f_bavail * disk.f_frsize < min(file.tell(), RESERVED_BYTES):
-        raise BeyondRepair("the disk has no room for the rows that differ")
-    file.write(data)
-
-
-class SavedRows:
-    """The rows that one repair removes are appended to an SQL file, which is created with the first of them.
-
-    Attributes:
-        path: the file.
-        count: the number of rows saved so far.
-    """
-
-    def __init__(self, path: Path) -> None:
-        self.path = path
-        self.count = 0
-
-    async def write(self, text: str) -> None:
-        """Append a statement or a comment."""
-        await trio.to_thread.run_sync(self._append, text)
-
-    def _append(self, text: str) -> None:
-        self.path.parent.mkdir(mode=0o700, exist_ok=True)
-        with open(os.open(self.path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600), "ab") as file:
-            head = "" if file.tell() else f"-- A repair has replaced these rows.\n{ROW_SESSION};\n"
-            _append_with_room(file, f"{head}{text};\n".encode(errors="surrogateescape"))
-
-    def sync(self) -> None:
-        """Make the saved rows durable. This call blocks."""
-        with contextlib.suppress(FileNotFoundError), self.path.open("rb") as file:
-            os.fsync(file.fileno())
-            sync_directory(self.path.parent)
+_Step = Callable[[], Awaitable[None]]
 
 
 @dataclass(slots=True, kw_only=True)
 class Patch:
-    """A patch collects statements in a temporary file, and what to check after they have run.
+    """A patch collects its steps, their rows in a temporary file, and what to check after they have run.
 
     Attributes:
         leader: reads the leader's server, which is frozen at the position.
@@ -94,6 +64,7 @@ class Patch:
         changed: the objects that the patch changes.
         redefined: whether the patch changes a definition.
         fetched_rows: the number of the leader's rows in the patch.
+        obstacle: the reason why the patch would not be exact, and must not run; empty if there is none.
     """
 
     leader: Reader
@@ -105,8 +76,9 @@ class Patch:
     changed: list[TableName] = field(default_factory=list)
     redefined: bool = False
     fetched_rows: int = 0
+    obstacle: str = ""
     _definitions: dict[TableName, Definition | None] = field(default_factory=dict)
-    _ends: dict[TableName, int] = field(default_factory=dict)
+    _steps: dict[TableName, list[_Step]] = field(default_factory=dict)
     _checks: list[tuple[Table, str, list[Row]]] = field(default_factory=list)
 
     @classmethod
@@ -121,26 +93,29 @@ class Patch:
             )
 
     async def add(self, name: TableName, wanted: Definition | None, table: Table | None) -> None:
-        """Compare one object with the leader's, and add the statements that make it equal.
+        """Compare one object with the leader's, and add the steps that make it equal.
 
         Args:
             name: the object's name.
             wanted: the leader's definition; None if it has no such object.
             table: the leader's table; None if the object stores no rows.
         """
-        before = self.spool.tell()
         found = await self._own_definition(name)
+        known = as_far_as(found, wanted)
         if not name.name:
-            await self._add_schema(name, found, wanted)
-        elif found and wanted and found.shape == wanted.shape and await self._is_sound(table):
-            await self._add_differences(name, found, wanted, table)
-        elif found is not None or wanted is not None:
-            await self._add_anew(name, found, wanted, table)
-        if self.spool.tell() > before:
+            steps = await self._for_schema(name, found, wanted)
+        elif known and wanted and known.shape == wanted.shape and await self._is_sound(table):
+            steps = await self._for_differences(name, known, wanted, table)
+        elif found and wanted and wanted.is_view and found.files == wanted.files:
+            steps = []  # a view is shown in other words while its tables are missing
+        else:
+            steps = await self._anew(name, found, wanted, table)
+        if steps:
             self.changed.append(name)
-            self.redefined |= comparable(found) != comparable(wanted)
-            self._definitions[name] = wanted
-            self._ends[name] = self.spool.tell()
+            self.redefined |= comparable(known) != comparable(wanted)
+            self._steps[name] = steps
+            if wanted is None or not wanted.is_view:
+                self._definitions[name] = wanted
 
     @contextlib.contextmanager
     def _noting_corruption(self, name: TableName) -> Iterator[None]:
@@ -161,7 +136,8 @@ class Patch:
         except ServerError as error:
             if error.errno in PASSING_ERRNOS:
                 raise
-            return Definition(statement="")  # a table that does not open equals no other
+            [files] = await read_files(self.local, [name]) if name.name else [None]
+            return Definition(statement="", files=files)  # a table that does not open equals no other
 
     async def _is_sound(self, table: Table | None) -> bool:
         """Return whether a table's files are whole; a crash can tear those of some engines."""
@@ -178,45 +154,63 @@ class Patch:
         checked = await rows_of(self.local, f"CHECK TABLE {quoted(table.name)}")
         return checked[-1][2:] == ("status", "OK")
 
-    async def _add_schema(self, name: TableName, found: Definition | None, wanted: Definition | None) -> None:
+    async def _for_schema(
+        self, name: TableName, found: Definition | None, wanted: Definition | None
+    ) -> list[_Step]:
         if comparable(found) == comparable(wanted):
-            return
+            return []
         if wanted is None:
             for table in sorted(await list_objects(self.local, name) - {name}):
                 await self._save_whole(table, await self._own_definition(table) or Definition(statement=""))
-            await self._write(f"DROP DATABASE {quoted(name)}")
-        else:
-            statement = (
-                wanted.statement if found is None else "ALTER" + wanted.statement.removeprefix("CREATE")
-            )
-            await self._write(_FOR_DEFINITIONS, statement, ROW_SESSION)
+            return [partial(self._define, f"DROP DATABASE {quoted(name)}")]
+        if found is None:
+            return [partial(self._define, wanted.statement)]
+        altered = "ALTER" + wanted.statement.removeprefix("CREATE")
+        return [partial(self._define, f"ALTER DATABASE {quoted(name)} COMMENT ''", altered)]
 
-    async def _add_differences(
+    async def _for_differences(
         self, name: TableName, found: Definition, wanted: Definition, table: Table | None
-    ) -> None:
-        parts = [part async for part in self._differing_parts(table)] if table is not None else []
-        if table is not None and (
-            table.is_sequence or (parts and (table.is_versioned or table.engine in _WITHOUT_DELETE))
-        ):
-            # The comparison leaves out a sequence's next value, which may be too low.
-            await self._add_anew(name, found, wanted, table)
-            return
-        if not parts and found.triggers == wanted.triggers:
-            return
-        # Triggers must not fire, as they do not for the rows of the log.
-        await self._write(
-            *(f"DROP TRIGGER {quoted(TableName(name.schema, row[0] or ''))}" for row in found.triggers)
-        )
-        if table is not None and parts:
-            await self._write("BEGIN")
-            # All deletions come first, since a wrong row may have the unique value of a right one.
-            for part in parts:
-                await self._save(table, part)
-                await self._write(f"DELETE {table.source(part)}")
-            for part in parts:
-                await self._fetch(table, part)
-            await self._write("COMMIT")
-        await self._add_triggers(name, wanted)
+    ) -> list[_Step]:
+        files = await self._redefinition(name)
+        steps: list[_Step] = []
+        if table is not None and table.is_sequence:
+            # The comparison leaves out the next value, which may be too low. An INSERT replaces the one row.
+            steps.append(await self._fetch_whole(table, files))
+        elif table is not None and (parts := [part async for part in self._differing_parts(table)]):
+            if table.is_versioned or table.engine == "ARCHIVE":  # DELETE does not remove their rows
+                return await self._anew(name, found, wanted, table)
+            if table.engine == "MEMORY":  # TRUNCATE gives it the session's size limit
+                steps.append(partial(self._define, f"TRUNCATE TABLE {quoted(name)}"))
+                if wanted.next_id:
+                    steps.append(
+                        partial(alter_locally, self.database, name, f"AUTO_INCREMENT={wanted.next_id}")
+                    )
+                steps.append(await self._fetch_whole(table, files))
+            else:
+                steps.append(await self._fetch_parts(table, files, parts))
+        if found.actions != wanted.actions:
+            await self._save_files(name, found)
+            steps += [files.drop_triggers, *await self._for_triggers(name, wanted, files)]
+        return steps
+
+    async def _fetch_parts(self, table: Table, files: Redefinition, parts: Sequence[str]) -> _Step:
+        await self._write("BEGIN")
+        # All deletions come first, since a wrong row may have the unique value of a right one.
+        for part in parts:
+            await self._save(table, part)
+            await self._write(table.deletion(part))
+        for part in parts:
+            await self._fetch(table, part)
+        await self._write("COMMIT")
+        return partial(self._load, files, self.spool.tell())
+
+    async def _fetch_whole(self, table: Table, files: Redefinition) -> _Step:
+        if table.is_versioned:
+            await self._write("SET SESSION system_versioning_insert_history=1")
+        async for chunk, _ in table.chunks(self.leader):
+            self._checks.append((table, chunk, await rows_of(self.leader, table.checksums(chunk))))
+            await self._fetch(table, chunk)
+        return partial(self._load, files, self.spool.tell())
 
     async def _differing_parts(self, table: Table) -> AsyncIterator[str]:
         """Yield conditions that cover all rows of a table that differ, and few others."""
@@ -236,63 +230,77 @@ class Patch:
         wanted, found = await on_each(readings, lambda read: read(sql))
         return wanted, found
 
-    async def _add_anew(
+    async def _anew(
         self, name: TableName, found: Definition | None, wanted: Definition | None, table: Table | None
-    ) -> None:
+    ) -> list[_Step]:
+        files = await self._redefinition(name)
+        frm = wanted.files.frm if wanted and wanted.files and wanted.files.is_readable else b""
+        if wanted and not frm and (wanted.is_view or wanted.needs_files):
+            self.obstacle = f"the leader does not send the file that defines {name}"
+            return []
+        steps: list[_Step] = []
         if found is not None:
             await self._save_whole(name, found)
-            await self._write(f"DROP {'VIEW' if found.is_view else 'TABLE'} IF EXISTS {quoted(name)}")
+            drop = f"DROP {'VIEW' if found.is_view else 'TABLE'} IF EXISTS {quoted(name)}"
+            steps += [files.drop_triggers, partial(self._define, drop)]
         if wanted is None:
-            return
-        await self._write(_FOR_DEFINITIONS)
-        if wanted.is_view:
-            await self._write(f"SET SESSION collation_connection={literal(wanted.collation)}")
-        await self._write(f"USE {identifier(name.schema)}", wanted.statement, ROW_SESSION)
+            return steps
+        use = f"USE {identifier(name.schema)}"
+        if wanted.is_view:  # USE fails while the schema is missing, which may be repaired later
+            return [*steps, partial(self._define, use), partial(files.create_view, frm)]
+        # The text gives the storage engine its table and foreign keys, and the file gives the rest.
+        steps.append(partial(self._define, use, wanted.statement))
+        if table is None or table.engine != "ARCHIVE":  # that engine keeps a copy of the file
+            steps.append(partial(files.adopt, frm))
         if table is not None:
-            if table.is_versioned:
-                await self._write("SET SESSION system_versioning_insert_history=1")
-            async for chunk, _ in table.chunks(self.leader):
-                self._checks.append((table, chunk, await rows_of(self.leader, table.checksums(chunk))))
-                await self._fetch(table, chunk)
-        await self._add_triggers(name, wanted)
+            steps.append(await self._fetch_whole(table, files))
+        return steps + await self._for_triggers(name, wanted, files)
 
-    async def _add_triggers(self, name: TableName, wanted: Definition) -> None:
-        for row in wanted.triggers:
-            trigger, timing, event, body, sql_mode, definer, collation = (value or "" for value in row)
-            user, _, host = definer.rpartition("@")
-            owner = (
-                f"{identifier(user)}@{identifier(host)}" if host else identifier(user)
-            )  # a role has no host
-            await self._write(
-                f"USE {identifier(name.schema)}",
-                f"SET SESSION collation_connection={literal(collation)}, sql_mode={literal(sql_mode)}",
-                f"CREATE DEFINER={owner} TRIGGER {identifier(trigger)} {timing} {event} "
-                f"ON {identifier(name.name)} FOR EACH ROW {body}",
-                ROW_SESSION,
-            )
+    async def _for_triggers(self, name: TableName, wanted: Definition, files: Redefinition) -> list[_Step]:
+        if not wanted.triggers:
+            return []
+        if wanted.files is None:
+            self.obstacle = f"the leader does not send the file with the triggers of {name}"
+            return []
+        names = [TableName(name.schema, row[0] or "") for row in wanted.triggers]
+        return [partial(files.create_triggers, wanted.files.triggers, await self._stems(names))]
+
+    async def _stems(self, names: Sequence[TableName]) -> list[str]:
+        return await file_stems(partial(rows_of, self.local), names)
+
+    async def _redefinition(self, name: TableName) -> Redefinition:
+        [stem] = await self._stems([name])
+        return Redefinition(self.database, name, stem)
 
     async def _fetch(self, table: Table, condition: str) -> None:
-        self.fetched_rows += await _as_inserts(self.leader, table, condition, self._write)
+        self.fetched_rows += await as_inserts(self.leader, table, condition, self._write)
 
     async def _save(self, table: Table, condition: str) -> None:
         with self._noting_corruption(table.name):
-            self.saved.count += await _as_inserts(self.local, table, condition, self.saved.write)
+            self.saved.count += await as_inserts(self.local, table, condition, self.saved.write)
 
     async def _save_whole(self, name: TableName, found: Definition) -> None:
-        # What a damaged table does not give cannot be saved, and is no reason to keep the table.
-        with contextlib.suppress(ServerError):
-            table = await describe(self.local, name, self.database.account.user)
-            if table is not None and (table.is_sequence or table.engine == "MEMORY"):
-                return  # each restart replaces these
-            if found.statement:
-                await self.saved.write(f"USE {identifier(name.schema)};\n{found.statement}")
-            if table is not None:
+        await self._save_files(name, found)
+        if found.statement:
+            await self.saved.write(f"USE {identifier(name.schema)};\n{found.statement}")
+        try:
+            if table := await describe(self.local, name, self.database.account.user):
                 await self._save(table, "TRUE")
+        except ServerError as error:
+            # What a damaged table does not give cannot be saved, and is no reason to keep the table.
+            if error.errno in PASSING_ERRNOS:
+                raise
 
-    async def _write(self, *statements: str) -> None:
-        for statement in statements:
-            data = statement.encode(errors="surrogateescape")
-            await trio.to_thread.run_sync(_append_with_room, self.spool, HEADER.pack(len(data)) + data)
+    async def _save_files(self, name: TableName, found: Definition) -> None:
+        if found.files is not None:
+            [stem] = await self._stems([name])
+            for suffix, data in (("frm", found.files.frm), ("TRG", found.files.triggers)):
+                if data:
+                    await self.saved.write(f"-- {stem}.{suffix} in base64: {b64encode(data).decode()} ")
+
+    async def _write(self, statement: str) -> None:
+        data = statement.encode(errors="surrogateescape")
+        await trio.to_thread.run_sync(append_with_room, self.spool, HEADER.pack(len(data)) + data)
 
     async def run(self) -> None:
         """Execute the patch without logging it, and check that the objects now equal the leader's.
@@ -303,15 +311,12 @@ class Patch:
         """
         await trio.to_thread.run_sync(self.saved.sync)
         self.spool.seek(0)
-        async with await self.database.connect() as connection:
-            await connection.query(ROW_SESSION)
-            await connection.query(_WRITING)
-            await connection.query(lift_limits())
-            for name, end in self._ends.items():
-                with self._noting_corruption(name):
-                    while self.spool.tell() < end:
-                        await connection.query(await trio.to_thread.run_sync(self._next_statement))
-            if any(name.schema == SYSTEM_SCHEMA for name in self.changed):
+        for name, steps in self._steps.items():
+            with self._noting_corruption(name):
+                for step in steps:
+                    await step()
+        if any(name.schema == SYSTEM_SCHEMA for name in self.changed):
+            async with self._writing() as connection:
                 # Only the primary's events are enabled; a promotion enables those that the cluster has.
                 await connection.query(
                     "UPDATE mysql.event SET status = 'SLAVESIDE_DISABLED', created = created "
@@ -319,47 +324,30 @@ class Patch:
                 )
                 await connection.query("FLUSH LOCAL PRIVILEGES")
         for name, wanted in self._definitions.items():
-            if comparable(await read_definition(self.local, name)) != comparable(wanted):
+            if comparable(as_far_as(await read_definition(self.local, name), wanted)) != comparable(wanted):
                 raise BeyondRepair(f"the definition of {name} cannot be made equal to the leader's")
         for table, chunk, checksum in self._checks:
             if await self._own_rows(table, table.checksums(chunk)) != checksum:
                 raise BeyondRepair(f"the rows of {table.name} cannot be made equal to the leader's")
 
+    @contextlib.asynccontextmanager
+    async def _writing(self) -> AsyncIterator[Connection]:
+        async with await self.database.connect() as connection:
+            for statement in (ROW_SESSION, _WRITING, lift_limits()):
+                await connection.query(statement)
+            yield connection
+
+    async def _define(self, *statements: str) -> None:
+        async with self._writing() as connection:
+            for statement in (_FOR_DEFINITIONS, *statements):
+                await connection.query(statement)
+
+    async def _load(self, files: Redefinition, end: int) -> None:
+        """Execute the statements in the temporary file up to an offset."""
+        async with files.taking_rows_unchanged(), self._writing() as connection:
+            while self.spool.tell() < end:
+                await connection.query(await trio.to_thread.run_sync(self._next_statement))
+
     def _next_statement(self) -> bytes:
         head = self.spool.read(HEADER.size)
         return self.spool.read(HEADER.unpack(head)[0])
-
-
-async def _as_inserts(
-    reader: Reader, table: Table, condition: str, write: Callable[[str], Awaitable[None]]
-) -> int:
-    """Pass the rows that meet a condition to `write` as INSERT statements, and return their number."""
-    head = (
-        f"INSERT INTO {quoted(table.name)} ({', '.join(identifier(c.name) for c in table.inserted)}) VALUES\n"
-    )
-    batch: list[str] = []
-    size = count = 0
-
-    async def flush() -> None:
-        nonlocal size
-        if batch:
-            await write(head + ",\n".join(batch))
-        batch.clear()
-        size = 0
-
-    async def take(row: Row) -> None:
-        nonlocal size, count
-        if row[0] is None:
-            raise BeyondRepair(f"a row of {table.name} is too long for a statement")
-        batch.append(row[0])
-        size, count = size + len(row[0]), count + 1
-        if size >= INSERT_BYTES:
-            await flush()
-
-    try:
-        await reader.scan(table.tuples(condition), take)
-    except ServerError:
-        await flush()  # the rows before a corrupt page are worth saving
-        raise
-    await flush()
-    return count

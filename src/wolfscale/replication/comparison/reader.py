@@ -16,7 +16,7 @@ from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection, Row, TakeRow
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.mysql.literals import identifier
+from wolfscale.mysql.literals import identifier, literal
 from wolfscale.replication.errors import ReplicationError
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.feed.holds import Hold
@@ -25,6 +25,7 @@ from wolfscale.replication.log.file_positions import FilePosition, newest_bounda
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.positions import newest_group
 from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.mariadb.definition_files import read_file
 
 ROW_SESSION = (
     "SET SESSION character_set_client=utf8mb4, collation_connection=binary, character_set_results=binary, "
@@ -71,6 +72,9 @@ class Reader(Protocol):
     async def scan(self, sql: str, take: TakeRow) -> None:
         """Run a statement, and pass each row of its result to `take`."""
 
+    async def files(self, paths: Sequence[str]) -> list[bytes] | None:
+        """Return files of definitions in the data directory, or None if the member's WolfScale is too old."""
+
     async def newest(self) -> int:
         """Return a GTID sequence number that covers all DDL whose effect a statement has seen so far."""
 
@@ -87,6 +91,26 @@ async def rows_of(reader: Reader, sql: str) -> list[Row]:
 
     await reader.scan(sql, take)
     return rows
+
+
+async def rows_by_table(reader: Reader, sql: str, names: Sequence[TableName]) -> dict[TableName, list[Row]]:
+    """Ask information_schema about tables of one schema, and return each table's rows.
+
+    Args:
+        reader: reads the server.
+        sql: a query with the fields `{schema}` and `{names}`. Its first column is the table's name, which is
+            left out of the rows.
+        names: the tables.
+    """
+    found: dict[TableName, list[Row]] = {name: [] for name in names}
+    if names:
+        schema, listed = names[0].schema, ", ".join(literal(name.name) for name in names)
+        for row in await rows_of(reader, sql.format(schema=literal(schema), names=listed)):
+            # The server ignores case and accents in a list. It looks a single name up as a statement would.
+            name = TableName(schema, row[0] or "") if len(names) > 1 else names[0]
+            if name in found:
+                found[name].append(row[1:])
+    return found
 
 
 async def on_each(items: Iterable[_Item], work: Callable[[_Item], Awaitable[_Result]]) -> list[_Result]:
@@ -247,6 +271,14 @@ class LocalReader:
             while not (await self._database.query(_LOCK_WAITS)).rows:
                 await trio.sleep(LOCK_SECONDS)
             await self._database.sessions.kill_query(self._connection.connection_id)
+
+    async def files(self, paths: Sequence[str]) -> list[bytes]:
+        """Read files of definitions; see `Reader.files`."""
+        directory = self._database.data_directory
+        try:
+            return await trio.to_thread.run_sync(lambda: [read_file(directory, path) for path in paths])
+        except OSError as error:
+            raise ReaderLost(f"a definition cannot be read: {error}") from error
 
     async def newest(self) -> int:
         """Return the newest committed sequence number; DDL keeps its locks until the log has committed it."""

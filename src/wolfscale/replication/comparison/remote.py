@@ -15,9 +15,11 @@ import trio
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Row, TakeRow
+from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.net.frames import FrameError, build_frame, read_frame
-from wolfscale.replication.comparison.reader import LocalReader, Reader, ReaderLost
+from wolfscale.replication.comparison.definitions import may_be_inexact
+from wolfscale.replication.comparison.reader import LocalReader, Reader, ReaderLost, rows_of
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.members.cluster import Cluster, Peer
@@ -28,6 +30,8 @@ BATCH_BYTES = 1 << 18
 _MAX_FRAME_BYTES = (1 << 30) + (1 << 24)
 """A frame has room for the largest row that MariaDB sends."""
 _POLL_SECONDS = 0.25
+_UNKNOWN_REQUEST = "its WolfScale does not know the request {}"
+"""Every release responds with these words, and goes on serving the stream."""
 
 
 class Opening(msgspec.Struct, frozen=True, kw_only=True):
@@ -38,12 +42,14 @@ class Opening(msgspec.Struct, frozen=True, kw_only=True):
         term: the term in which the stream was opened, and with which it ends.
         primary: whether the peer must be the primary; otherwise it must be a replica.
         yields: whether a long statement is interrupted when another session waits for a table.
+        copies_files: whether the member's repairs copy definitions as files; until 0.2.0 they used the text.
     """
 
     member: str
     term: int
     primary: bool
     yields: bool
+    copies_files: bool = False
 
 
 class _Request(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -51,11 +57,13 @@ class _Request(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     sequence: int = 0
     locked: Sequence[TableName] = ()
     sql: bytes = b""
+    paths: Sequence[str] = ()
 
 
 class _Response(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     rows: list[list[bytes | None]] = []
     sequence: int = 0
+    files: list[bytes] = []
     errno: int = 0
     error: str = ""
 
@@ -94,7 +102,9 @@ class RemoteReader:
     ) -> AsyncIterator["RemoteReader"]:
         """Yield a reader of a peer, which lasts while the peer is heard from and keeps its role."""
         term = cluster.term
-        opening = Opening(member=cluster.own.id, term=term, primary=peer.notice.writable, yields=yields)
+        opening = Opening(
+            member=cluster.own.id, term=term, primary=peer.notice.writable, yields=yields, copies_files=True
+        )
         try:
             stream = await cluster.open_comparison(peer, msgspec.msgpack.encode(opening))
         except (WolfScaleError, OSError) as error:
@@ -106,25 +116,34 @@ class RemoteReader:
 
     async def hold(self) -> int:
         """Hold the replica; see `Reader.hold`."""
-        return await self._call(_Request(method="hold"))
+        return (await self._call(_Request(method="hold"))).sequence
 
     async def freeze(self, sequence: int, locked: Sequence[TableName]) -> int:
         """Open a snapshot or lock tables; see `Reader.freeze`."""
-        return await self._call(_Request(method="freeze", sequence=sequence, locked=locked))
+        return (await self._call(_Request(method="freeze", sequence=sequence, locked=locked))).sequence
 
     async def scan(self, sql: str, take: TakeRow) -> None:
         """Run a statement; see `Reader.scan`."""
         await self._call(_Request(method="scan", sql=sql.encode(errors="surrogateescape")), take)
 
+    async def files(self, paths: Sequence[str]) -> list[bytes] | None:
+        """Read files of definitions; see `Reader.files`."""
+        try:
+            return (await self._call(_Request(method="files", paths=paths))).files
+        except ReaderLost as error:
+            if str(error) != _UNKNOWN_REQUEST.format("files"):
+                raise
+            return None
+
     async def newest(self) -> int:
         """Return the peer's newest committed sequence number; see `Reader.newest`."""
-        return await self._call(_Request(method="newest"))
+        return (await self._call(_Request(method="newest"))).sequence
 
     async def release(self) -> None:
         """End the hold, the snapshot and the locks; see `Reader.release`."""
         await self._call(_Request(method="release"))
 
-    async def _call(self, request: _Request, take: TakeRow | None = None) -> int:
+    async def _call(self, request: _Request, take: TakeRow | None = None) -> _Response:
         with self._while_present():
             await _send(self._stream, request)
         while True:
@@ -137,7 +156,7 @@ class RemoteReader:
             if response.error:
                 raise ReaderLost(response.error)
             if not response.rows or take is None:
-                return response.sequence
+                return response
             for row in response.rows:
                 await take(
                     tuple(None if value is None else value.decode(errors="surrogateescape") for value in row)
@@ -186,7 +205,7 @@ async def serve_reader(
             async with LocalReader.open(database, cluster.log, feed, yields=opening.yields) as reader:
                 while True:
                     request = _decode(await read_frame(stream, _MAX_FRAME_BYTES), _Request)
-                    response = await _respond(reader, request, stream)
+                    response = await _respond(reader, opening, request, stream)
                     if state() is not role:
                         break
                     await _send(stream, response)
@@ -197,7 +216,9 @@ async def serve_reader(
         await trio.aclose_forcefully(stream)
 
 
-async def _respond(reader: Reader, request: _Request, stream: trio.abc.Stream) -> _Response:
+async def _respond(
+    reader: LocalReader, opening: Opening, request: _Request, stream: trio.abc.Stream
+) -> _Response:
     try:
         match request.method:
             case "hold":
@@ -208,15 +229,30 @@ async def _respond(reader: Reader, request: _Request, stream: trio.abc.Stream) -
                 return _Response(sequence=await reader.newest())
             case "release":
                 await reader.release()
+            case "files":
+                return _Response(files=await reader.files(request.paths))
             case "scan":
-                await _send_rows(reader, request.sql.decode(errors="surrogateescape"), stream)
+                sql = request.sql.decode(errors="surrogateescape")
+                if opening.primary and not opening.copies_files:
+                    await _refuse_inexact_text(reader, sql)
+                await _send_rows(reader, sql, stream)
             case _:
-                return _Response(error=f"its WolfScale does not know the request {request.method}")
+                return _Response(error=_UNKNOWN_REQUEST.format(request.method))
     except ServerError as error:
         return _Response(errno=error.errno, error=error.message.encode(errors="replace").decode())
     except ReaderLost as error:
         return _Response(error=str(error))
     return _Response()
+
+
+async def _refuse_inexact_text(reader: Reader, sql: str) -> None:
+    """Fail the repair of an older member that asks for text from which it might build another definition."""
+    if sql.startswith("SHOW CREATE TABLE "):
+        is_refused = any(may_be_inexact(row[1] or "") for row in await rows_of(reader, sql))
+    else:
+        is_refused = sql.startswith("SELECT trigger_name, ") and bool(await rows_of(reader, sql))
+    if is_refused:
+        raise ServerError(Errno.NOT_SUPPORTED_YET, "42000", "upgrade WolfScale to repair this table")
 
 
 async def _send_rows(reader: Reader, sql: str, stream: trio.abc.Stream) -> None:

@@ -18,6 +18,8 @@ class Difference(msgspec.Struct, kw_only=True):
         last_key: the key of the last row that differs.
         rows: the number of keys that differ; 0 without a key.
         corrupt: the members whose server reports the object as corrupt; each is a group of its own.
+        shown_alike: whether the definitions differ only in what SHOW CREATE loses. A majority then proves
+            nothing: every replica builds the table of a CREATE TABLE ... SELECT from that text.
     """
 
     database: str
@@ -28,6 +30,7 @@ class Difference(msgspec.Struct, kw_only=True):
     last_key: str = ""
     rows: int = 0
     corrupt: list[str] = []
+    shown_alike: bool = False
 
 
 class Report(msgspec.Struct, kw_only=True):

@@ -4,6 +4,7 @@ The server turns each row into the text of an SQL tuple. That text is what is ha
 another server inserts, so equal checksums mean equal rows to the byte.
 """
 
+import re
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 
@@ -12,17 +13,39 @@ from wolfscale.mysql.client import Row
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
-from wolfscale.replication.comparison.reader import Reader, quoted, rows_of
+from wolfscale.replication.comparison.reader import Reader, quoted, rows_by_table, rows_of
 from wolfscale.replication.recovery.scope import SYSTEM_SCHEMA
 
 CHUNK_BYTES = 4 << 20
 MAX_CHUNK_ROWS, MIN_CHUNK_ROWS = 20_000, 16
 
-_WITHOUT_OWN_ROWS = frozenset({"", "MRG_MyISAM", "BLACKHOLE", "FEDERATED", "SPIDER", "CONNECT", "S3"})
+_WITHOUT_OWN_ROWS = frozenset({"MRG_MyISAM", "BLACKHOLE", "FEDERATED", "SPIDER", "CONNECT", "S3"})
 _NUMBERS = frozenset({"tinyint", "smallint", "mediumint", "int", "bigint", "decimal"})
 _NUMBERED = frozenset({"enum", "set", "bit"})
 _LONG = ("blob", "text", "geometry", "point", "linestring", "polygon", "collection")
+_UNORDERED = re.compile(r"nopad|_0900_|^ucs2|^utf16|^utf32")
+"""With these collations, an index pads a CHAR in another way than a comparison; 0900 means NO PAD."""
+_IGNORING = re.compile(r"utf8mb._(?!bin|general)")
+"""These collations may ignore characters."""
 _PERIOD = ("ROW START", "ROW END")
+
+_THESE = "WHERE table_schema = {schema} AND table_name IN ({names})"
+_TABLES = (
+    "SELECT table_name, table_type, engine, avg_row_length, data_length "
+    f"FROM information_schema.tables {_THESE}"
+)
+_COLUMNS = (
+    "SELECT table_name, column_name, IF(column_type = 'year(2)', column_type, data_type), extra, "
+    "generation_expression, collation_name, character_octet_length "
+    f"FROM information_schema.columns {_THESE} ORDER BY ordinal_position"
+)
+_INDEXES = (
+    "SELECT table_name, index_name, column_name, collation, "
+    "sub_part IS NULL AND nullable = '' AND index_type = 'BTREE' "
+    f"FROM information_schema.statistics {_THESE} "
+    "AND ignored = 'NO' AND index_name <> 'wolfscale_row_search' "
+    "ORDER BY index_name <> 'PRIMARY', non_unique, index_name, seq_in_index"
+)
 
 _GRANT_LOG = {"Timestamp": "", "Grantor": ""}
 _COMPARED_AS = {
@@ -38,11 +61,27 @@ _SEQUENCE_COMPARED_AS = {"next_not_cached_value": "", "cycle_count": ""}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Column:
-    """A column has a name and the type that information_schema gives; an INSERT must omit a generated one."""
+    """A column has a name, and the type, collation and length that information_schema gives."""
 
     name: str
     type: str
-    generated: bool = False
+    collation: str = ""
+    max_bytes: int = 0
+
+    @property
+    def may_sort_early(self) -> bool:
+        """Return whether the server may take a value that fills the column for smaller than it is.
+
+        `Field_string::cmp` does so if the collation ignores the last character. A range would end too soon
+        at such a bound, or at such a row of a descending index. Adjacent ranges would overlap.
+        """
+        return self.type == "char" and _IGNORING.match(self.collation) is not None
+
+    def is_ordered(self, *, descending: bool) -> bool:
+        """Return whether an index has the column's values in the order in which they compare."""
+        if self.collation == "tis620_thai_ci" or (descending and self.may_sort_early):
+            return False
+        return self.type != "char" or not _UNORDERED.search(self.collation)
 
     def text(self, value: str = "") -> str:
         """Return the expression that gives the column's value, or a replacement, as an SQL literal."""
@@ -72,7 +111,9 @@ class Table:
         engine: the table's storage engine.
         columns: the columns that are stored.
         key: the columns by whose ranges the table is cut into chunks; without any it is one chunk.
+        avoided: the indexes that might not find every row, and are not used.
         row_bytes: the average length of a row.
+        data_bytes: the estimated size of all rows.
         where: the condition for the rows that are compared.
     """
 
@@ -81,7 +122,9 @@ class Table:
     engine: str
     columns: tuple[Column, ...]
     key: tuple[Column, ...]
+    avoided: tuple[str, ...]
     row_bytes: int
+    data_bytes: int
     where: str = "TRUE"
 
     @property
@@ -111,22 +154,31 @@ class Table:
         special = _SEQUENCE_COMPARED_AS if self.is_sequence else system
         return _tuple([c.digest(special.get(c.name, "")) for c in self.columns if special.get(c.name) != ""])
 
-    @property
-    def inserted(self) -> tuple[Column, ...]:
-        """Return the columns that an INSERT gives values for."""
-        return tuple(column for column in self.columns if not column.generated)
-
     def source(self, condition: str) -> str:
         """Return the FROM and WHERE clauses for the rows that meet a condition."""
+        hint = f" IGNORE INDEX ({', '.join(map(identifier, self.avoided))})" if self.avoided else ""
         history = " FOR SYSTEM_TIME ALL" if self.is_versioned else ""
-        return f"FROM {quoted(self.name)}{history} WHERE {self.where} AND {condition}"
+        return f"FROM {quoted(self.name)}{history}{hint} WHERE {self.where} AND {condition}"
+
+    def deletion(self, condition: str) -> str:
+        """Return the statement that deletes the rows that meet a condition."""
+        return f"DELETE FROM {quoted(self.name)} WHERE {self.where} AND {condition}"
 
     def checksums(self, condition: str, group: str = "") -> str:
         """Return the query for the count and checksum of rows: of all, or for each value of an expression."""
-        sums = f"COUNT(*), SUM(CAST(CONV(LEFT(MD5({self.compared}), 15), 16, 10) AS UNSIGNED))"
+        sums = f"COUNT(*), SUM({self._hash})"
         if group:
             return f"SELECT {sums}, {group} {self.source(condition)} GROUP BY 3"
         return f"SELECT {sums} {self.source(condition)}"
+
+    def first_checksum(self, limit: int, *, tag: int) -> str:
+        """Return the query for a tag, and for the count and checksum of at most `limit` rows."""
+        hashes = f"SELECT {self._hash} AS hash {self.source('TRUE')} LIMIT {limit}"
+        return f"SELECT {tag}, COUNT(*), SUM(hash) FROM ({hashes}) AS hashes"
+
+    @property
+    def _hash(self) -> str:
+        return f"CAST(CONV(LEFT(MD5({self.compared}), 15), 16, 10) AS UNSIGNED)"
 
     def keys(self, condition: str) -> str:
         """Return the query for the key and the checksum of rows, in the order of the key."""
@@ -137,7 +189,7 @@ class Table:
 
     def tuples(self, condition: str) -> str:
         """Return the query for rows as the tuples of an INSERT."""
-        return f"SELECT {_tuple([column.text() for column in self.inserted])} {self.source(condition)}"
+        return f"SELECT {_tuple([column.text() for column in self.columns])} {self.source(condition)}"
 
     def chunks(self, reader: Reader, rest: str = "TRUE") -> "Chunks":
         """Cut the rows that meet `rest` into chunks; yield the conditions for each, and for all after it.
@@ -151,7 +203,9 @@ class Table:
         """Return the conditions for the first chunk of the rows that meet `rest`, and for all after it."""
         if self.key:
             rows = min(max(CHUNK_BYTES // max(1, self.row_bytes), MIN_CHUNK_ROWS), MAX_CHUNK_ROWS)
-            inner = f"SELECT {self._order} {self.source(rest)} ORDER BY {self._order} LIMIT 1 OFFSET {rows}"
+            short = (f"LENGTH({identifier(c.name)}) < {c.max_bytes}" for c in self.key if c.may_sort_early)
+            bounds = self.source(" AND ".join([rest, *short]))
+            inner = f"SELECT {self._order} {bounds} ORDER BY {self._order} LIMIT 1 OFFSET {rows}"
             if found := await rows_of(
                 reader, f"SELECT {', '.join(c.text() for c in self.key)} FROM ({inner}) AS last"
             ):
@@ -199,53 +253,75 @@ async def describe(reader: Reader, name: TableName, node_user: str) -> Table | N
         name: the table's name.
         node_user: the name of the node's account, which each node keeps for itself.
     """
-    where = f"WHERE table_schema = {literal(name.schema)} AND table_name = {literal(name.name)}"
-    found = await rows_of(
-        reader, f"SELECT table_type, engine, avg_row_length FROM information_schema.tables {where}"
-    )
-    kind, engine, row_bytes = (value or "" for value in found[0]) if found else ("", "", "")
-    if found and not engine and kind != "VIEW":
-        # information_schema hides why a table does not open, and it must not pass for one without rows.
-        await rows_of(reader, f"SELECT 1 FROM {quoted(name)} LIMIT 0")
-        raise ServerError(Errno.TABLE_DEF_CHANGED, "HY000", "it could not be opened")
-    if engine in _WITHOUT_OWN_ROWS:
-        return None
-    listed = await rows_of(
-        reader,
-        "SELECT column_name, data_type, extra, generation_expression "
-        f"FROM information_schema.columns {where} ORDER BY ordinal_position",
-    )
+    return (await describe_all(reader, [name], node_user)).get(name)
+
+
+async def describe_all(reader: Reader, names: Sequence[TableName], node_user: str) -> dict[TableName, Table]:
+    """Describe those of some objects of one schema that store rows; see `describe`."""
+    found = {name: rows[0] for name, rows in (await rows_by_table(reader, _TABLES, names)).items() if rows}
+    stored = [name for name, row in found.items() if row[0] != "VIEW" and row[1] not in _WITHOUT_OWN_ROWS]
+    columns = await rows_by_table(reader, _COLUMNS, stored)
+    indexes = await rows_by_table(reader, _INDEXES, stored)
+    for name in stored:
+        if not (found[name][1] and columns[name]):
+            # information_schema hides why a table does not open, and it must not pass for one without rows.
+            await rows_of(reader, f"SELECT 1 FROM {quoted(name)} LIMIT 0")
+            raise ServerError(Errno.TABLE_DEF_CHANGED, "HY000", "it could not be opened")
+    return {name: _table(name, found[name], columns[name], indexes[name], node_user) for name in stored}
+
+
+def _table(
+    name: TableName, status: Row, listed: Sequence[Row], indexed: Sequence[Row], node_user: str
+) -> Table:
+    kind, engine, row_bytes, data_bytes = (value or "" for value in status)
     columns = [
-        Column(name=column or "", type=type_ or "", generated=bool(generation) and generation not in _PERIOD)
-        for column, type_, extra, generation in listed
+        Column(name=column or "", type=type_ or "", collation=collation or "", max_bytes=int(size or 0))
+        for column, type_, extra, _, collation, size in listed
         if "VIRTUAL" not in (extra or "")
     ]
     if kind == "SYSTEM VERSIONED" and not any(row[3] in _PERIOD for row in listed):
         columns += [Column(name=hidden, type="timestamp") for hidden in ("row_start", "row_end")]
-    indexed = await rows_of(
-        reader,
-        "SELECT index_name, column_name, collation, "
-        "sub_part IS NULL AND nullable = '' AND index_type = 'BTREE' "
-        f"FROM information_schema.statistics {where} "
-        "ORDER BY index_name <> 'PRIMARY', non_unique, index_name, seq_in_index",
-    )
+    avoided = _unreliable(indexed, columns, engine)
     return Table(
         name=name,
         type=kind,
         engine=engine,
         columns=tuple(columns),
-        key=_key(indexed, columns),
+        key=_key([row for row in indexed if row[0] not in avoided], columns),
+        avoided=avoided,
         row_bytes=int(row_bytes or 0),
+        data_bytes=int(data_bytes or 0),
         where=f"User <> {literal(node_user)}" if name == (SYSTEM_SCHEMA, "global_priv") else "TRUE",
+    )
+
+
+def _unreliable(indexed: Sequence[Row], columns: Sequence[Column], engine: str) -> tuple[str, ...]:
+    """Return the indexes that are out of order from the start, or anywhere if the engine is not InnoDB.
+
+    Aria, for one, can go round in circles in such an index.
+    """
+    named = {column.name: column for column in columns}
+    parts = {row[0]: row for row in reversed(indexed)}.values() if engine == "InnoDB" else indexed
+    return tuple(
+        index or ""
+        for index, name, order, _ in parts
+        if name in named and not named[name].is_ordered(descending=order == "D")
     )
 
 
 def _key(indexed: Sequence[Row], columns: Sequence[Column]) -> tuple[Column, ...]:
     """Return the first columns of the best index, as far as ranges over them are exact and use that index."""
-    usable = {column.name: column for column in columns if column.type not in _NUMBERED}
+    usable = {column.name: column for column in columns if column.type not in {*_NUMBERED, "year(2)"}}
     for index in dict.fromkeys(row[0] for row in indexed):
         parts = [row for row in indexed if row[0] == index]
-        fits = [row[1] in usable and row[2:] == (parts[0][2], "1") for row in parts]
-        if key := tuple(usable[row[1] or ""] for row in parts[: [*fits, False].index(False)]):
-            return key
+        key: list[Column] = []
+        for _, name, order, is_whole in parts:
+            column = usable.get(name or "") if (order, is_whole) == (parts[0][2], "1") else None
+            if column is None or not column.is_ordered(descending=order == "D"):
+                break
+            key.append(column)
+            if column.may_sort_early:
+                break
+        if key:
+            return tuple(key)
     return ()

@@ -18,14 +18,16 @@ from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.comparison.comparison import PASSING_ERRNOS, is_redefined
 from wolfscale.replication.comparison.definitions import (
     STATEMENT_TABLES,
+    as_shown,
     cascades,
     comparable,
     list_objects,
     read_definition,
 )
-from wolfscale.replication.comparison.patch import Patch, SavedRows
+from wolfscale.replication.comparison.patch import Patch
 from wolfscale.replication.comparison.reader import Reader, on_each, rows_of
 from wolfscale.replication.comparison.rows import Table, describe
+from wolfscale.replication.comparison.saved_rows import SavedRows
 from wolfscale.replication.errors import BeyondRepair
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.doubt_keeper import DoubtKeeper
@@ -126,7 +128,7 @@ class Repair:
                     for unit in units_of(doubt.pending, self._cascades, doubt.renamed)
                     if (error := await self._try(unit))
                 ]
-                # A view can be created only after what it selects from.
+                # A table can be created only after the sequence in its default.
                 failed_passes = failed_passes + 1 if errors and len(doubt.pending) >= before else 0
                 if failed_passes >= MAX_FAILED_PASSES:
                     raise BeyondRepair(errors[0])
@@ -160,13 +162,19 @@ class Repair:
     async def _compare_definitions(self) -> None:
         """Make the objects pending whose definitions seem to differ; DDL under way may be the reason."""
         self._say("comparing definitions")
+        has_files = await self._leader.files(()) is not None
         for name in sorted(await self._objects()):
 
             async def read(reader: Reader, name: TableName = name) -> object:
                 try:
-                    return comparable(await read_definition(reader, name))
+                    found = await read_definition(reader, name)
                 except ServerError as error:
                     return error if error.errno in PASSING_ERRNOS else error.errno
+                if found is None or not has_files:
+                    return comparable(as_shown(found))
+                # DDL on a table has put it in doubt by name. If any other one differs only in its file, this
+                # server may well have the original; see `Difference.shown_alike`.
+                return comparable(found if found.is_view else as_shown(found)), found.actions
 
             theirs, ours = await on_each((self._leader, self._local), read)
             if theirs != ours:
@@ -218,6 +226,8 @@ class Repair:
             if await self._is_redefined(unit, sequence):
                 return
             await leader.release()
+            if patch.obstacle:
+                raise BeyondRepair(patch.obstacle)
             if patch.changed:
                 await self._execute(patch)
             # What the log has put in doubt up to here is settled too, as far as it is in the unit.

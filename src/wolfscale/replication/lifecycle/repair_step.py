@@ -17,9 +17,9 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.mariadb_versions import series_of
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.replication.comparison.patch import SavedRows
 from wolfscale.replication.comparison.reader import LocalReader, ReaderLost
 from wolfscale.replication.comparison.remote import RemoteReader
+from wolfscale.replication.comparison.saved_rows import SavedRows
 from wolfscale.replication.errors import BeyondRepair, DatabaseUnavailable
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext

@@ -5,11 +5,14 @@ from typing import Final
 
 import trio
 
-from wolfscale.mysql.client import Result
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.client import Result, Row
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.replication.mariadb.applier_limits import lift_limits
 from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.mariadb.definition_files import file_stems, read_file
+from wolfscale.replication.mariadb.frm import FrmUnreadable, parse_frm
 from wolfscale.replication.mariadb.lock_waits import lock_holders
 
 _LOCK_SECONDS: Final = 5
@@ -32,7 +35,25 @@ async def alter_locally(database: Database, table: tuple[str, str], change: str)
     Raises:
         ServerError, ConnectionLost: the server refused the statement, or is gone.
     """
-    await query_locally(database, table, f"ALTER TABLE {'.'.join(map(identifier, table))} {change}")
+    changes = ", ".join([change, *await _kept_defaults(database, TableName(*table))])
+    await query_locally(database, table, f"ALTER TABLE {'.'.join(map(identifier, table))} {changes}")
+
+
+async def _kept_defaults(database: Database, table: TableName) -> list[str]:
+    """Return the clauses without which any ALTER TABLE rounds the default of a FLOAT to six digits."""
+
+    async def query(sql: str) -> list[Row]:
+        return (await database.query(sql)).rows
+
+    [stem] = await file_stems(query, [table])
+    try:
+        frm = parse_frm(await trio.to_thread.run_sync(read_file, database.data_directory, f"{stem}.frm"))
+    except (OSError, FrmUnreadable):
+        return []  # the server reports what is wrong with the table
+    # A column whose default is an expression has a zero here.
+    return [
+        f"ALTER {identifier(name)} SET DEFAULT {value:.17e}" for name, value in frm.floats.items() if value
+    ]
 
 
 async def query_locally(database: Database, table: tuple[str, str], sql: str) -> Result:

@@ -1,0 +1,92 @@
+"""A repair writes rows as INSERT statements: those that it fetches, and those that it replaces."""
+
+import contextlib
+import os
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import IO
+
+import trio
+
+from wolfscale.host.durability import sync_directory
+from wolfscale.mysql.client import Row
+from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.literals import identifier
+from wolfscale.replication.comparison.reader import ROW_SESSION, Reader, quoted
+from wolfscale.replication.comparison.rows import Table
+from wolfscale.replication.errors import BeyondRepair
+
+INSERT_BYTES = 1 << 18
+RESERVED_BYTES = 1 << 30
+
+
+def append_with_room(file: IO[bytes], data: bytes) -> None:
+    """Append to a file, unless it would take the last of the space that the node's log needs."""
+    disk = os.fstatvfs(file.fileno())
+    if disk.f_bavail * disk.f_frsize < min(file.tell(), RESERVED_BYTES):
+        raise BeyondRepair("the disk has no room for the rows that differ")
+    file.write(data)
+
+
+class SavedRows:
+    """The rows that one repair removes are appended to an SQL file, which is created with the first of them.
+
+    Attributes:
+        path: the file.
+        count: the number of rows saved so far.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.count = 0
+
+    async def write(self, text: str) -> None:
+        """Append a statement or a comment."""
+        await trio.to_thread.run_sync(self._append, text)
+
+    def _append(self, text: str) -> None:
+        self.path.parent.mkdir(mode=0o700, exist_ok=True)
+        with open(os.open(self.path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600), "ab") as file:
+            head = "" if file.tell() else f"-- A repair has replaced these rows.\n{ROW_SESSION};\n"
+            append_with_room(file, f"{head}{text};\n".encode(errors="surrogateescape"))
+
+    def sync(self) -> None:
+        """Make the saved rows durable. This call blocks."""
+        with contextlib.suppress(FileNotFoundError), self.path.open("rb") as file:
+            os.fsync(file.fileno())
+            sync_directory(self.path.parent)
+
+
+async def as_inserts(
+    reader: Reader, table: Table, condition: str, write: Callable[[str], Awaitable[None]]
+) -> int:
+    """Pass the rows that meet a condition to `write` as INSERT statements, and return their number."""
+    head = (
+        f"INSERT INTO {quoted(table.name)} ({', '.join(identifier(c.name) for c in table.columns)}) VALUES\n"
+    )
+    batch: list[str] = []
+    size = count = 0
+
+    async def flush() -> None:
+        nonlocal size
+        if batch:
+            await write(head + ",\n".join(batch))
+        batch.clear()
+        size = 0
+
+    async def take(row: Row) -> None:
+        nonlocal size, count
+        if row[0] is None:
+            raise BeyondRepair(f"a row of {table.name} is too long for a statement")
+        batch.append(row[0])
+        size, count = size + len(row[0]), count + 1
+        if size >= INSERT_BYTES:
+            await flush()
+
+    try:
+        await reader.scan(table.tuples(condition), take)
+    except ServerError:
+        await flush()  # the rows before a corrupt page are worth saving
+        raise
+    await flush()
+    return count

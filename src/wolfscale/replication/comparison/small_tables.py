@@ -1,0 +1,72 @@
+"""Small tables and views are compared many at a time, since reaching one position costs more than their rows.
+
+That can only show them to be equal. An object with any other outcome is compared again by itself.
+"""
+
+from collections.abc import Hashable, Iterable, Sequence
+from dataclasses import dataclass
+
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.replication.comparison.definitions import comparable, read_definitions
+from wolfscale.replication.comparison.reader import Reader, rows_of
+from wolfscale.replication.comparison.rows import Table, describe_all
+
+MAX_OBJECTS = 64
+MAX_BYTES = 128 << 10
+MAX_ROWS = 1000
+"""No more rows of a table are read than this, since the server's estimate of its size may be old."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Contents:
+    """This record holds the whole of what one member has of a small object."""
+
+    name: TableName
+    definition: Hashable
+    rows: int
+    checksum: str | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SmallTables:
+    """These objects of one schema are read together.
+
+    Attributes:
+        names: the objects.
+        tables: those of them that store rows.
+    """
+
+    names: Sequence[TableName]
+    tables: Sequence[Table]
+
+    @classmethod
+    async def among(cls, reader: Reader, names: Sequence[TableName], node_user: str) -> "SmallTables":
+        """Choose the objects that seem small on one member, and that can be read without a lock."""
+        tables = await describe_all(reader, names, node_user)
+        small = {
+            name: each for name, each in tables.items() if each.data_bytes <= MAX_BYTES and not each.locked
+        }
+        return cls(
+            names=[name for name in names if name in small or name not in tables], tables=[*small.values()]
+        )
+
+    async def read(self, reader: Reader) -> frozenset[Contents]:
+        """Return the objects that could be read whole from a frozen member, and release it."""
+        queries = (table.first_checksum(MAX_ROWS, tag=place) for place, table in enumerate(self.tables))
+        summed = await rows_of(reader, " UNION ALL ".join(queries)) if self.tables else []
+        sums = {self.tables[int(place or 0)].name: (int(rows or 0), total) for place, rows, total in summed}
+        await reader.release()  # a snapshot does not cover definitions
+        found = set()
+        for name, definition in zip(self.names, await read_definitions(reader, self.names), strict=True):
+            rows, checksum = sums.get(name, (0, None))
+            if definition is not None and (name in sums or definition.is_view) and rows < MAX_ROWS:
+                found.add(
+                    Contents(name=name, definition=comparable(definition), rows=rows, checksum=checksum)
+                )
+        return frozenset(found)
+
+
+def equal_in(results: Iterable[frozenset[Contents] | int]) -> dict[TableName, int]:
+    """Return the objects that are equal on all members, with their numbers of rows; an int is an error."""
+    found = [frozenset() if isinstance(each, int) else each for each in results]
+    return {each.name: each.rows for each in frozenset.intersection(*found)}

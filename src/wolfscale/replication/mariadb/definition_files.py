@@ -1,0 +1,135 @@
+"""MariaDB keeps a table's or view's definition in a .frm file, and a table's triggers in a .TRG file.
+
+These files are exact, while SHOW CREATE and information_schema are not (MARIADB.md).
+"""
+
+import os
+import re
+import tempfile
+from collections.abc import Awaitable, Callable, Hashable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from wolfscale.host.durability import sync_file
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.client import Row
+from wolfscale.mysql.literals import literal
+from wolfscale.replication.mariadb.frm import Frm, FrmUnreadable, parse_frm
+
+_PATH = re.compile(r"[\w@]+/[\w@]+\.(?:frm|TRG|TRN)", re.ASCII)
+_PLAIN_NAME = re.compile(r"\w*", re.ASCII)
+_DEVICE_NAME = re.compile(r"CON|PRN|AUX|NUL|(?:COM|LPT)[1-9]", re.IGNORECASE)
+"""MariaDB appends @@@ to these file names on every system (`tablename_to_filename`)."""
+_QUOTED = re.compile(rb"'((?:[^'\\]|\\.)*+)'")
+_ESCAPES = str.maketrans({"\\": "\\\\", "\n": "\\n", "\x1a": "\\z", "'": "\\'"})
+_TRIGGER_HEAD = re.compile(rb"\A.*?\bEACH\s+ROW\b", re.IGNORECASE | re.DOTALL)
+_BEYOND_ASCII = re.compile(rb"[\x80-\xff]+")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DefinitionFiles:
+    """This record holds the contents of an object's files; those of a missing file are empty."""
+
+    frm: bytes = b""
+    triggers: bytes = b""
+
+    @property
+    def is_view(self) -> bool:
+        """Return whether the files are those of a view."""
+        return self.frm.startswith(b"TYPE=VIEW\n")
+
+    @property
+    def table(self) -> Frm | None:
+        """Return the parsed file of a table, or None if it is a view's, or is damaged or missing."""
+        try:
+            return parse_frm(self.frm)
+        except FrmUnreadable:
+            return None
+
+    @property
+    def is_readable(self) -> bool:
+        """Return whether the .frm file is there, and has the format of a table's or a view's."""
+        return self.is_view or self.table is not None
+
+    @property
+    def values(self) -> Hashable:
+        """Return a table's ENUM and SET values and its constant defaults."""
+        return table.values if (table := self.table) else None
+
+    @property
+    def characters(self) -> Hashable:
+        """Return the characters beyond ASCII of all expressions, whose other words depend on the version."""
+        text = b" ".join(table.expressions) if (table := self.table) else _entry(self.frm, b"query")
+        return tuple(_BEYOND_ASCII.findall(text))
+
+    @property
+    def trigger_bodies(self) -> tuple[bytes, ...]:
+        """Return the triggers' bodies as their author sent them; a replica words what precedes them anew."""
+        statements = _QUOTED.findall(_entry(self.triggers, b"triggers"))
+        lines = (re.sub(rb"(\\\\)|\\n", lambda found: found[1] or b"\n", each) for each in statements)
+        return tuple(sorted(_TRIGGER_HEAD.sub(b"", each).strip() for each in lines))
+
+
+def _entry(file: bytes, key: bytes) -> bytes:
+    """Return a value of a file in the format of MariaDB's sql/parse_file.cc, with its escapes."""
+    return file.partition(b"\n" + key + b"=")[2].partition(b"\n")[0]
+
+
+def trigger_name_file(table: str) -> bytes:
+    """Return the contents of the .TRN file by which the server finds a trigger's table."""
+    return f"TYPE=TRIGGERNAME\ntrigger_table={table.translate(_ESCAPES)}\n".encode()
+
+
+async def file_stems(query: Callable[[str], Awaitable[list[Row]]], names: Sequence[TableName]) -> list[str]:
+    """Return the paths, without a suffix, that tables, views or triggers have in the data directory."""
+    parts = {part: part + "@@@" * bool(_DEVICE_NAME.fullmatch(part)) for name in names for part in name}
+    if unusual := [part for part in parts if not _PLAIN_NAME.fullmatch(part)]:
+        encoded = (f"BINARY CONVERT(_utf8mb4{literal(part)} USING filename)" for part in unusual)
+        [row] = await query(f"SELECT {', '.join(encoded)}")
+        parts.update(zip(unusual, (value or "" for value in row), strict=True))
+    return [f"{parts[name.schema]}/{parts[name.name]}" for name in names]
+
+
+def read_file(directory: Path, path: str) -> bytes:
+    """Return a definition's file in a data directory, or nothing if it is missing. This call blocks.
+
+    Raises:
+        OSError: the file cannot be read, or holds no definition.
+    """
+    try:
+        with open(os.open(_checked(directory, path), os.O_RDONLY | os.O_NOFOLLOW), "rb") as file:
+            return file.read()
+    except FileNotFoundError:
+        return b""
+
+
+def write_file(directory: Path, path: str, data: bytes) -> None:
+    """Replace a definition's file atomically, or remove it if there is no data. This call blocks.
+
+    Raises:
+        OSError: the file cannot be written, or holds no definition.
+    """
+    target = _checked(directory, path)
+    if not data:
+        target.unlink(missing_ok=True)
+        return
+    # DROP DATABASE removes a file with this suffix if a crash leaves it, and would fail on any other.
+    descriptor, draft = tempfile.mkstemp(suffix=".BAK", dir=target.parent)
+    try:
+        with open(descriptor, "wb") as file:
+            if os.geteuid() == 0:
+                owner = target.parent.stat()
+                os.fchown(descriptor, owner.st_uid, owner.st_gid)
+            os.fchmod(descriptor, 0o660)
+            file.write(data)
+            file.flush()
+            sync_file(descriptor)
+        Path(draft).replace(target)
+    finally:
+        Path(draft).unlink(missing_ok=True)
+
+
+def _checked(directory: Path, path: str) -> Path:
+    if not _PATH.fullmatch(path):
+        raise PermissionError(f"{path!r} is not the file of a definition")
+    return directory / path

@@ -1,0 +1,206 @@
+"""Comparisons and repairs go by what the server stores. The leader ran the DDL, and is the oracle."""
+
+import pytest
+from msgspec.structs import replace
+
+from tests.faults.fault_comparing import compared, repair, unlogged
+from tests.faults.fault_rig import running_rig
+from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.literals import identifier
+from wolfscale.replication.comparison import remote, small_tables
+from wolfscale.replication.comparison.reader import rows_of
+
+pytestmark = pytest.mark.faults
+
+AWKWARD = (
+    "id INT NOT NULL DEFAULT 9, b BIT(3), vote ENUM('👍', '👎') COLLATE utf8mb4_bin DEFAULT '👎', "
+    "icon VARCHAR(4) DEFAULT '📁', rate FLOAT DEFAULT 1.2345678, raw BINARY(2) DEFAULT X'FF80', "
+    "at TIMESTAMP NULL DEFAULT '2020-01-01 12:00:00'"
+)
+GENERATED = f"{AWKWARD}, local DATETIME AS (at) STORED, v INT AS (id + 1)"
+TABLES = {
+    "parent": f"({GENERATED}, PRIMARY KEY (id), KEY (local), KEY (v))",
+    "o'd`d.é": f"({AWKWARD}, s SET('🐺', '🐑') CHARSET utf16 COLLATE utf16_bin DEFAULT '🐑') COMMENT 'é'",
+    "child": f"({AWKWARD}, FOREIGN KEY (id) REFERENCES parent (id) ON DELETE CASCADE)",
+    "parted": f"({GENERATED}) PARTITION BY LIST COLUMNS (icon) "
+    "(PARTITION a VALUES IN ('📁'), PARTITION b DEFAULT)",
+    "searched": f"({GENERATED}, t TEXT DEFAULT 'wolf 🐺', u BLOB UNIQUE, j JSON, FULLTEXT (t))",
+    "history": f"({GENERATED}) WITH SYSTEM VERSIONING",
+    "con": f"({GENERATED}, KEY (vote, icon)) ENGINE=MyISAM",
+    "aria": f"({GENERATED}, KEY (vote, icon)) ENGINE=Aria",
+    "memory": f"({AWKWARD}, n INT AUTO_INCREMENT PRIMARY KEY) ENGINE=MEMORY",
+}
+BODY = "SET NEW.icon = CONCAT(NEW.icon, IF(_binary'x' = 'X', '-', '🎉'))"
+TWINS = {
+    "TABLE {} (a ENUM('{}'))": "👍👎",
+    "TABLE {} (a ENUM('👍', '👎') COLLATE utf8mb4_bin DEFAULT '{}')": "👍👎",
+    "TABLE {} (b BIT(3), n INT, a CHAR(1) DEFAULT '{}') ENGINE=MyISAM": "👍👎",
+    "TABLE {} (a VARCHAR(300) DEFAULT '{}')": "👍👎",
+    "TABLE {} (a VARCHAR(30) COMPRESSED DEFAULT '{}')": "👍👎",
+    "TABLE {} (a TEXT DEFAULT '{}')": "👍👎",
+    "TABLE {} (a TEXT, CHECK (a <> '{}'))": "👍👎",
+    "TABLE {} (a FLOAT DEFAULT 1.23456{})": "78",
+    "TABLE {} (a CHAR(1)) PARTITION BY LIST COLUMNS (a) (PARTITION p VALUES IN ('{}'))": "👍👎",
+    "VIEW {} AS SELECT '{}' a": "👍👎",
+    "VIEW {} AS SELECT {}'x' = 'X' a": ("_binary", ""),
+}
+"""Each statement gives two definitions that differ in very little."""
+WORDED_ANEW = (
+    "CREATE TABLE source (a INT PRIMARY KEY, e ENUM('é', 'b') NOT NULL, c CHAR(3) DEFAULT 'é', f FLOAT, "
+    "l VARCHAR(3) CHARSET latin1 DEFAULT 'é', t TEXT DEFAULT 'é', n CHAR(2) NOT NULL, i INET6 DEFAULT '::1', "
+    "x CHAR(9) DEFAULT CONCAT(_latin1'a', N'é', _binary'b'), g FLOAT NOT NULL DEFAULT 0.5)",
+    "CREATE TABLE selected SELECT *, @a := 1e0 d, 'é' s, NULL z, CAST(1 AS FLOAT) h FROM source",
+    "CREATE TABLE joined ENGINE=MyISAM SELECT source.* FROM seq_1_to_2 LEFT JOIN source ON a = seq",
+    "CREATE TABLE Source (FOREIGN KEY (a) REFERENCES source (a)) SELECT a FROM source",
+    "CREATE TEMPORARY TABLE passing LIKE source",
+    "CREATE TABLE alike LIKE passing",
+    "/*!50003 CREATE*/ /*!50003 TRIGGER a BEFORE INSERT ON source FOR EACH ROW SET NEW.c = 'é\\n' */ ;",
+    "create or replace\ntrigger b before insert on demo.source for each\nrow precedes a do 1 /* é */ -- c\n",
+    "CREATE TRIGGER IF NOT EXISTS c AFTER DELETE ON source FOR EACH /* */ ROW BEGIN /*!999999 x */ END;",
+    "RENAME TABLE source TO renamed",
+    "CREATE VIEW named (é, b) AS SELECT 'é', _latin1'a' FROM renamed -- c",
+    "SET NAMES latin1",
+    "CREATE VIEW latin AS SELECT 'é'",
+    "CREATE TRIGGER d BEFORE INSERT ON alike FOR EACH ROW SET NEW.c = 'é'",
+)
+"""A replica gets these statements in other words than its primary."""
+
+
+def files_of(member):
+    directory = member.database.data_directory / "demo"
+    return {p.name: p.read_bytes() for p in directory.iterdir() if p.suffix in {".frm", ".TRG", ".TRN"}}
+
+
+async def assert_same_results(rig, *statements):
+    leader, follower = [await unlogged(member, *statements) for member in rig.members.values()]
+    assert leader == follower != [], statements
+
+
+async def assert_equal(rig):
+    report = await compared(rig)
+    assert (report.differences, report.left_out) == ([], [])
+    assert rig.members[2].lifecycle.statistics.clones == 0
+
+
+async def test_repair_keeps_equal_definitions_and_copies_missing_ones_exactly():
+    async with running_rig(members=2) as rig:
+        leader, follower = rig.members.values()
+        names = [identifier(name) for name in TABLES]
+        for name, definition in zip(names, TABLES.values(), strict=True):
+            await rig.on_leader(
+                "USE demo",
+                "SET time_zone = '+05:00'",
+                f"CREATE TABLE {name} {definition}",
+                f"CREATE TRIGGER {name} BEFORE INSERT ON {name} FOR EACH ROW {BODY}",
+                f"INSERT INTO {name} (id, vote) VALUES (1, '👍'), (2, '👎')",
+            )
+        await rig.on_leader(
+            "ALTER TABLE demo.parent ADD instant CHAR(1) DEFAULT '🐺' AFTER id",
+            "CREATE VIEW demo.a_view AS SELECT vote, '🐺' w, _binary'x' = 'X' x FROM demo.parent",
+            "CREATE SEQUENCE demo.numbers",
+            "DO NEXTVAL(demo.numbers)",
+            "ALTER DATABASE demo COMMENT 'é🐺'",
+        )
+        await assert_equal(rig)
+
+        before = files_of(follower)
+        await unlogged(follower, *(f"UPDATE {name} SET rate = 0" for name in names))
+        await unlogged(follower, "ALTER SEQUENCE numbers RESTART")
+        await repair(rig, follower, *TABLES, "numbers")
+        await assert_equal(rig)
+        for name in [*names, "numbers"]:
+            await assert_same_results(rig, f"SELECT * FROM {name} ORDER BY 1")
+        rewritten = {name for name, data in files_of(follower).items() ^ before.items()}
+        assert rewritten <= {"history.frm", "history.TRG", "memory.frm"}
+
+        await unlogged(follower, "DROP DATABASE demo")
+        await repair(rig, follower, "", *TABLES, "a_view", "numbers")
+        await assert_equal(rig)
+        assert files_of(follower) == files_of(leader)
+        for name in names:
+            await assert_same_results(
+                rig, f"INSERT INTO {name} () VALUES ()", f"SELECT * FROM {name} ORDER BY id"
+            )
+            await assert_same_results(rig, f"DROP TRIGGER {name}", f"CHECK TABLE {name} EXTENDED")
+        await assert_same_results(rig, "SELECT *, NEXTVAL(numbers) > 1 FROM a_view")
+        await assert_same_results(rig, "SELECT id FROM searched WHERE MATCH (t) AGAINST ('wolf') ORDER BY id")
+        await assert_same_results(rig, "DELETE FROM parent WHERE id = 1", "SELECT id FROM child")
+        # The new index replaces the one that the server made for the foreign key.
+        await assert_same_results(rig, "ALTER TABLE child ADD KEY wide (id, b)", "SHOW CREATE TABLE child")
+
+
+async def test_definitions_differ_by_what_they_do_and_not_by_their_words():
+    async with running_rig(members=2) as rig:
+        await rig.on_leader("USE demo", *WORDED_ANEW)
+        await assert_equal(rig)
+        follower = rig.members[2]
+        await unlogged(follower, "ALTER TABLE renamed FORCE", "ALTER TABLE joined FORCE")
+        await assert_equal(rig)
+
+        twins = {f"t{number}": twin for number, twin in enumerate(TWINS.items())}
+        twins["joined"] = "TRIGGER e BEFORE INSERT ON {} FOR EACH ROW DO {}'x'", ("_binary", "")
+        for name, (statement, values) in twins.items():
+            for member, value in zip(rig.members.values(), values, strict=True):
+                await unlogged(member, "CREATE " + statement.format(name, value))
+        found = {each.table: each.shown_alike for each in (await compared(rig)).differences}
+        assert set(found) == set(twins)
+        assert found["t0"]
+        await repair(rig, follower, *twins)
+        await assert_equal(rig)
+
+
+async def test_small_tables_share_a_snapshot_and_each_difference_is_found(monkeypatch):
+    async def snapshots():
+        return int((await unlogged(follower, "SHOW GLOBAL STATUS LIKE 'Com_savepoint'"))[0][1])
+
+    monkeypatch.setattr(small_tables, "MAX_ROWS", 5)
+    async with running_rig(members=2) as rig:
+        follower = rig.members[2]
+        await rig.on_leader(
+            "USE demo",
+            *(f"CREATE TABLE {name}{n} SELECT 1 {name}{name.isupper()}" for name in "tT" for n in range(15)),
+            "CREATE TABLE grown SELECT seq FROM seq_1_to_9",
+        )
+        before = await snapshots()
+        assert (await compared(rig)).rows == 39
+        assert await snapshots() - before < 15
+        await unlogged(
+            follower, "DELETE FROM T1", "ALTER TABLE t2 ADD b INT", "DELETE FROM grown WHERE seq = 9"
+        )
+        assert [each.table for each in (await compared(rig)).differences] == ["T1", "grown", "t2"]
+        await unlogged(follower, "RENAME TABLE t3 TO u")
+        assert [each.table for each in (await compared(rig)).differences] == ["T1", "grown", "t2", "t3", "u"]
+
+
+async def test_member_that_knows_no_files_neither_gives_nor_takes_an_inexact_definition(monkeypatch):
+    respond = remote._respond
+
+    async def without_files(reader, opening, request, stream):
+        if request.method == "files":
+            return remote._Response(error="its WolfScale does not know the request files")
+        return await respond(reader, opening, request, stream)
+
+    async def to_an_older_member(reader, opening, request, stream):
+        return await respond(reader, replace(opening, copies_files=False), request, stream)
+
+    async with running_rig(members=2) as rig:
+        follower = rig.members[2]
+        await rig.on_leader(
+            "CREATE TABLE demo.plain SELECT 1",
+            f"CREATE TABLE demo.t ({AWKWARD})",
+            "INSERT INTO demo.t () VALUES ()",
+        )
+        monkeypatch.setattr(remote, "_respond", without_files)
+        report = await compared(rig)
+        assert (report.differences, len(report.left_out)) == ([], 1)
+        await unlogged(follower, "DROP TABLE plain", "DELETE FROM t")
+        assert (await repair(rig, follower, "plain", "t")).fetched_rows == 2
+        await assert_same_results(rig, "SELECT *, DEFAULT(icon) FROM plain, t")
+        await unlogged(follower, "ALTER TABLE t ADD more INT")
+        assert "does not send the file" in (await repair(rig, follower, "t")).error
+
+        monkeypatch.setattr(remote, "_respond", to_an_older_member)
+        async with remote.RemoteReader.open(follower, rig.leader.own) as reader:
+            assert await rows_of(reader, "SHOW CREATE TABLE demo.plain")
+            with pytest.raises(ServerError, match="upgrade WolfScale"):
+                await rows_of(reader, "SHOW CREATE TABLE demo.t")
