@@ -2,6 +2,7 @@
 
 import trio
 
+from tests.support.cluster.damage import wait_sound
 from tests.support.cluster.logs import logged
 from tests.support.cluster.under_test import ClusterUnderTest
 from wolfscale.api.verification import VerifyRequest
@@ -27,9 +28,9 @@ def _cost(cluster: ClusterUnderTest, number: int, event: str) -> str:
 
 
 async def _repair(cluster: ClusterUnderTest, follower: int, table: str) -> str:
-    await cluster.run_on(follower, ["SET sql_log_bin = 0", f"DELETE FROM demo.{table} WHERE id = 7"])
+    await cluster.run_on(follower, ["SET sql_log_bin = 0", f"DELETE FROM demo.{table} WHERE id IN (7, 8)"])
     await cluster.on_writable([f"UPDATE demo.{table} SET n = n + 1 WHERE id = 7"])
-    await cluster.wait_level()
+    await wait_sound(cluster)
     return _cost(cluster, follower, "repaired")
 
 

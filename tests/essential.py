@@ -11,6 +11,10 @@ PROMISES = {
         "replication/feed/test_feed_mariadb.py",
     ],
     "A difference is found and repaired": ["cluster/test_verify.py::test_each_kind"],
+    "A repair destroys no good data": [
+        "cluster/test_damage.py::test_leader_that",
+        "faults/test_conflicts.py",
+    ],
     "No acknowledged commit is lost": [
         "faults/test_held_commits.py",
         "faults/test_power_cuts.py::test_power_cuts_of_leader_and_follower",

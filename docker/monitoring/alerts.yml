@@ -45,6 +45,10 @@ groups:
         expr: max(wolfscale_verify_differing_tables) > 0
         annotations:
           summary: 'The members'' data differs: wolfscale verify shows where, and repairs it.'
+      - alert: WolfScaleDataDamaged
+        expr: wolfscale_mariadb_data_sound == 0
+        annotations:
+          summary: 'A table of this member is corrupt, wrong or disputed: wolfscale status names it.'
       - alert: WolfScaleDatabaseNotServing
         expr: sum by (instance) (wolfscale_mariadb_state{wolfscale_mariadb_state=~"replica|primary|none"}) == 0
         for: 10m

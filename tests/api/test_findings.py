@@ -88,6 +88,30 @@ ROWS: list[tuple[str, NodeStatus, Severity, str, str]] = [
         "--repair",
     ),
     (
+        "a table is corrupt",
+        with_member(
+            2,
+            database=DatabaseStatus(
+                state=DatabaseState.REPLICA, concerns=[{"name": "a.b", "cause": "corruption"}]
+            ),
+        ),
+        ERROR,
+        "node-2 has corrupt files of a.b",
+        "disk",
+    ),
+    (
+        "a change does not fit",
+        with_member(
+            2,
+            database=DatabaseStatus(
+                state=DatabaseState.REPLICA, concerns=[{"name": "a.b", "cause": "conflict"}]
+            ),
+        ),
+        ERROR,
+        "a change of a.b did not fit the data on node-2",
+        "compares",
+    ),
+    (
         "an error repeats",
         with_member(2, database=DatabaseStatus(state=DatabaseState.REPLICA, reason="full", apply_retries=3)),
         ERROR,

@@ -9,7 +9,6 @@ import pytest
 import trio
 
 from tests.support.cluster.comparing import assert_identical
-from tests.support.cluster.logs import logged
 from tests.support.cluster.under_test import PATIENCE
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
 from tests.support.seeds import CHAOS, chance_from
@@ -135,7 +134,7 @@ async def test_leader_frozen_during_ddl_is_repaired(cluster):
     await assert_identical(cluster)
 
 
-async def test_row_that_all_followers_lack_is_fetched_and_no_other_table_is_compared(cluster):
+async def test_row_that_all_followers_lack_is_taken_from_the_log(cluster):
     leader = await cluster.wait_writable()
     await cluster.on_writable(["DROP TABLE doubted.MEMORY"])
     await cluster.run_on(leader, ["SET sql_log_bin = 0", "INSERT INTO doubted.one VALUES (1, 1)"])
@@ -146,5 +145,4 @@ async def test_row_that_all_followers_lack_is_fetched_and_no_other_table_is_comp
     await assert_nothing_lost(cluster, writers)
     await assert_identical(cluster)
     for number in cluster.followers(leader):
-        repair = logged(cluster, number, "repaired")[-1]
-        assert (repair["compared"], repair["rows"]) == ("1", "1")
+        assert await cluster.query(number, "SELECT * FROM doubted.one") == ((1, 4),)

@@ -168,6 +168,8 @@ async def test_leader_in_the_minority_is_an_alert_until_it_is_repaired(cluster):
     await cluster.wait_for(
         everywhere(lambda found: any(one.name == "demo.voted" for one in found.differing)), "the alert"
     )
+    await cluster.wait_successor(leader)
+    await cluster.wait_level()
     diagnosis = await fetch_diagnosis(cluster.node(1).endpoint)
     assert f"demo.voted differs on node-{leader}" in [finding.what for finding in diagnosis.findings]
     code, _, words = await verify(cluster, "demo.voted", "--repair")

@@ -10,6 +10,7 @@ from typing import Any
 import trio
 
 from tests.faults.fault_workload import TABLES, Workload, connect_to
+from tests.support.cluster.logs import DOUBTS
 from tests.support.forked_nodes import ForkedCluster
 from tests.support.loop_disk import LoopDisk
 from tests.support.single_server import scratch
@@ -95,7 +96,7 @@ class DiskCluster:
             f"{node.name}: {line}"
             for node in self.cluster.plan.nodes
             for line in node.log_path.read_text(errors="replace").splitlines()
-            if ("must be cloned" in line or "data is in doubt" in line) and "no data" not in line
+            if ("must be cloned" in line or any(each in line for each in DOUBTS)) and "no data" not in line
         ]
 
     async def all_serve(self) -> None:

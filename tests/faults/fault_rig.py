@@ -33,7 +33,8 @@ from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.mariadb.managed import ManagedServer
 from wolfscale.replication.mariadb.process import Account
 from wolfscale.replication.members.cluster import Peer
-from wolfscale.replication.members.notice import MemberNotice
+from wolfscale.replication.members.damage import INCOMPLETE, UNEXPLAINED
+from wolfscale.replication.members.notice import MemberNotice, Soundness
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.boot import create_data
 from wolfscale.replication.recovery.clone_donor import Donor
@@ -223,6 +224,11 @@ class Member:
         if self.alive:
             if notice.state is DatabaseState.CLONE_NEEDED and notice.reason not in self.clone_reasons:
                 self.clone_reasons.append(notice.reason)
+            self.clone_reasons += [
+                f"{each.cause} in {each.table}"
+                for each in set(notice.concerns) - set(self.notice.concerns)
+                if each.cause in INCOMPLETE | UNEXPLAINED
+            ]
             self.notice = notice
             self.changes.notify()
 
@@ -304,6 +310,13 @@ class Rig:
     async def level(self) -> None:
         """Wait until all members serve, one takes writes, and all have applied everything."""
         await until(self._is_level, self.describe)
+
+    async def sound(self) -> None:
+        """Wait until all members are level, and nothing is known against the data of any."""
+        await until(
+            lambda: self._is_level() and all(one.notice.soundness is Soundness.SOUND for one in self.alive),
+            self.describe,
+        )
 
     def _is_level(self) -> bool:
         newest = self.log.newest_sequence()

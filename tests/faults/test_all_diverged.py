@@ -102,10 +102,10 @@ async def test_replicas_that_cannot_apply_the_log_go_on_when_the_primary_s_data_
         for member in rig.members.values():
             member.start()
         rig.log.elect(leader.number)
-        await rig.level()
-        assert all(any("apply the log" in text for text in m.clone_reasons) for m in followers)
+        await rig.sound()
+        assert all(any("conflict in app.numbers" in text for text in m.clone_reasons) for m in followers)
         assert await rig.differences() == []
-        assert {"2", "3"} <= {*await _acknowledged(rig)}
+        assert {"1", "2", "3"} <= {*await _acknowledged(rig)}
 
 
 async def test_member_killed_while_its_doubtful_data_is_taken_is_in_doubt_again(

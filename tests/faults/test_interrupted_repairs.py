@@ -30,10 +30,12 @@ async def test_member_killed_while_it_replaces_a_table_repairs_it_at_its_next_st
         reached.set()
         await trio.sleep_forever()
 
-    async with running_rig(members=2) as rig:
+    async with running_rig() as rig:
         with monkeypatch.context() as patched:
             patched.setattr(Patch, "run", half)
-            follower = await _break_follower(rig, "DELETE FROM demo.t", "UPDATE demo.t SET a = 2")
+            follower = await _break_follower(
+                rig, "INSERT INTO demo.t VALUES (8, 8), (9, 9)", "INSERT INTO demo.t VALUES (9, 0)"
+            )
             await until(reached.is_set, rig.describe)
             assert not follower.lifecycle.serving
             assert follower.lifecycle.is_in_doubt()
@@ -41,7 +43,7 @@ async def test_member_killed_while_it_replaces_a_table_repairs_it_at_its_next_st
             await follower.wait_dead()
         await rig.on_leader("INSERT INTO demo.t VALUES (2, 2)", "RENAME TABLE demo.t TO demo.renamed")
         follower.start()
-        await rig.level()
+        await rig.sound()
         assert await rig.differences() == []
         assert follower.lifecycle.statistics.clones == 0
 
@@ -51,9 +53,11 @@ async def test_data_beyond_repair_is_cloned(monkeypatch):
         raise BeyondRepair("it stays different")
 
     monkeypatch.setattr(Patch, "run", fail)
-    async with running_rig(members=2) as rig:
-        follower = await _break_follower(rig, "DELETE FROM demo.t", "UPDATE demo.t SET a = 2")
-        await rig.level()
+    async with running_rig() as rig:
+        follower = await _break_follower(
+            rig, "INSERT INTO demo.t VALUES (8, 8), (9, 9)", "INSERT INTO demo.t VALUES (9, 0)"
+        )
+        await rig.sound()
         assert await rig.differences() == []
         assert follower.lifecycle.statistics.clones == 1
 
@@ -69,7 +73,7 @@ async def test_error_that_repeats_is_reported_and_then_repaired(monkeypatch):
             "MEMORY",
         )
         await until(lambda: follower.lifecycle.notice().apply_retries > 0, rig.describe)
-        await rig.level()
+        await rig.sound()
         assert await rig.differences() == []
         assert (follower.lifecycle.statistics.clones, follower.lifecycle.notice().apply_retries) == (0, 0)
 
@@ -87,6 +91,6 @@ async def test_torn_myisam_table_takes_the_log_and_is_repaired(monkeypatch):
         os.truncate(follower.database.data_directory / "demo" / "t.MYD", 10_001)
         await rig.on_leader("DELETE FROM demo.t WHERE seq = 900", "INSERT INTO demo.t VALUES (0, '')")
         follower.start()
-        await rig.level()
+        await rig.sound()
         assert await rig.differences() == []
         assert follower.lifecycle.statistics.clones == 0

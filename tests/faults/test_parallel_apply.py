@@ -254,11 +254,15 @@ async def test_data_that_differs_is_found_and_cloned_from_a_follower_that_applie
         follower.open_clone = note_donor
         follower.lifecycle.repair.leader = lambda: None  # as under a leader of an older release
         await start_workers(rig, follower)
-        await start_workers(rig, donor)
         await follower.database.query("SET STATEMENT sql_log_bin = 0 FOR DELETE FROM busy.hot")
         await rig.on_leader("UPDATE busy.hot SET n = n + 1")
         await until(lambda: bool(follower.clone_reasons), rig.describe)
-        assert "1032" in follower.clone_reasons[0]
+        assert follower.clone_reasons[0] == "conflict in busy.hot"
+        await follower.records.update(differs="it needs a clone")
+        await until(lambda: not follower.lifecycle.concerns.current, rig.describe)
+        await start_workers(rig, donor)
+        follower.kill_server()
+        await until(lambda: follower.lifecycle.state not in SERVING, rig.describe)
         while follower.lifecycle.state not in SERVING:
             await write(rig, chance, 100)
         assert donors == [(donor.name, True)]

@@ -81,6 +81,19 @@ class OptionStatus(Shown):
     harmful: bool = False
 
 
+class ConcernStatus(Shown):
+    """A member has seen something against its own copy of a table.
+
+    Attributes:
+        name: the table or database; empty if any may be meant.
+        cause: "conflict" if a change of the log did not fit, "omission" or "fault" if it was left out, or
+            "corruption".
+    """
+
+    name: str
+    cause: str
+
+
 class DatabaseStatus(Shown):
     """This status describes a node's MariaDB.
 
@@ -98,6 +111,9 @@ class DatabaseStatus(Shown):
         lock: the session whose lock blocks the server's writes (on a follower, the replicated ones); None if
             there is none.
         apply_retries: the times in a row that the server has failed to apply the same transaction.
+        data: "sound"; "disputed" if a table differs from another member's and nobody can tell which is
+            right; "damaged" if a table is shown to be wrong, or lacks a change.
+        concerns: what the member has seen against its own data.
     """
 
     state: DatabaseState
@@ -111,6 +127,8 @@ class DatabaseStatus(Shown):
     process_id: int = 0
     lock: LockStatus | None = None
     apply_retries: int = 0
+    data: str = "sound"
+    concerns: tuple[ConcernStatus, ...] = ()
 
 
 class LogStatus(Shown):
@@ -268,10 +286,11 @@ class FailoverStatus(Shown):
 
 
 class DifferingStatus(Shown):
-    """A table or database differs on these members from the majority; without one, all are named."""
+    """A table or database differs on these members from the `sound` ones; without any, all are named."""
 
     name: str
     members: tuple[str, ...]
+    sound: tuple[str, ...] = ()
 
 
 class VerificationStatus(Shown):

@@ -62,7 +62,8 @@ class DataDifference(Shown):
     """The members disagree about the rows or the definition (`kind`) of a table, or about a database.
 
     `groups` has the names of the members that agree with each other, the largest group first. With a key,
-    `rows` rows differ between `first_key` and `last_key`.
+    `rows` rows differ between `first_key` and `last_key`. `sound` has the members that are shown to be right,
+    none if nobody can tell, and `corrupt` those whose files are corrupt.
     """
 
     database: str
@@ -72,6 +73,8 @@ class DataDifference(Shown):
     first_key: str
     last_key: str
     rows: int
+    sound: tuple[str, ...] | None = None
+    corrupt: tuple[str, ...] = ()
 
     def __str__(self) -> str:
         what = "the definition differs" if self.kind == "definition" else "rows differ"
@@ -80,6 +83,8 @@ class DataDifference(Shown):
         elif self.rows:
             what = f"{self.rows} rows with keys from {self.first_key} to {self.last_key} differ"
         name = f"{self.database}.{self.table}" if self.table else self.database
+        if self.corrupt and len(self.groups) <= len(self.corrupt) + 1:
+            return f"{name}: its files are corrupt on {', '.join(self.corrupt)}"
         return f"{name}: {what}: {' against '.join(', '.join(group) for group in reversed(self.groups))}"
 
 

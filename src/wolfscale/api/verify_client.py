@@ -20,6 +20,7 @@ from wolfscale.api.verification import (
 
 _POLL_SECONDS = 0.2
 _SWITCH_SECONDS = 60.0
+_NO_MAJORITY = "no member is in a majority of complete and independent copies for every difference"
 
 _Report = TypeVar("_Report", VerifyReport, RepairReport)
 
@@ -46,7 +47,9 @@ def repair_plan(report: VerifyReport, source: str | None = None) -> RepairPlan:
     sources = set(report.members)
     wrong: dict[str, list[Named]] = {}
     for found in report.differences:
-        if source is None:
+        if source is None and found.sound is not None:
+            right = found.sound
+        elif source is None:  # the leader runs an older release
             right = found.groups[0] if 2 * len(found.groups[0]) > report.total_members else ()
         else:
             right = next((group for group in found.groups if source in group), ())
@@ -54,7 +57,7 @@ def repair_plan(report: VerifyReport, source: str | None = None) -> RepairPlan:
         for member in sorted(set().union(*found.groups).difference(right)):
             wrong.setdefault(member, []).append(Named(database=found.database, table=found.table))
     if not sources:
-        why = f"{source} was not compared" if source else "no member is in a majority for every difference"
+        why = f"{source} was not compared" if source else _NO_MAJORITY
         raise VerifyFailed(
             "no_source",
             409,

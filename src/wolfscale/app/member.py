@@ -40,6 +40,7 @@ from wolfscale.app.observation.recorder import Recorder
 from wolfscale.app.peer_streams import PeerStreams
 from wolfscale.app.proxies.account_lookup import AccountLookup
 from wolfscale.app.proxies.descriptor_passing import DescriptorPassing
+from wolfscale.app.proxies.error_calls import ErrorCalls
 from wolfscale.app.proxies.global_settings import GlobalSettingCalls
 from wolfscale.app.proxies.intent_calls import IntentCalls
 from wolfscale.app.proxies.node_queries import NodeQueries
@@ -178,6 +179,7 @@ class _Member:
             node, parts.database if parts else None, parts.lifecycle if parts else None, numbers, config
         )
         intents = IntentCalls(node, parts.lifecycle if parts else None)
+        errors = ErrorCalls(node, parts.lifecycle if parts else None)
         self._switch_overs = SwitchOvers(node, parts.lifecycle if parts else None, publisher.views)
         self._removals = Removals(node, self._switch_overs)
         self._verifications = Verifications(node, parts.lifecycle if parts else None)
@@ -191,6 +193,7 @@ class _Member:
             views=publisher.views,
             acknowledged=Acknowledged(numbers),
             intents=intents,
+            errors=errors,
             account=self._api_account,
             default_database=config.database.database,
             node_account=config.database.user,
@@ -210,6 +213,7 @@ class _Member:
                     numbers_descriptor=memory,
                     accounts=accounts,
                     intents=intents,
+                    errors=errors,
                     settings=GlobalSettingCalls(node, parts.lifecycle),
                     sessions=SessionCalls(node, parts.lifecycle, callers),
                     statements=self._statements,

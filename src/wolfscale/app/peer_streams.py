@@ -32,7 +32,10 @@ class PeerStreams:
     ) -> None:
         self._node = node
         self._donor = Donor(
-            database, tenure=lambda: lifecycle.tenure, bytes_per_second=clone_bytes_per_second
+            database,
+            tenure=lambda: lifecycle.tenure,
+            bytes_per_second=clone_bytes_per_second,
+            on_corrupt=lambda table: lifecycle.corruption.suspect(str(table)),
         )
         self._lifecycle = lifecycle
         self._outside_replicas = OutsideReplicas(node.log)

@@ -17,8 +17,11 @@ from wolfscale.cli.endpoint import target
 from wolfscale.cli.exits import CommandError, Exit
 from wolfscale.config import Config, DatabaseMode
 from wolfscale.mysql.errors import ConnectionLost
+from wolfscale.replication.comparison.findings import read_findings
 from wolfscale.replication.mariadb.children import data_owner
 from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.members.damage import soundness
+from wolfscale.replication.members.notice import Soundness
 from wolfscale.replication.recovery.backup_programs import RunningServer
 from wolfscale.replication.recovery.node_record import RECORD_FILE, RecordStore
 
@@ -81,6 +84,9 @@ def find_server(settings: Config, config: Path | None, *, leader: bool) -> Sourc
             f"the data of {name} is in doubt",
             next_step=f"wait for its repair, or run it {_elsewhere(status)}",
         )
+    if (grade := soundness(name, record.concerns, read_findings(settings.data_dir))) is not Soundness.SOUND:
+        _check_none_is_sound(name, grade, status)
+        role += f"; its data is {grade.name.lower()}, and no sound member is known to be up"
     typer.echo(f"backing up {name}, {role}", err=True)
     server = RunningServer(
         socket_path=socket_path,
@@ -90,6 +96,25 @@ def find_server(settings: Config, config: Path | None, *, leader: bool) -> Sourc
         program=settings.database.mariadbd,
     )
     return Source(server=server, knows_position=not is_left)
+
+
+def _check_none_is_sound(name: str, grade: Soundness, status: NodeStatus | None) -> None:
+    """Refuse a backup of data that is not sound while a better one can be taken; none at all would be worse.
+
+    Raises:
+        CommandError: another member serves sound data.
+    """
+    sound = sorted(
+        member.name
+        for member in (status.members if status is not None else ())
+        if member.alive and member.name != name and member.database.data == "sound"
+        if member.database.state in {DatabaseState.REPLICA, DatabaseState.PRIMARY}
+    )
+    if sound:
+        raise CommandError(
+            f"the data of {name} is {grade.name.lower()}",
+            next_step=f"run it on {' or '.join(sound)}; `wolfscale status` names the tables",
+        )
 
 
 def _access(settings: Config) -> tuple[str, Account]:
@@ -165,5 +190,6 @@ def _elsewhere(status: NodeStatus | None) -> str:
         and member.id != status.id
         and member.alive
         and member.database.state is DatabaseState.REPLICA
+        and member.database.data == "sound"
     )
     return f"on {' or '.join(followers)}" if followers else "on a follower"

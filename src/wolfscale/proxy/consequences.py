@@ -9,7 +9,7 @@ from enum import Enum, auto
 import msgspec
 
 from wolfscale.mysql.constants import Status
-from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.error_numbers import Errno, is_corruption
 from wolfscale.mysql.errors import ServerError
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.cluster.consistency import sequence_of
@@ -66,6 +66,8 @@ class Decline(Enum):
     """A temporary table that a function or trigger created exists on the leader only."""
     LOCAL_SNAPSHOT = auto()
     """The local part of a split transaction has failed, and the leader's has not."""
+    CORRUPT_TABLE = auto()
+    """The local server's files of a table are corrupt."""
 
 
 class Consequences(msgspec.Struct, frozen=True):
@@ -77,6 +79,7 @@ class Consequences(msgspec.Struct, frozen=True):
         asks_transaction: the server must be asked whether a transaction is open, since an error does not say.
         asks_gtid: the server must be asked for the GTID, since a result set cannot carry it.
         awaits_commit: the response carries a GTID that the log is not known to have committed.
+        reports_corruption: the server's node must be told of the error.
     """
 
     decline: Decline | None = None
@@ -84,6 +87,7 @@ class Consequences(msgspec.Struct, frozen=True):
     asks_transaction: bool = False
     asks_gtid: bool = False
     awaits_commit: bool = False
+    reports_corruption: bool = False
 
 
 def consequences(
@@ -106,7 +110,10 @@ def consequences(
     tracker, facts = connection.tracker, settings.facts
     error, changes, status = tracker.error, tracker.changes, tracker.status
     decline = None if error is None else decline_of(connection, error, views.current, has_writer=has_writer)
+    is_corrupt = error is not None and is_corruption(error.errno, error.message)
     if not connection.leader:
+        if is_corrupt:
+            return Consequences(Decline.CORRUPT_TABLE, reports_corruption=True)
         if error is not None and facts.split is not None and error.errno in _OF_REPLICA:
             return Consequences(Decline.LOCAL_SNAPSHOT)
         return Consequences(decline, error is None and statement.kind is Kind.SETTINGS)
@@ -124,7 +131,7 @@ def consequences(
     gtid = None if changes is None else changes.gtid
     asks_gtid = gtid is None and error is None and statement.may_write and bool(status & _STATE_CHANGED)
     awaits_commit = gtid is not None and not is_committed(connection, gtid, views.progress)
-    return Consequences(decline, changes_session, asks_transaction, asks_gtid, awaits_commit)
+    return Consequences(decline, changes_session, asks_transaction, asks_gtid, awaits_commit, is_corrupt)
 
 
 def is_committed(writer: BackendConnection, gtid: str, progress: Progress) -> bool:

@@ -1,6 +1,7 @@
 """Row events as a real server writes them, and cut to pieces."""
 
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -12,7 +13,7 @@ from wolfscale.mariadb_versions import parse_version
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.events import thread_of_group
 from wolfscale.mysql.binlog.header import EventType, build_event, parse_header
-from wolfscale.mysql.binlog.rows import ChangedRows, changed_rows
+from wolfscale.mysql.binlog.rows import ChangedRows, changed_rows, row_images
 
 ALL_TYPES = {
     **dict.fromkeys(("TINYINT", "SMALLINT", "MEDIUMINT", "INT", "BIGINT UNSIGNED"), "7"),
@@ -124,10 +125,17 @@ def test_group_names_the_connection_that_wrote_it(writer: Writer) -> None:
         assert found == ({connection} if logs_threads or defines else {connection, None})
 
 
-@given(st.binary(max_size=300), st.integers(0, 255), st.sampled_from([19, 23, 24, 25, 162]))
+@given(
+    st.binary(max_size=300) | st.binary(max_size=20).map(b"\x02\x03".__add__),
+    st.integers(0, 255),
+    st.sampled_from([19, 23, 24, 25, 162]),
+)
 def test_anything_else_is_an_error_of_its_own(body: bytes, flags: int, kind: int) -> None:
     table = build_event(19, bytes(8) + b"\x01d\x00\x01t\x00\x02\x03\x0f\x02\x0a\x00\x03", server_id=1)
     events = table + build_event(kind, bytes(8) + body, server_id=1, flags=flags)
+    with suppress(BinlogError):
+        rows = row_images(table, events[len(table) :])[2]
+        assert body.endswith(b"".join(image for row in rows for image in row))
     try:
         for found in changed_rows(events):
             found.integer(0)

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from wolfscale.replication.members.cluster import Peer
-from wolfscale.replication.members.notice import HostNotice, MemberNotice
+from wolfscale.replication.members.notice import HostNotice, MemberNotice, Soundness
 from wolfscale.replication.members.ranking import OLDER_SECONDS, ranked, seconds_to_writable, successor
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.members.succession import Choice, Outlook, Succession
@@ -41,6 +41,8 @@ def test_ranking_goes_by_time_to_writable_then_by_priority_then_by_position() ->
         member("preferred, but behind", 3, priority=9),
         member("newer", server_version=NEW),
         member("in an ALTER", 3600),
+        member("disputed", soundness=Soundness.DISPUTED),
+        member("damaged", priority=9, soundness=Soundness.DAMAGED),
     ]
     assert ranked(reversed(order)) == order
     assert successor(order) == order[0]
@@ -171,3 +173,12 @@ def test_older_leader_that_recovers_keeps_a_newer_server_waiting_for_a_while() -
     succession, own, newer = Succession(), member("a", state=RECOVERING), member("b", server_version=NEW)
     assert succession.choose(leading(own, newer)).heir is None
     assert succession.choose(leading(own, newer, now=OLDER_SECONDS + 1)).heir == newer
+
+
+def test_damaged_leader_gives_way_to_a_sound_member_and_waits_for_one_that_recovers() -> None:
+    damaged, sound = member("a", soundness=Soundness.DAMAGED), member("b", 30)
+    assert Succession().choose(leading(damaged, sound, is_ready=True)) == Choice(heir=sound)
+    assert Succession().choose(leading(sound, damaged)) == PROMOTE
+    succession, recovering = Succession(), member("b", state=RECOVERING)
+    assert succession.choose(leading(damaged, recovering, is_ready=True)) == WAIT
+    assert succession.choose(leading(damaged, recovering, now=OLDER_SECONDS, is_ready=True)) == PROMOTE

@@ -5,6 +5,7 @@ from typing import Any
 
 import trio
 
+from tests.support.cluster.damage import wait_sound
 from tests.support.cluster.under_test import PATIENCE, ClusterUnderTest
 from wolfscale.mysql.literals import identifier
 
@@ -91,7 +92,7 @@ async def assert_identical(cluster: ClusterUnderTest) -> None:
 
 
 async def _differences(cluster: ClusterUnderTest) -> set[str]:
-    await cluster.wait_level()
+    await wait_sound(cluster)
     found: dict[int, Contents] = {}
 
     async def read(number: int) -> None:

@@ -13,13 +13,20 @@ if TYPE_CHECKING:
 CANARY = "correct-horse-battery-staple"
 """A password that tests use through the proxies."""
 
+DOUBTS = (
+    "this MariaDB's data is in doubt",
+    "rows do not fit, and are repaired from the log",
+    "a change is left out",
+)
+"""Each of these events may be followed by a repair that hides what went wrong."""
+
 _FIELD = re.compile(r'(\w+)=("(?:[^"\\]|\\.)*"|\S+)')
 
 
-def logged(cluster: "ClusterUnderTest", number: int, event: str) -> list[dict[str, str]]:
-    """The fields of each line of a node's log with this event, oldest first."""
+def logged(cluster: "ClusterUnderTest", number: int, *events: str) -> list[dict[str, str]]:
+    """The fields of each line of a node's log with one of these events, oldest first."""
     text = cluster.node(number).log_path.read_text(encoding="utf-8", errors="replace")
-    lines = re.findall(rf": {re.escape(event)}(?= \w+=|$)(.*)$", text, re.MULTILINE)
+    lines = re.findall(rf": (?:{'|'.join(map(re.escape, events))})(?= \w+=|$)(.*)$", text, re.MULTILINE)
     return [dict(_FIELD.findall(line)) for line in lines]
 
 

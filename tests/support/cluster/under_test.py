@@ -12,7 +12,7 @@ import pymysql
 import trio
 
 from tests.support.cluster.clients import Clients
-from tests.support.cluster.logs import logged
+from tests.support.cluster.logs import DOUBTS, logged
 from tests.support.forked_nodes import ForkedCluster
 from tests.support.places import roomy_place
 from wolfscale.api.models import NodeStatus
@@ -27,7 +27,6 @@ PATIENCE = 60.0
 
 POLL_SECONDS = 0.02
 _PLANTED = "planted-by-a-test"
-_DOUBT = "this MariaDB's data is in doubt"
 
 
 class ClusterUnderTest(ForkedCluster):
@@ -144,7 +143,7 @@ class ClusterUnderTest(ForkedCluster):
     def plant(self, number: int) -> None:
         """Leave a file in MariaDB's data directory, where it stays until a clone replaces everything."""
         (self.node(number).data_dir / "mysql" / _PLANTED).touch()
-        self._earlier_doubts[number] = len(logged(self, number, _DOUBT))
+        self._earlier_doubts[number] = len(logged(self, number, *DOUBTS))
 
     def was_cloned(self, number: int) -> bool:
         """Return whether the data directory was replaced since the file was planted."""
@@ -152,7 +151,7 @@ class ClusterUnderTest(ForkedCluster):
 
     def doubts(self, number: int) -> list[str]:
         """Return the reasons for which the node's data was in doubt since the file was planted."""
-        return [line["reason"] for line in logged(self, number, _DOUBT)[self._earlier_doubts[number] :]]
+        return [line["reason"] for line in logged(self, number, *DOUBTS)[self._earlier_doubts[number] :]]
 
     def keeps_its_data(self, number: int) -> bool:
         """Return whether the data needed neither a clone nor a repair since the file was planted."""

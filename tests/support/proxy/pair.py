@@ -388,6 +388,9 @@ class Cluster:
                     raise
         return True
 
+    async def report_error(self, report) -> None:
+        """There is no node that would check the data."""
+
     async def is_applying_blocked(self) -> bool:
         async with await self.pair.replica.connect() as connection:
             result = await connection.query(

@@ -95,6 +95,9 @@ class OneServer:
     async def interrupt(self, connection_id: int, *, leader: bool, term: int, connection: bool) -> bool:
         return True
 
+    async def report_error(self, report) -> None:
+        """There is no node that would check the data."""
+
     async def is_applying_blocked(self) -> bool:
         return False
 

@@ -16,6 +16,7 @@ CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
     databases.outdated_servers,
     databases.not_serving,
     databases.differing_data,
+    databases.damaged_tables,
     failover.no_successor,
     cluster.members_cut_apart,
     cluster.members_down,

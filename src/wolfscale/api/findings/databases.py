@@ -89,8 +89,28 @@ def differing_data(seen: Seen) -> Iterator[Finding]:
     for differing in seen.status.verification.differing if seen.status.verification else ():
         yield error(
             f"{differing.name} differs on {names(differing.members)}",
-            "`wolfscale verify` shows the rows, and `wolfscale verify --repair` makes them equal",
+            "`wolfscale verify` shows the rows, and `wolfscale verify --repair` makes them equal"
+            if differing.sound
+            else "nobody can tell which copy is right, so all are kept: start any member that is down, or "
+            "decide with `wolfscale verify --repair --from MEMBER`",
         )
+
+
+def damaged_tables(seen: Seen) -> Iterator[Finding]:
+    """Report the tables that are corrupt on a member, or that a change of the log did not fit."""
+    for member in seen.alive:
+        concerns = member.database.concerns
+        if corrupt := {each.name or "more" for each in concerns if each.cause == "corruption"}:
+            yield error(
+                f"{member.name} has corrupt files of {names(sorted(corrupt))}",
+                "it fetches these tables once a member with a sound copy leads; check its disk and memory",
+            )
+        elif failed := {each.name or "the definitions" for each in concerns}:
+            yield error(
+                f"a change of {names(sorted(failed))} did not fit the data on {member.name}",
+                "the leader compares all copies, and a member that is shown to be wrong is repaired; start "
+                "any member that is down",
+            )
 
 
 def outdated_servers(seen: Seen) -> Iterator[Finding]:

@@ -9,8 +9,10 @@ from wolfscale import logs
 from wolfscale.api.data.gateway import NoLeaderError, NoReplicaError
 from wolfscale.app.http.connection_pool import Pool
 from wolfscale.app.http.ddl_checks import checked_ddl
+from wolfscale.app.proxies.error_calls import ErrorCalls
 from wolfscale.app.proxies.intent_calls import IntentCalls
 from wolfscale.app.proxies.leader_links import LeaderLinks
+from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.gtid import parse_gtid_position
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import DEFAULT_CAPABILITIES, Connection
@@ -20,6 +22,7 @@ from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerEr
 from wolfscale.node.errors import NodeError, RpcError
 from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
+from wolfscale.proxy.cluster.error_reports import ErrorReport
 from wolfscale.proxy.cluster.node_backends import open_in_term
 from wolfscale.proxy.cluster.staleness import Staleness
 from wolfscale.proxy.cluster.view import View, Views
@@ -131,6 +134,7 @@ class Gateway:
         views: the current view of the cluster.
         acknowledged: the record of the commits that were acknowledged to clients.
         intents: the RPCs that set and clear the leader's intent mark.
+        errors: the RPC that reports errors which may show damage.
         account: the account that the gateway logs in with on every server.
         default_database: the database of unqualified table names.
         node_account: the name of the node's own account.
@@ -146,6 +150,7 @@ class Gateway:
         views: Views,
         acknowledged: Acknowledged,
         intents: IntentCalls,
+        errors: ErrorCalls,
         account: Account,
         default_database: str | None,
         node_account: str,
@@ -161,6 +166,7 @@ class Gateway:
         self._views = views
         self._acknowledged = acknowledged
         self._intents = intents
+        self._errors = errors
         self._account = account
         self._node_account = node_account
         self._committed = CommittedSequence(node.log)
@@ -223,8 +229,23 @@ class Gateway:
                 intents=self._intents,
                 wait=self.write_wait_seconds,
             )
-            async with pool.using(connection):
+            async with pool.using(connection), self._reporting(database, leader=True):
                 yield session
+
+    @asynccontextmanager
+    async def _reporting(self, database: str | None, *, leader: bool) -> AsyncIterator[None]:
+        """Report a server's error that may show damage; the leader then runs a read of a corrupt table."""
+        try:
+            yield
+        except WolfScaleError as failure:
+            error, schema = failure if isinstance(failure, ServerError) else failure.__cause__, database or ""
+            if isinstance(error, ServerError) and (
+                report := ErrorReport.of(error, b"", schema.encode(), leader=leader, is_ddl=leader)
+            ):
+                await self._errors.report(report)
+                if not leader:
+                    raise NoReplicaError(str(error)) from error
+            raise
 
     def _why_too_old(self) -> str:
         """Return why this node's data is too stale to read, or an empty string if it is fresh enough."""
@@ -286,7 +307,7 @@ class Gateway:
                 if error.errno not in _NOT_READY:
                     raise
                 raise NoReplicaError(str(error)) from error
-            async with self._replicas.using(connection):
+            async with self._replicas.using(connection), self._reporting(database, leader=False):
                 yield connection
 
     async def wait_applied(self, sequence: int, seconds: float) -> bool:

@@ -11,6 +11,7 @@ from wolfscale import __version__
 from wolfscale.api.models import (
     AppliedStatus,
     CloneStatus,
+    ConcernStatus,
     DatabaseState,
     DatabaseStatus,
     DifferingStatus,
@@ -33,9 +34,12 @@ from wolfscale.node.node import Node
 from wolfscale.raft.types import NodeId, Role, Suffrage
 from wolfscale.replication.mariadb.hardening import password_rules
 from wolfscale.replication.members.cluster import Peer
-from wolfscale.replication.members.notice import HostNotice, MemberNotice, decode_notice
+from wolfscale.replication.members.damage import INCOMPLETE, UNEXPLAINED
+from wolfscale.replication.members.notice import HostNotice, MemberNotice, Verification, decode_notice
 from wolfscale.replication.members.ranking import ranked, seconds_to_writable
 
+MAX_DIFFERING = 20
+"""A status names no more objects that differ than this."""
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 _ROLES = {
     Role.FOLLOWER: RaftRole.FOLLOWER,
@@ -154,10 +158,13 @@ def _verification(notices: Iterable[MemberNotice]) -> VerificationStatus | None:
     known = [notice.verification for notice in notices if notice.verification is not None]
     if not known:
         return None
-    newest = max(known, key=lambda verification: verification.version)
+    newest = max(known, key=Verification.rank)
     return VerificationStatus(
         equal_at=newest.equal_at or None,
-        differing=tuple(DifferingStatus(name=str(one.name), members=one.members) for one in newest.differing),
+        differing=tuple(
+            DifferingStatus(name=str(one.name), members=one.members, sound=one.sound)
+            for one in newest.differing[:MAX_DIFFERING]
+        ),
     )
 
 
@@ -214,6 +221,12 @@ def _database(notice: MemberNotice) -> DatabaseStatus:
         time_zone=notice.time_zone,
         process_id=notice.process_id,
         apply_retries=notice.apply_retries,
+        data=notice.soundness.name.lower(),
+        concerns=tuple(
+            ConcernStatus(name=str(each.table or ""), cause=each.cause)
+            for each in notice.concerns
+            if each.cause in INCOMPLETE | UNEXPLAINED
+        ),
         lock=LockStatus(
             connection_id=lock.connection_id, user=lock.user, host=lock.host, seconds=lock.seconds
         )

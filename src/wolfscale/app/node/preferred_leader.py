@@ -1,4 +1,4 @@
-"""The leader transfers leadership to the member with the highest priority that is able to lead."""
+"""The leader transfers leadership to a member with sounder data or a higher priority."""
 
 import trio
 
@@ -8,7 +8,7 @@ from wolfscale.app.node.switch_over import SwitchOvers
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.node import Node
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
-from wolfscale.replication.members.notice import MemberNotice
+from wolfscale.replication.members.notice import MemberNotice, Soundness
 from wolfscale.replication.members.ranking import CURRENT_SECONDS, seconds_to_writable, successor
 
 log = logs.logger("wolfscale.app.preferred_leader")
@@ -16,12 +16,14 @@ log = logs.logger("wolfscale.app.preferred_leader")
 POLL_SECONDS = 1.0
 SETTLED_SECONDS = 10.0
 """A preferred member must be ready this long, so that a flapping member does not keep taking leadership."""
+ATTENDED_SECONDS = 60.0
+"""A damaged leader stays this long for an operator, whose comparison or repair a switchover would end."""
 
 
 async def keep_preferred_leader(
     node: Node, lifecycle: Lifecycle, switch_overs: SwitchOvers, *, priority: int
 ) -> None:
-    """While this member leads, start a switchover whenever a member with a higher priority is able to lead.
+    """While this member leads, start a switchover whenever a better member is able to lead.
 
     Args:
         node: the Raft node, which knows the other members.
@@ -30,22 +32,31 @@ async def keep_preferred_leader(
         priority: this member's priority.
     """
     cluster = NodeCluster(node)
-    waiting, since = "", 0.0
+    waiting: str | None = ""  # None stands for any member with sounder data
+    since = 0.0
     while True:
         await sleep_aligned(POLL_SECONDS)
         best = successor(cluster.peers()) if lifecycle.writable else None
-        better = best if best is not None and _should_lead(best.notice, priority) else None
-        found = better.id if better is not None else ""
+        own = lifecycle.concerns.soundness
+        better = best if best is not None and _should_lead(best.notice, own, priority) else None
+        is_urgent = better is not None and better.notice.soundness > own is Soundness.DAMAGED
+        found = "" if better is None else None if is_urgent else better.id
         if found != waiting:
             waiting, since = found, trio.current_time()
-        if better is None or trio.current_time() < since + SETTLED_SECONDS:
+        delay = ATTENDED_SECONDS * lifecycle.is_attended if is_urgent else SETTLED_SECONDS
+        if better is None or trio.current_time() < since + delay:
             continue
         outcome = await switch_overs.hand_over(found)
-        if outcome.word:
+        if outcome.word and is_urgent:
+            log.warning("a member with sound data does not lead yet", reason=outcome.message)
+        elif outcome.word:
             log.info("a member of higher priority does not lead yet", to=better.name, reason=outcome.message)
         since = trio.current_time()
 
 
-def _should_lead(notice: MemberNotice, priority: int) -> bool:
-    """Return whether a member outranks a leader of this priority and could accept writes at once."""
-    return notice.priority > priority and seconds_to_writable(notice) <= CURRENT_SECONDS
+def _should_lead(notice: MemberNotice, soundness: Soundness, priority: int) -> bool:
+    """Return whether a member should replace a leader with this grade of data and this priority."""
+    if notice.soundness > soundness is Soundness.DAMAGED:
+        return True
+    is_ready = notice.soundness is Soundness.SOUND and seconds_to_writable(notice) <= CURRENT_SECONDS
+    return is_ready and notice.priority > priority

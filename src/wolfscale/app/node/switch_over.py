@@ -140,7 +140,7 @@ class SwitchOvers:
             await lifecycle.changes.wait_until(lambda: lifecycle.writable or node.term != term)
             if node.term != term:
                 return Outcome(term=node.term)  # this node could not become writable, and stepped down
-            goal = lifecycle.committed_sequence
+            goal = 0 if lifecycle.is_contradicted else lifecycle.committed_sequence
             await node.changes.wait_until(lambda: self._obstacle(heir, goal) is None)
         if catch_up.cancelled_caught:
             assert lifecycle is not None

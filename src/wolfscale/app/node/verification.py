@@ -1,5 +1,6 @@
 """Any node passes a request for a comparison to the leader, and one for a repair to the member it names."""
 
+from contextlib import suppress
 from typing import TypeVar
 
 import msgspec
@@ -9,10 +10,12 @@ from wolfscale.app.node.leader_change import ask_leader, named_member
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.node.errors import RpcFailed, RpcUnavailable, RpcUncertain
 from wolfscale.node.node import Node
+from wolfscale.replication.comparison.judge import overrule
 from wolfscale.replication.errors import DatabaseUnavailable, ReplicationError
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 
 VERIFY = "data.verify"
+OVERRULE = "data.overrule"
 CALL_SECONDS = 15.0
 
 _Report = TypeVar("_Report", VerifyReport, RepairReport)
@@ -44,6 +47,7 @@ class Verifications:
         self._node = node
         self._lifecycle = lifecycle
         node.handle_rpc(VERIFY, self._on_call)
+        node.handle_rpc(OVERRULE, self._on_overrule)
 
     async def start(self, request: VerifyRequest) -> VerifyReport:
         """Have the leader begin a comparison."""
@@ -91,6 +95,12 @@ class Verifications:
             return msgspec.msgpack.encode(f"{self._node.name}: {error}")
         return msgspec.msgpack.encode(response)
 
+    async def _on_overrule(self, payload: bytes) -> bytes:
+        call = msgspec.msgpack.decode(payload, type=_Repair)
+        if self._lifecycle is not None and call.source == self._node.name:
+            overrule(self._lifecycle.findings, call.source, call.tables)
+        return b""
+
     async def _respond(self, call: _Start | _Ask | _Repair) -> msgspec.Struct:
         lifecycle = self._lifecycle
         if lifecycle is None:
@@ -103,6 +113,9 @@ class Verifications:
             case _Repair():
                 if call.tables:
                     await lifecycle.repair.request(call.tables, call.source)
+                    with suppress(RpcUnavailable, RpcUncertain, RpcFailed):  # an old leader keeps no verdicts
+                        payload = msgspec.msgpack.encode(call)
+                        await self._node.call(None, OVERRULE, payload, timeout=CALL_SECONDS / 3)
                 return lifecycle.repair.outcome
 
 

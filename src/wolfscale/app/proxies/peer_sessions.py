@@ -86,7 +86,7 @@ class PeerSessions:
 
     async def serve_reading(self, _kind: str, header: bytes, stream: NonblockingStream) -> None:
         """Relay a session to this node's MariaDB; the remote proxy restricts the session to reads."""
-        if await self._is(lambda view: view.database_ready):
+        if await self._is(lambda view: view.database_ready or view.inspectable):
             await self._relay(header, stream)
 
     async def _log_in(self, stream: NonblockingStream) -> None:

@@ -138,6 +138,7 @@ class ViewPublisher:
             view,
             is_leader=False,
             database_ready=False,
+            inspectable=False,
             database_socket=None,
             committed_sequence=self._progress.committed_sequence,
             applied_sequence=self._progress.applied_sequence,
@@ -172,10 +173,11 @@ class ViewPublisher:
         return msgspec.structs.replace(
             view,
             is_leader=lifecycle.writable,
-            database_ready=lifecycle.serving,
+            database_ready=lifecycle.is_trusted,
+            inspectable=lifecycle.serving,
             database_socket=database.socket_path,
             node_account=database.account.user,
-            readable=lifecycle.serving and member is not None and member.suffrage is Suffrage.VOTER,
+            readable=lifecycle.is_trusted and member is not None and member.suffrage is Suffrage.VOTER,
         )
 
     def _is_cut_off(self) -> bool:

@@ -22,6 +22,7 @@ from wolfscale.app.node.ids import NodeIds
 from wolfscale.app.proxies.account_lookup import AccountLookup
 from wolfscale.app.proxies.client_tls import prepare
 from wolfscale.app.proxies.descriptor_passing import DescriptorPassing
+from wolfscale.app.proxies.error_calls import ErrorCalls
 from wolfscale.app.proxies.global_settings import ChangeCall, GlobalSettingCalls
 from wolfscale.app.proxies.intent_calls import IntentCalls
 from wolfscale.app.proxies.node_queries import NodeQueries
@@ -34,6 +35,7 @@ from wolfscale.changes import Changes
 from wolfscale.config import Config, parse_address
 from wolfscale.errors import WolfScaleError
 from wolfscale.proxy.cluster.control_stream import serve_control
+from wolfscale.proxy.cluster.error_reports import ErrorReport
 from wolfscale.proxy.cluster.kill_calls import KillCall
 from wolfscale.proxy.cluster.limits import DRAIN_SECONDS
 from wolfscale.proxy.cluster.snapshot_calls import SnapshotCall
@@ -89,6 +91,7 @@ class Workers:
             closes the descriptor.
         accounts: the handler of account lookups.
         intents: the RPCs that set and clear the leader's intent mark.
+        errors: the RPC that reports errors which may show damage.
         settings: the RPCs that replicate SET GLOBAL.
         sessions: the RPCs for KILL and the process list, which query the workers.
         statements: the source of the cluster's statistics by digest.
@@ -112,6 +115,7 @@ class Workers:
         numbers_descriptor: int,
         accounts: AccountLookup,
         intents: IntentCalls,
+        errors: ErrorCalls,
         settings: GlobalSettingCalls,
         sessions: SessionCalls,
         statements: StatementSource,
@@ -128,6 +132,7 @@ class Workers:
         self._numbers_descriptor = numbers_descriptor
         self._accounts = accounts
         self._intents = intents
+        self._errors = errors
         self._settings = settings
         self._sessions = sessions
         self._statements = statements
@@ -344,6 +349,8 @@ class Workers:
                     int(arguments["connection_id"]),
                     connection=bool(arguments["connection"]),
                 )
+            case "report_error":
+                await self._errors.report(msgspec.convert(arguments["report"], ErrorReport))
             case "is_applying_blocked":
                 return await self._sessions.is_applying_blocked()
             case "sessions":

@@ -20,6 +20,7 @@ from wolfscale.mysql.errors import ServerError
 from wolfscale.net.frames import FrameError
 from wolfscale.net.rpc import CallStream, PendingCalls
 from wolfscale.proxy.cluster.accounts import Account, parse_accounts
+from wolfscale.proxy.cluster.error_reports import ErrorReport
 from wolfscale.proxy.cluster.follow_requests import FollowRequests
 from wolfscale.proxy.cluster.id_requests import IdRequests
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
@@ -283,6 +284,10 @@ class ControlClient:
                 "interrupt_at", address=address, connection_id=connection_id, connection=connection
             )
         )
+
+    async def report_error(self, report: ErrorReport) -> None:
+        """Report an error that may show damage to a server's data."""
+        await self.request("report_error", report=report)
 
     async def is_applying_blocked(self) -> bool:
         """Return whether a session's lock keeps the local MariaDB from applying the log."""

@@ -10,6 +10,7 @@ from typing import Protocol
 from wolfscale.mysql.binlog.rows import WrittenGroup
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.proxy.cluster.accounts import Account
+from wolfscale.proxy.cluster.error_reports import ErrorReport
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.processes import Processes
 from wolfscale.proxy.cluster.snapshot_calls import SnapshotCalls
@@ -115,6 +116,14 @@ class NodeLink(StatementSource, Protocol):
 
     async def interrupt_at(self, address: str, connection_id: int, *, connection: bool) -> bool:
         """Interrupt a connection on the MariaDB of the member at a peer address; see `interrupt`."""
+        ...
+
+    async def report_error(self, report: ErrorReport) -> None:
+        """Report an error that may show damage to a server's data.
+
+        Raises:
+            ControlLost: the report may be lost.
+        """
         ...
 
     async def is_applying_blocked(self) -> bool:

@@ -27,7 +27,8 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
             `Views.progress` is shared with the node.
         applied_sequence: the newest GTID sequence that this node's MariaDB has applied; 0 if `Views.progress`
             is shared with the node.
-        database_ready: this node's MariaDB accepts connections.
+        database_ready: this node's MariaDB accepts connections, and may be given any statement.
+        inspectable: a session that chooses this node gets its MariaDB, even if the data there is damaged.
         database_socket: the unix socket of this node's MariaDB.
         node_account: the name of the node's own MariaDB account.
         requires_tls: this node's MariaDB or the leader's has `require_secure_transport`.
@@ -54,6 +55,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     committed_sequence: int = 0
     applied_sequence: int = 0
     database_ready: bool = False
+    inspectable: bool = False
     database_socket: str | None = None
     node_account: str = ""
     requires_tls: bool = False

@@ -75,7 +75,7 @@ async def _open(runner: Runner, asked: str) -> ChosenNode:
     name, address = await _find(backends, asked)
     if address:
         stream = await backends.open_member(address, credentials.proxy_header)
-    elif backends.views.current.database_ready:
+    elif backends.views.current.database_ready or backends.views.current.inspectable:
         stream = await backends.open_local(credentials.proxy_header)
     else:
         raise NodeUnavailable(name, "its MariaDB does not serve")

@@ -1,5 +1,6 @@
 """The proxy processes each complete response from a server before the client gets the end of it."""
 
+from contextlib import suppress
 from dataclasses import replace
 
 from wolfscale.mysql.constants import Capability, Command
@@ -10,8 +11,9 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import NotExecuted, Request
 from wolfscale.proxy.backend.response import ClientGone, Rewriter, without_error, without_tracking
 from wolfscale.proxy.cluster.backends import Backends
+from wolfscale.proxy.cluster.error_reports import ErrorReport
 from wolfscale.proxy.consequences import Consequences, Decline
-from wolfscale.proxy.errors import PasswordExpired, TransactionLost
+from wolfscale.proxy.errors import ControlLost, PasswordExpired, TransactionLost
 from wolfscale.proxy.execution.commit_markers import note_response
 from wolfscale.proxy.execution.connections import Connections, Phase
 from wolfscale.proxy.execution.diagnostics import Diagnostics
@@ -104,6 +106,7 @@ class Responses:
             statement = replace(statement, effects=Effect.NONE)
         due = self._outcomes.of_response(connection, statement)
         if error is not None:
+            await self._report(connection, statement, sql, error)
             if connection.runs_again and error.errno == Errno.CANT_EXECUTE_IN_READ_ONLY_TRANSACTION:
                 await self._outcomes.on_lost(statement, error)
             may_replay = self._facts.dies_with_connection and self._record.transaction is not None
@@ -136,6 +139,16 @@ class Responses:
         if error is None and self._is_released(connection, statement):
             self._connections.phase = Phase.RELEASED
         return True
+
+    async def _report(
+        self, connection: BackendConnection, statement: Statement, sql: bytes, error: ServerError
+    ) -> None:
+        """Tell the server's node of an error that may show damage to its data."""
+        schema, backends = self._journal.schema, self._backends
+        if report := ErrorReport.of(error, sql, schema, leader=connection.leader, is_ddl=statement.intent):
+            with suppress(ControlLost):
+                if node := backends.node if connection.leader else backends.reading_node:
+                    await node.report_error(report)
 
     async def _is_declined(
         self,

@@ -223,7 +223,7 @@ class ResponsePath:
         due = runner.outcomes.of_response(connection, statement)
         if due.decline is not None and (connection.leader or not self.sent):
             return self._declined(connection)
-        if due.changes_session or due.asks_transaction or due.asks_gtid:
+        if due.changes_session or due.asks_transaction or due.asks_gtid or due.reports_corruption:
             return FALL_BACK
         if due.awaits_commit:
             return HOLD

@@ -151,12 +151,15 @@ class Comparison:
         self._ahead = sorted(name for name in found if name.name and name.schema != SYSTEM_SCHEMA)
         return sorted(found)
 
-    async def compare(self, name: TableName, *, programs_of: str = "") -> None:
+    async def compare(self, name: TableName, *, programs_of: str = "") -> bool:
         """Compare one object's definition and rows, and the small tables that `objects` has listed next.
 
         Args:
             name: the object.
             programs_of: the only schema whose stored programs are compared; empty for all.
+
+        Returns:
+            False if the object's rows were left out.
         """
         where = f"db = {literal(programs_of)}" if programs_of and name in PROGRAM_TABLES else "TRUE"
         self._report.current = str(name)
@@ -165,11 +168,10 @@ class Comparison:
             self._corrupt.clear()
             if name in self._equal and trio.current_time() < self._equal_until:
                 self._report.rows += self._equal.pop(name)
-                return
+                return True
             for _ in range(ATTEMPTS):
                 try:
-                    await self._compare(name, where)
-                    return
+                    return await self._compare(name, where)
                 except ServerError as error:  # the table was dropped or altered
                     reason = str(error)
                     await trio.sleep(RETRY_SECONDS)
@@ -179,14 +181,27 @@ class Comparison:
             if self._corrupt:  # nothing shows that the others agree
                 alone = _Round({member.name: member.name for member in self._sound})
                 self._report.add(self._difference(name, "rows", alone))
+            return False
         finally:
             self._report.objects += 1
+
+    async def is_defined_alike(self, name: TableName) -> bool:
+        """Return whether an object has the same definition on all members at a first glance."""
+
+        async def read(reader: Reader) -> Hashable:
+            return comparable(await read_definition(reader, name))
+
+        await self._pause(0)
+        try:
+            return len(set(await self._on_all(self.members, read))) == 1
+        except ServerError:
+            return False
 
     async def _look_ahead(self, name: TableName) -> None:
         """Find out which small objects are equal, from this one on, unless it has been read before."""
         first = bisect_left(self._ahead, name)
         names = [each for each in self._ahead[first : first + MAX_OBJECTS] if each.schema == name.schema]
-        if name not in names or not self._has_one_version:
+        if name not in names or not self.has_one_version:
             return
         del self._ahead[: first + len(names)]
         self._corrupt.clear()
@@ -200,23 +215,26 @@ class Comparison:
                 self._equal_until = trio.current_time() + FRESH_SECONDS
 
     @property
-    def _has_one_version(self) -> bool:
+    def has_one_version(self) -> bool:
+        """Return whether all members run the same version, so that definitions can be compared."""
         return len({member.version for member in self.members}) == 1
 
-    async def _compare(self, name: TableName, where: str) -> None:
+    async def _compare(self, name: TableName, where: str) -> bool:
         # SHOW CREATE words a definition differently from one version to the next.
-        if not self._has_one_version:
+        if not self.has_one_version:
             self._report.leave_out("definitions: the members run different versions of MariaDB")
         elif not await self._compare_definition(name):
-            return
+            return True
+        is_read = True
         while name.name and self._sound:
             guide = self._sound[0]
             with self._reading(guide):
-                await self._compare_rows(name, where, guide.reader)
+                is_read = await self._compare_rows(name, where, guide.reader)
                 break
         if self._corrupt:
             rest = _Round({member.name: None for member in self._sound})
             self._report.add(self._difference(name, "rows", rest))
+        return is_read
 
     async def _compare_definition(self, name: TableName) -> bool:
         """Report a definition that differs, and return whether the rows can be compared."""
@@ -253,20 +271,21 @@ class Comparison:
                 raise
             self._corrupt.add(member.name)
 
-    async def _compare_rows(self, name: TableName, where: str, guide: Reader) -> None:
-        """Compare a table in the chunks into which one member's server cuts it."""
+    async def _compare_rows(self, name: TableName, where: str, guide: Reader) -> bool:
+        """Compare a table in the chunks into which one member's server cuts it, unless it is left out."""
         table = await describe(guide, name, self._node_user)
         if table is None:
-            return
+            return True
         if not table.is_portable and len({series_of(member.version) for member in self.members}) > 1:
             self._report.leave_out("accounts, stored programs, sequences and history: the series differ")
-            return
+            return False
         bookmark, all_equal = (name, table.key), True
         async for chunk, rest in table.chunks(guide, self.bookmarks.get(bookmark, "TRUE")):
             all_equal &= await self._compare_chunk(table, f"{where} AND {chunk}")
             if all_equal and not self._corrupt:
                 self.bookmarks[bookmark] = rest
         self.bookmarks.clear()
+        return True
 
     async def _compare_chunk(self, table: Table, chunk: str) -> bool:
         """Return whether a chunk is equal on all members, and report it otherwise."""

@@ -277,7 +277,7 @@ class Patch:
 
     async def _save(self, table: Table, condition: str) -> None:
         with self._noting_corruption(table.name):
-            self.saved.count += await as_inserts(self.local, table, condition, self.saved.write)
+            await self.saved.save(self.local, table, condition)
 
     async def _save_whole(self, name: TableName, found: Definition) -> None:
         await self._save_files(name, found)

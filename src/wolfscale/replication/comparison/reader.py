@@ -15,6 +15,7 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection, Row, TakeRow
+from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.replication.errors import ReplicationError
@@ -45,6 +46,7 @@ _READING = (
 )
 _LOCK_WAITS = "SELECT 1 FROM information_schema.processlist WHERE state LIKE 'Waiting for table%lock' LIMIT 1"
 _POLL_SECONDS = 0.002
+_WAIT_SECONDS = 0.1
 
 _Item = TypeVar("_Item")
 _Result = TypeVar("_Result")
@@ -207,14 +209,24 @@ class LocalReader:
 
     async def _freeze_replica(self, hold: Hold, sequence: int, locked: Sequence[TableName]) -> int:
         hold.move(sequence)
-        self._feed.demand.renew()
-        await self._run(f"DO MASTER_GTID_WAIT('0-1-{sequence}', {CATCH_UP_SECONDS})")
+        while not await self._reaches(sequence):
+            await trio.sleep(_WAIT_SECONDS)
         await self._open_view(locked)
         position = await self._applied()
         self._end_hold()
         if position != sequence:
             raise ReaderLost(f"it stands at sequence {position}, and not at {sequence}")
         return sequence
+
+    async def _reaches(self, sequence: int) -> bool:
+        """Wait briefly for a position. The node cannot set the position meanwhile, and may end the wait."""
+        self._feed.demand.renew()
+        try:
+            return await self._run(f"SELECT MASTER_GTID_WAIT('0-1-{sequence}', {_WAIT_SECONDS})") == [("0",)]
+        except ServerError as error:
+            if error.errno != Errno.QUERY_INTERRUPTED:
+                raise
+            return False
 
     async def _freeze_primary(self, at_least: int, locked: Sequence[TableName]) -> int:
         while True:

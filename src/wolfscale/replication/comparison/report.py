@@ -14,6 +14,7 @@ class Difference(msgspec.Struct, kw_only=True):
         table: the object's name; empty for the schema itself.
         kind: "rows" or "definition".
         groups: the names of the members that agree with each other, the largest group first.
+        sound: the members that are shown to be right; none if nobody can tell, and None before the verdict.
         first_key: the key of the first row that differs; empty without a key.
         last_key: the key of the last row that differs.
         rows: the number of keys that differ; 0 without a key.
@@ -26,6 +27,7 @@ class Difference(msgspec.Struct, kw_only=True):
     table: str
     kind: str
     groups: list[list[str]]
+    sound: list[str] | None = None
     first_key: str = ""
     last_key: str = ""
     rows: int = 0
@@ -64,6 +66,11 @@ class Report(msgspec.Struct, kw_only=True):
     differences: list[Difference] = []
     left_out: list[str] = []
 
+    @property
+    def is_full(self) -> bool:
+        """Return whether further differences are not listed."""
+        return len(self.differences) >= MAX_FINDINGS
+
     def add(self, found: Difference) -> None:
         """Add a difference; one between the same members in an earlier chunk of the table is extended."""
         for known in reversed(self.differences):
@@ -77,7 +84,7 @@ class Report(msgspec.Struct, kw_only=True):
                 known.rows += found.rows
                 known.corrupt = sorted({*known.corrupt, *found.corrupt})
                 return
-        if len(self.differences) < MAX_FINDINGS:
+        if not self.is_full:
             self.differences.append(found)
         else:
             self.leave_out(f"further differences: only {MAX_FINDINGS} are listed")

@@ -2,9 +2,10 @@
 
 import contextlib
 import os
+import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import IO
+from typing import IO, Self
 
 import trio
 
@@ -16,6 +17,7 @@ from wolfscale.replication.comparison.reader import ROW_SESSION, Reader, quoted
 from wolfscale.replication.comparison.rows import Table
 from wolfscale.replication.errors import BeyondRepair
 
+REPLACED_DIRECTORY = "replaced-rows"
 INSERT_BYTES = 1 << 18
 RESERVED_BYTES = 1 << 30
 
@@ -39,6 +41,15 @@ class SavedRows:
     def __init__(self, path: Path) -> None:
         self.path = path
         self.count = 0
+
+    @classmethod
+    def beside(cls, directory: Path) -> Self:
+        """Return a file that is named after the present time, given the directory of the node record."""
+        return cls(directory / REPLACED_DIRECTORY / time.strftime("%Y%m%dT%H%M%SZ.sql", time.gmtime()))
+
+    async def save(self, reader: Reader, table: Table, condition: str) -> None:
+        """Append the rows that meet a condition."""
+        self.count += await as_inserts(reader, table, condition, self.write)
 
     async def write(self, text: str) -> None:
         """Append a statement or a comment."""

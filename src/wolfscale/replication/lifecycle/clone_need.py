@@ -3,6 +3,7 @@
 import functools
 import math
 from collections import deque
+from pathlib import Path
 
 import msgspec
 import trio
@@ -12,9 +13,12 @@ from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.last_resort import LastResort, Worth, judge
 from wolfscale.replication.lifecycle.replica_health import TABLESPACE_MISSING
+from wolfscale.replication.log.positions import CommittedSequence
+from wolfscale.replication.mariadb.schema import SCHEMA
 from wolfscale.replication.members.candidates import donor, newest_lineage
 from wolfscale.replication.members.cluster import Peer
-from wolfscale.replication.members.notice import CloneProgress
+from wolfscale.replication.members.damage import UNEXPLAINED
+from wolfscale.replication.members.notice import Cause, CloneProgress
 from wolfscale.replication.recovery.clone import CloneState, Phase, receive_clone
 from wolfscale.replication.recovery.clone_frames import RESUME_SECONDS, Request
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason
@@ -111,6 +115,7 @@ class Cloning:
                     checkpoint=imported,
                     bytes_per_second=self._bytes_per_second,
                 )
+                await context.concerns.add(Cause.COPY, None, 0, giver.name)
                 stream = await context.cluster.open_clone(giver, msgspec.json.encode(request))
                 reconnect = functools.partial(self._reconnect, giver, state, started)
                 await receive_clone(context.database, context.records, stream, state, reconnect)
@@ -118,6 +123,7 @@ class Cloning:
                 reported = giver.notice.lineage
                 lineage = newest_lineage(context.cluster.peers()) if reported is None else reported
                 await context.records.update(lineage=lineage)
+                await self._note_origin(giver)
                 nursery.cancel_scope.cancel()
         except Exception:
             # A donor's fault may show only here, when its files are prepared, so every failure counts.
@@ -132,6 +138,22 @@ class Cloning:
         context.statistics.clone_bytes += state.received_bytes
         context.statistics.clone_seconds += seconds
         log.info("cloned", donor=giver.name, bytes=state.received_bytes, seconds=seconds)
+
+    async def _note_origin(self, giver: Peer) -> None:
+        """Record that the data shares any damage of the donor's tables, unless there are none yet."""
+        context = self._context
+        has_tables = await trio.to_thread.run_sync(_has_tables, context.database.data_directory)
+        await context.concerns.remove(lambda each: each.source != giver.name or not has_tables)
+        # The donor may have left a change out during the clone.
+        for each in context.findings.concerns().get(giver.name, giver.notice.concerns):
+            if each.cause in {*UNEXPLAINED, Cause.FAULT}:
+                await context.concerns.add(
+                    Cause(each.cause), [each.table] if each.table else None, each.sequence
+                )
+        if has_tables:
+            position = CommittedSequence(context.cluster.log).value
+            position = max([position, *(peer.notice.committed_sequence for peer in context.cluster.peers())])
+            await context.concerns.add(Cause.COPY, None, position, giver.name)
 
     async def _reconnect(
         self, giver: Peer, state: CloneState, started: float, clone_id: str, received: int
@@ -194,5 +216,12 @@ class Cloning:
             self.worth,
             cluster.peers(),
             cluster.votes_elsewhere,
+            soundness=self._context.concerns.soundness,
             patient=trio.current_time() < self._needed_since + TIMEOUT_SECONDS,
         )
+
+
+def _has_tables(directory: Path) -> bool:
+    """Return whether a data directory has any table of an application. This call blocks."""
+    own = {"mysql", "performance_schema", "sys", SCHEMA}
+    return any(path.parent.name not in own for path in directory.glob("*/*.frm"))

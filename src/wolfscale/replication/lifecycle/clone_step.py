@@ -15,9 +15,11 @@ from wolfscale.replication.lifecycle.repair_step import RepairStep
 from wolfscale.replication.lifecycle.replica import Replica
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
 from wolfscale.replication.lifecycle.version_rules import VersionRules
+from wolfscale.replication.members.candidates import sounder_than
+from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.boot import move, recover, settle_recovery
-from wolfscale.replication.recovery.decision import CloneNeeded, latest
+from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, latest
 from wolfscale.replication.recovery.system_tables import upgrade_tables
 
 log = logs.logger("wolfscale.replication.lifecycle")
@@ -79,7 +81,9 @@ class CloneStep:
         if donor is None:
             await self._do_without_donor()
             return
-        if need.backs_off:
+        if harm := self._harm_of_clone(donor):
+            condition.become(DatabaseState.CLONE_NEEDED, f"{needed}; {harm}")
+        if harm or need.backs_off:
             await self._pause(RETRY_SECONDS)
             return
         if donor.notice.state is DatabaseState.PRIMARY and self._expects_notices():
@@ -93,6 +97,23 @@ class CloneStep:
                 condition.become(DatabaseState.CLONE_NEEDED, condition.reason)
         need.end()
         condition.become(DatabaseState.STOPPED)
+
+    def _harm_of_clone(self, donor: Peer) -> str:
+        """Return why a clone must wait, if it would spread damage or end a copy that may be right."""
+        context, cluster, needed = self._context, self._context.cluster, self._need.needed
+        has_data = needed is not None and needed.reason not in {CloneReason.NO_DATA, CloneReason.UNUSABLE}
+        if has_data and (tables := context.concerns.undecided):
+            return (
+                f"its copy of {tables[0]} may be the only right one, so the clone waits for a majority "
+                f"against it, or until you stop the node and move {context.database.data_directory} away"
+            )
+        others = set(cluster.names_with_data()) - {cluster.name}
+        if better := sounder_than(donor, others, cluster.peers(), context.findings.current):
+            return (
+                f"the data of {donor.name} is {donor.notice.soundness.name.lower()}, so the clone waits for "
+                f"{' or '.join(better)}: start that member, or remove it if it is gone"
+            )
+        return ""
 
     def _expects_notices(self) -> bool:
         """Return whether a voter that has not reported its status may still turn out to be a better donor."""

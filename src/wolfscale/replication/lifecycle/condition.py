@@ -9,6 +9,7 @@ import trio
 from wolfscale.changes import Changes
 from wolfscale.replication.lifecycle.clone_need import Cloning
 from wolfscale.replication.lifecycle.context import DatabaseContext
+from wolfscale.replication.lifecycle.leadership_transfer import LeadershipTransfer
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.log.gtid_position import parse_position
 from wolfscale.replication.log.positions import CommittedSequence, seconds_on_leader
@@ -81,6 +82,7 @@ class Condition:
 
     Attributes:
         changes: notified when the state, writability or applied position changes.
+        transfer: the planned leadership transfer, if any.
         state: the state that the running step has set; others see `reported_state`.
         reason: the reason why the server is not serving; others see `reported_reason`.
         failure: the reason why the last step failed, kept until the server serves again.
@@ -98,6 +100,7 @@ class Condition:
 
     def __init__(self, context: DatabaseContext, versions: VersionRules, clone_need: Cloning) -> None:
         self.changes = Changes()
+        self.transfer = LeadershipTransfer(context.cluster, self.changes)
         self.state = DatabaseState.STOPPED
         self.reason = ""
         self.failure = ""
@@ -212,7 +215,10 @@ class Condition:
             process_id=process_id,
             lock=context.held_up.notice(),
             apply_retries=context.retries.count,
-            verification=context.verifier.verification,
+            verification=context.findings.current,
+            concerns=context.concerns.reported,
+            soundness=context.concerns.soundness,
+            heir=self.transfer.unsound_heir,
         )
 
     def _explanation(self) -> str:

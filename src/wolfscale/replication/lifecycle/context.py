@@ -2,9 +2,10 @@
 
 from dataclasses import dataclass
 
-from wolfscale.replication.comparison.verifier import Verifier
+from wolfscale.replication.comparison.findings import Findings
 from wolfscale.replication.feed.barriers import FeedBarriers
 from wolfscale.replication.feed.feed import Feed
+from wolfscale.replication.lifecycle.concerns import Concerns
 from wolfscale.replication.lifecycle.ddl_throttle import DdlThrottle
 from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
@@ -42,7 +43,8 @@ class DatabaseContext:
         applied_demand: the demand that tasks renew when they wait for the server to apply a group.
         held_up: the session whose lock keeps the server from writing.
         retries: restarts the replica threads after transient errors.
-        verifier: compares the members' data while this server is the primary.
+        findings: what the comparisons of the members' data have found.
+        concerns: what this member has seen against its own data.
         probe_seconds: the idle time after which a primary must show progress, and the timeout for doing so.
         max_lag_seconds: the best follower's backlog above which a primary's commits are slowed.
     """
@@ -63,6 +65,7 @@ class DatabaseContext:
     applied_demand: Demand
     held_up: HeldUp
     retries: Retries
-    verifier: Verifier
+    findings: Findings
+    concerns: Concerns
     probe_seconds: float
     max_lag_seconds: float

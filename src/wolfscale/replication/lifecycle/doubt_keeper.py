@@ -1,15 +1,16 @@
 """A repair keeps track of what is still in doubt, while the log that it applies may put more in doubt."""
 
-from collections.abc import AsyncIterator, Collection, Iterable
+from collections.abc import AsyncIterator, Callable, Collection, Iterable
 from contextlib import asynccontextmanager
 
 from msgspec.structs import replace
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.comparison.definitions import STATEMENT_TABLES
+from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.log.group_tables import GroupsDropped, GroupTables, visit_groups
-from wolfscale.replication.log.interface import ReplicatedLog
-from wolfscale.replication.recovery.node_record import RecordStore, Repairing
+from wolfscale.replication.members.notice import Cause
+from wolfscale.replication.recovery.node_record import Repairing
 from wolfscale.replication.recovery.scope import EVERYTHING, NOTHING, Scope
 
 
@@ -20,27 +21,41 @@ class DoubtKeeper:
     repair only when it skips a change, or begins to replace a table.
 
     Args:
-        records: the node record.
-        log: the log that the server applies.
+        context: the database's shared context.
         repairing: the scope, and the position from which the log may spread it.
         emptied: the MEMORY tables that lack their rows, which is no reason to record anything.
+        source: the name of the member that the repair takes from.
+        may_replace: returns whether an object may be taken from that member.
 
     Attributes:
         pending: the objects that are in doubt and have not been compared yet.
         unresolved: the doubt that has not been matched with the servers' objects yet.
         definitions_due: whether all definitions must be compared once nothing else is in doubt.
         renamed: the tables between which DDL has passed the doubt on.
+        accepted: the objects that have been pending, and equal the source's once the repair has ended.
+        withheld: the objects that stay in doubt, since the source's may be the wrong ones.
     """
 
     def __init__(
-        self, records: RecordStore, log: ReplicatedLog, repairing: Repairing, emptied: Collection[TableName]
+        self,
+        context: DatabaseContext,
+        repairing: Repairing,
+        emptied: Collection[TableName],
+        *,
+        source: str,
+        may_replace: Callable[[TableName], bool],
     ) -> None:
         self.pending: set[TableName] = set(emptied)
         self.unresolved = repairing.scope
         self.definitions_due = repairing.scope.definitions
         self.renamed = NOTHING
-        self._records = records
-        self._log = log
+        self.accepted: set[TableName] = set()
+        self.withheld: set[TableName] = set()
+        self._records = context.records
+        self._concerns = context.concerns
+        self._log = context.cluster.log
+        self._source = source
+        self._may_replace = may_replace
         self._repairing = repairing
         self._emptied = frozenset(emptied)
         self._followed = repairing.since
@@ -51,6 +66,13 @@ class DoubtKeeper:
         self.unresolved |= scope
         self.definitions_due |= scope.definitions
         self._repairing = replace(self._repairing, scope=self._repairing.scope | scope)
+
+    def explains(self, group: GroupTables) -> bool:
+        """Return whether the doubt may be the reason why a group fails."""
+        scope = self._repairing.scope | Scope.of(self._emptied)
+        if not group.tables:
+            return scope.definitions
+        return any(map(scope.covers, group.tables - self.withheld))
 
     async def add_failed(self, groups: Collection[GroupTables], *, difference: str) -> None:
         """Record that groups are about to be applied leniently, or not at all.
@@ -70,6 +92,7 @@ class DoubtKeeper:
     async def replacing(self, names: Collection[TableName]) -> AsyncIterator[None]:
         """Record that objects are half done, until the block has replaced them without an error."""
         self._repairing = replace(self._repairing, scope=self._repairing.scope | Scope.of(names))
+        await self._concerns.add(Cause.COPY, set(names) - self._emptied, self._followed, self._source)
         self._half_done.update(names)
         await self._record()
         yield
@@ -118,3 +141,6 @@ class DoubtKeeper:
         while reached := {child for parent, child in cascades if parent in self.pending} - self.pending:
             self.pending |= reached
             self._repairing = replace(self._repairing, scope=self._repairing.scope | Scope.of(reached))
+        self.withheld |= {name for name in self.pending if not self._may_replace(name)}
+        self.pending -= self.withheld
+        self.accepted = (self.accepted | self.pending) - self.withheld

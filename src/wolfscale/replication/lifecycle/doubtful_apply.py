@@ -3,6 +3,8 @@
 Failed row changes are applied again in idempotent mode, which keeps all of them that can be kept. That mode
 hides errors, so it is used only for groups whose tables have been put in doubt. After many failures, each
 covers twice as many groups as the one before, or the replica might never catch up.
+
+A failure that the doubt does not explain shows nothing against this server, and is left to `Conflicts`.
 """
 
 import math
@@ -14,6 +16,7 @@ from wolfscale import logs
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.comparison.reader import quoted
 from wolfscale.replication.errors import BeyondRepair
+from wolfscale.replication.lifecycle.conflicts import Conflicts
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.doubt_keeper import DoubtKeeper
 from wolfscale.replication.lifecycle.last_resort import ALREADY_DONE
@@ -41,6 +44,7 @@ class DoubtfulApply:
         self._database = context.database
         self._doubt = doubt
         self._retries = context.retries
+        self._conflicts = Conflicts(context)
         self._failures = 0
         self._skipped = 0
 
@@ -63,12 +67,16 @@ class DoubtfulApply:
             while (stop := await self._run(target, deadline)) is not None:
                 position = await self.position()
                 [group] = await self._groups(position, position + 1)
-                if group.is_statement:
-                    await self._skip(group, stop)
-                elif is_joining:  # the group that fails may be any of those that were joined with this one
+                await self._doubt.follow(position)
+                if is_joining and not group.is_statement:
+                    # The group that fails may be any of those that were joined with this one.
                     stack.enter_context(self._context.feed.one_by_one())
                     is_joining = False
                     await self._restart()
+                elif not (stop.is_own_fault or self._doubt.explains(group)):
+                    await self._conflicts.get_past(stop)
+                elif group.is_statement:
+                    await self._skip(group, stop)
                 else:
                     self._failures += 1
                     span = 1 << min(max(self._failures - SINGLE_FAILURES, 0), 32)

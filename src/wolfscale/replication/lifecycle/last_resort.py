@@ -25,7 +25,7 @@ from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.positions import newest_group
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.members.cluster import Peer
-from wolfscale.replication.members.notice import Doubt, Salvage
+from wolfscale.replication.members.notice import Doubt, Salvage, Soundness
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, Position
 from wolfscale.replication.recovery.node_record import NodeRecord
@@ -111,7 +111,14 @@ class Worth(NamedTuple):
         return self.doubt > Doubt.HOPELESS or self.salvage > Salvage.NOTHING
 
 
-def judge(own: Worth, peers: Sequence[Peer], voters_elsewhere: int, *, patient: bool) -> LastResort:
+def judge(
+    own: Worth,
+    peers: Sequence[Peer],
+    voters_elsewhere: int,
+    *,
+    patient: bool,
+    soundness: Soundness = Soundness.SOUND,
+) -> LastResort:
     """Decide whether a leader with doubtful data waits, transfers leadership or replays the log.
 
     Args:
@@ -119,6 +126,7 @@ def judge(own: Worth, peers: Sequence[Peer], voters_elsewhere: int, *, patient: 
         peers: the members with a recent status.
         voters_elsewhere: the number of other voters, reachable or not.
         patient: whether the leader still waits for silent voters.
+        soundness: what was known against this member's data before the doubt, which counts first.
     """
     voters = [peer for peer in peers if peer.votes]
     best = best_placed(peers)
@@ -129,7 +137,7 @@ def judge(own: Worth, peers: Sequence[Peer], voters_elsewhere: int, *, patient: 
         return LastResort.WAIT
     if any(peer.notice.state is not DatabaseState.CLONE_NEEDED for peer in voters):
         return LastResort.WAIT
-    if best is not None and other > own:
+    if best is not None and (not own.usable or (best.notice.soundness, other) > (soundness, own)):
         return LastResort.YIELD
     return LastResort.REPLAY if own.usable else LastResort.WAIT
 
@@ -137,7 +145,7 @@ def judge(own: Worth, peers: Sequence[Peer], voters_elsewhere: int, *, patient: 
 def best_placed(peers: Sequence[Peer]) -> Peer | None:
     """Return the voter with the best doubtful data, or None if no voter's data is usable."""
     able = [peer for peer in peers if peer.votes and worth(peer).usable]
-    return max(able, key=worth, default=None)
+    return max(able, key=lambda peer: (peer.notice.soundness, worth(peer)), default=None)
 
 
 def worth(peer: Peer) -> Worth:

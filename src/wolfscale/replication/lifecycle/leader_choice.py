@@ -4,6 +4,9 @@ The task runs beside the lifecycle's steps, so a leader can transfer leadership 
 recovery or an ALTER without interrupting it.
 """
 
+from dataclasses import replace
+
+import msgspec
 import trio
 
 from wolfscale import logs
@@ -12,6 +15,7 @@ from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.leadership_transfer import LeadershipTransfer
 from wolfscale.replication.lifecycle.version_rules import VersionRules
+from wolfscale.replication.members.notice import Soundness
 from wolfscale.replication.members.succession import Outlook, Succession
 
 log = logs.logger("wolfscale.replication.lifecycle")
@@ -75,9 +79,12 @@ class LeaderChoice:
         cluster, condition = self._context.cluster, self._condition
         condition.lag.measure()
         cluster.publish(condition.notice())
+        own = cluster.own
+        if self._hand_over.is_named:  # an operator may know that the majority is wrong
+            own = replace(own, notice=msgspec.structs.replace(own.notice, soundness=Soundness.SOUND))
         return Outlook(
             now=trio.current_time(),
-            own=cluster.own,
+            own=own,
             peers=self._versions.able_to_follow(cluster.peers()),
             term=cluster.term,
             is_leader=cluster.is_leader,

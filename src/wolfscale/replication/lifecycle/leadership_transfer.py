@@ -5,6 +5,7 @@ import trio
 from wolfscale import logs
 from wolfscale.changes import Changes
 from wolfscale.replication.members.cluster import Cluster
+from wolfscale.replication.members.notice import Soundness
 from wolfscale.replication.members.ranking import successor
 
 log = logs.logger("wolfscale.replication.lifecycle")
@@ -27,6 +28,17 @@ class LeadershipTransfer:
         self._cluster = cluster
         self._changes = changes
         self._heir: str | None = None
+        self._unsound_heir, self._planned_in = "", 0
+
+    @property
+    def unsound_heir(self) -> str:
+        """Return the id of the member that was named to lead the next term, if its data is not sound."""
+        return self._unsound_heir if self._cluster.term <= self._planned_in + 1 else ""
+
+    @property
+    def is_named(self) -> bool:
+        """Return whether this member was named to lead, although its data is not sound."""
+        return any(peer.notice.heir == self._cluster.own.id for peer in self._cluster.peers())
 
     def plan(self, heir: str | None) -> None:
         """Request that the primary be drained and the leadership transferred.
@@ -34,6 +46,8 @@ class LeadershipTransfer:
         Args:
             heir: the id of the member that should lead; None for the best-placed member.
         """
+        unsound = {peer.id for peer in self._cluster.peers() if peer.notice.soundness < Soundness.SOUND}
+        self._unsound_heir, self._planned_in = heir if heir and heir in unsound else "", self._cluster.term
         self._heir = heir
         self.planned = True
         self._changes.notify()
@@ -63,6 +77,7 @@ class LeadershipTransfer:
             await cluster.changes.wait_until(lambda: not cluster.is_leader)
             self.end()
             return
+        self._unsound_heir = ""
         log.warning("nobody took the leadership over", term=term)
         self.end()
 

@@ -13,14 +13,19 @@ import trio
 from wolfscale import logs
 from wolfscale.changes import Changes
 from wolfscale.errors import InvariantError, WolfScaleError
+from wolfscale.replication.comparison.arbiter import Arbiter
+from wolfscale.replication.comparison.findings import Findings
+from wolfscale.replication.comparison.panel import Panels
 from wolfscale.replication.comparison.remote import serve_reader
 from wolfscale.replication.comparison.verifier import Background, Verifier
 from wolfscale.replication.feed.barriers import FeedBarriers
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.lifecycle.clone_need import Cloning
 from wolfscale.replication.lifecycle.clone_step import CloneStep
+from wolfscale.replication.lifecycle.concerns import Concerns
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
+from wolfscale.replication.lifecycle.corruption import CorruptionChecks
 from wolfscale.replication.lifecycle.ddl_throttle import DdlThrottle
 from wolfscale.replication.lifecycle.failures import FailureHandler
 from wolfscale.replication.lifecycle.fencing import fence
@@ -42,7 +47,7 @@ from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.held_up import HeldUp
 from wolfscale.replication.mariadb.process import Account
 from wolfscale.replication.members.cluster import Cluster
-from wolfscale.replication.members.notice import MemberNotice
+from wolfscale.replication.members.notice import MemberNotice, Soundness
 from wolfscale.replication.members.steps import DatabaseState, Situation, Step, next_step
 from wolfscale.replication.recovery.boot import stop_in_order
 from wolfscale.replication.recovery.decision import Position
@@ -144,14 +149,15 @@ class Lifecycle:
         """Tasks renew this demand while a client may notice how far this MariaDB lags."""
         self.applied_demand = feed.applied_demand
         """Tasks that wait for the replica renew this demand; only then is its position polled at once."""
-        self.verifier = Verifier(
-            cluster,
-            database,
-            feed,
-            is_primary=lambda: self.writable,
-            directory=records.directory,
-            background=background or Background(),
+        self.findings = findings = Findings(cluster, records.directory)
+        """The findings hold the verdicts on the objects that differ between members."""
+        self.concerns = Concerns(cluster, records, findings)
+        """The concerns are what this member has seen against its own data."""
+        panels = Panels(
+            cluster=cluster, database=database, feed=feed, findings=findings, is_primary=lambda: self.writable
         )
+        self._arbiter = Arbiter(cluster, findings, panels)
+        self.verifier = Verifier(panels, background or Background())
         """The verifier compares the members' data while this server is the primary."""
         self._cluster = cluster
         self._database = database
@@ -172,7 +178,8 @@ class Lifecycle:
             applied_demand=self.applied_demand,
             held_up=HeldUp(),
             retries=Retries(database),
-            verifier=self.verifier,
+            findings=findings,
+            concerns=self.concerns,
             probe_seconds=probe_seconds,
             max_lag_seconds=max_lag_seconds,
         )
@@ -182,7 +189,9 @@ class Lifecycle:
         self.changes = condition.changes
         """The notifier fires when the state, writability or applied position changes."""
         self._settings_keeper = settings = SettingsKeeper(self.settings, versions, condition)
-        self._transfer = LeadershipTransfer(cluster, condition.changes)
+        self.corruption = CorruptionChecks(context, lambda: self.applied_sequence if self.serving else None)
+        """The checks take the errors by which this server has called a table corrupt."""
+        self._transfer = condition.transfer
         self._leader_choice = LeaderChoice(context, condition, versions, self._transfer)
         self._failures = FailureHandler(context, condition, versions)
         self._replica = Replica(context, condition, settings)
@@ -242,8 +251,25 @@ class Lifecycle:
         """Return whether clients may use this MariaDB, if only for reads."""
         return self._condition.serving
 
+    @property
+    def is_trusted(self) -> bool:
+        """Return whether clients' statements may be routed here: the data is sound, or the primary's."""
+        return self.serving and (self.tenure is not None or self.concerns.soundness is Soundness.SOUND)
+
+    @property
+    def is_contradicted(self) -> bool:
+        """Return whether this member's changes do not fit a majority, which then cannot keep up with it."""
+        return any(each.contradicted == self._cluster.name for each in self.findings.current.differing)
+
+    @property
+    def is_attended(self) -> bool:
+        """Return whether an operator compares the data through this leader, or has named it to lead."""
+        return self.verifier.is_attended or self._transfer.is_named
+
     def is_in_doubt(self) -> bool:
         """Return whether the data awaits a repair or a clone, although its server may be running."""
+        if self.serving and not self.is_trusted:
+            return True
         return self.state is DatabaseState.CLONE_NEEDED or self._context.records.current.taken
 
     @property
@@ -338,7 +364,9 @@ class Lifecycle:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._leader_choice.run)
             nursery.start_soon(self._settings_keeper.run)
-            nursery.start_soon(self.verifier.run)
+            for part in (self.findings, self.concerns, self.corruption, self.verifier, self._arbiter):
+                nursery.start_soon(part.run)
+            nursery.start_soon(self._publish_damage)
             nursery.start_soon(self._versions.watch, self._condition.publish)
             while True:
                 step = self._choice.next()
@@ -349,6 +377,13 @@ class Lifecycle:
                 except* (WolfScaleError, OSError) as group:
                     if await self._failures.handle(step, group):
                         await self._choice.pause(RETRY_SECONDS)
+
+    async def _publish_damage(self) -> None:
+        publish = self._condition.publish
+        with self.concerns.changes.calling(publish):
+            while True:
+                await self.findings.changes.wait()
+                publish()
 
     async def _take(self, step: Step) -> None:
         match step:

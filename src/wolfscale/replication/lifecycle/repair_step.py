@@ -1,10 +1,10 @@
 """The repair step compares what is in doubt with the leader's data, and makes the server a replica again.
 
-It runs for data that a recovery could not vouch for, for objects that an operator names, and for MEMORY
-tables, which lose their rows whenever the server starts.
+It runs for data that a recovery could not vouch for, for objects that are shown to be wrong or that an
+operator names, and for MEMORY tables, which lose their rows whenever the server starts.
 """
 
-import time
+import math
 from collections import Counter
 from collections.abc import Collection
 from dataclasses import replace
@@ -26,10 +26,12 @@ from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.doubt_keeper import DoubtKeeper
 from wolfscale.replication.lifecycle.last_resort import standpoint
 from wolfscale.replication.lifecycle.repair import Repair
+from wolfscale.replication.lifecycle.repair_orders import RepairOrders
 from wolfscale.replication.lifecycle.replica import Replica
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
 from wolfscale.replication.members.candidates import newest_lineage
 from wolfscale.replication.members.cluster import Peer
+from wolfscale.replication.members.notice import Cause, Soundness
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.boot import make_durable, settle_recovery
 from wolfscale.replication.recovery.decision import CloneNeeded, Recovery, decide
@@ -41,12 +43,12 @@ from wolfscale.replication.recovery.system_tables import upgrade_tables
 
 log = logs.logger("wolfscale.replication.repair")
 
-REPLACED_DIRECTORY = "replaced-rows"
-"""The rows that repairs have replaced are kept in this directory, beside the node record."""
 LOG_SECONDS = 5.0
 """A repair waits this long for the leader's notice, or for its whole log."""
 MAX_FAILURES = 3
 """After this many repairs have failed with the same leader, the data is cloned."""
+RETRY_SECONDS = 60.0
+"""An automatic repair that has failed, and must not end in a clone, is tried again after this time."""
 _POLL_SECONDS = 0.1
 _MAY_LEAD = frozenset(
     {DatabaseState.REPLICA, DatabaseState.PROMOTING, DatabaseState.PRIMARY, DatabaseState.DEMOTING}
@@ -79,8 +81,9 @@ class RepairStep:
         self._condition = condition
         self._replica = replica
         self._settings = settings
-        self._requested: set[TableName] = set()
-        self._requested_in = self._refill_failed_in = 0
+        self._orders = RepairOrders(context)
+        self._refill_failed_in = 0
+        self._retry_at = -math.inf
         self._failures: Counter[int] = Counter()
         self._given_up_at = -1
         """No repair is tried while the node has made this many clones."""
@@ -90,7 +93,7 @@ class RepairStep:
     def outcome(self) -> RepairOutcome:
         """Return what the newest repair did."""
         return msgspec.structs.replace(
-            self._outcome, running=bool(self._due_names) or not self._condition.serving
+            self._outcome, running=bool(self._orders.requested) or not self._condition.serving
         )
 
     def leader(self) -> Peer | None:
@@ -112,30 +115,34 @@ class RepairStep:
         cluster = self._context.cluster
         with trio.move_on_after(LOG_SECONDS):  # a new leader's notice may be on its way
             await cluster.changes.wait_until(lambda: cluster.is_leader or self.leader() is not None)
-        if self._condition.state is not DatabaseState.REPLICA:
+        # An automatic repair of the same objects may have begun a moment ago.
+        if self._condition.state not in {DatabaseState.REPLICA, DatabaseState.RECOVERING}:
             raise DatabaseUnavailable(f"it is {self._condition.state.value}, and only a replica is repaired")
         if (leader := self.leader()) is None or leader.name != source:
             raise DatabaseUnavailable(
                 f"{source} does not lead, or has other versions of MariaDB or WolfScale"
             )
-        self._requested, self._requested_in = self._due_names | set(names), cluster.term
+        self._orders.request(names)
         self._outcome = RepairOutcome()
         self._condition.changes.notify()
 
     @property
-    def _due_names(self) -> set[TableName]:
-        """Return the requested objects; a request ends with its term, as the next leader may be wrong."""
-        return self._requested if self._requested_in == self._context.cluster.term else set()
-
-    @property
     def is_due(self) -> bool:
         """Return whether a replica that serves has something to repair, and a leader to compare it with."""
-        context = self._context
-        if not (self._due_names or context.emptied_tables.are_empty) or (leader := self.leader()) is None:
+        context, orders = self._context, self._orders
+        lacks_rows = context.emptied_tables.are_empty
+        if not (orders.requested or orders.wrong or lacks_rows) or (leader := self.leader()) is None:
             return False
         # Another release may word a definition differently, and a refill is not worth the risk of a clone.
         is_alike = leader.notice.server_version == context.database.version
-        return bool(self._due_names) or (is_alike and self._refill_failed_in != context.cluster.term)
+        refills = lacks_rows and is_alike and self._refill_failed_in != context.cluster.term
+        return bool(orders.requested or self._wrong() or refills)
+
+    def _wrong(self) -> set[TableName]:
+        """Return the objects that are shown to be wrong here, and may be taken from the leader now."""
+        if (leader := self.leader()) is None or trio.current_time() < self._retry_at:
+            return set()
+        return {name for name in self._orders.wrong if self._orders.may_replace(name, leader)}
 
     async def run(self) -> None:
         """Repair what is due on a replica; if that fails before it has changed anything, the replica goes on.
@@ -145,13 +152,15 @@ class RepairStep:
         """
         context, term = self._context, self._context.cluster.term
         self._condition.become(DatabaseState.RECOVERING, "repairing")
-        requested, self._requested = self._due_names, set()
+        requested = self._orders.take_requested()
         await context.database.replica.stop()
+        names = {*requested, *self._wrong()}
+        repairing = Repairing(scope=Scope.of(names), since=_sequence(await context.database.position()))
         try:
-            await self._repair(
-                Repairing(scope=Scope.of(requested), since=_sequence(await context.database.position()))
-            )
+            await self._repair(repairing, names, requested)
         except (BeyondRepair, ReaderLost) as error:
+            if isinstance(error, BeyondRepair) and names:
+                await self._give_up(error, repairing)
             if context.records.current.repair is not None:
                 raise
             log.warning("a repair was given up", reason=str(error))
@@ -160,6 +169,17 @@ class RepairStep:
             if context.emptied_tables.are_empty and self.leader() is not None:
                 self._refill_failed_in = term
         await self._serve()
+
+    async def _give_up(self, error: BeyondRepair, repairing: Repairing) -> None:
+        """Have damaged data cloned, unless that could replace the only right copy of a table."""
+        context, leader = self._context, self.leader()
+        is_wrong = context.concerns.soundness is Soundness.DAMAGED and not context.concerns.undecided
+        if is_wrong and leader is not None and leader.notice.soundness is Soundness.SOUND:
+            self._given_up_at, self._outcome = context.statistics.clones, RepairOutcome(error=str(error))
+            repair = context.records.current.repair or repairing
+            await context.records.update(differs="some of its tables are shown to be wrong", repair=repair)
+        else:
+            self._retry_at = trio.current_time() + RETRY_SECONDS
 
     async def run_on_recovered(self, needed: CloneNeeded, recovery: Recovery) -> None:
         """Repair the running server whose recovery has ended in doubt, wait for a leader, or ask for a clone.
@@ -194,11 +214,14 @@ class RepairStep:
             raise
 
     def _awaits_leader(self) -> bool:
-        """Return whether no member takes writes, while a voter with good data is about to."""
+        """Return whether no member takes writes, or a damaged one does, while a better one is about to."""
         cluster = self._context.cluster
         peers = cluster.peers()
-        has_primary = any(peer.notice.writable and peer.notice.term == cluster.term for peer in peers)
-        return not has_primary and any(peer.votes and peer.notice.state in _MAY_LEAD for peer in peers)
+        able = [peer.notice for peer in peers if peer.votes and peer.notice.state in _MAY_LEAD]
+        for primary in (peer.notice for peer in peers):
+            if primary.writable and primary.term == cluster.term:
+                return any(other.soundness > primary.soundness is Soundness.DAMAGED for other in able)
+        return bool(able)
 
     async def _has_whole_log(self) -> bool:
         with trio.move_on_after(LOG_SECONDS):
@@ -237,22 +260,33 @@ class RepairStep:
         self._condition.failed_starts = self._condition.failed_recoveries = 0
         self._condition.become(DatabaseState.REPLICA)
 
-    async def _repair(self, repairing: Repairing) -> None:
+    async def _repair(
+        self, repairing: Repairing, names: Collection[TableName] = (), requested: Collection[TableName] = ()
+    ) -> None:
+        """Repair a scope; `names` are the objects that gave rise to it, `requested` those of an operator."""
         context, started = self._context, trio.current_time()
-        doubt = DoubtKeeper(
-            context.records, context.cluster.log, repairing, await context.emptied_tables.current()
-        )
-        name = time.strftime("%Y%m%dT%H%M%SZ.sql", time.gmtime())
-        saved = SavedRows(context.records.directory / REPLACED_DIRECTORY / name)
         await self._replica.start()
+        if (leader := self.leader()) is None:
+            raise ReaderLost("the leader takes no writes any more")
+
+        def may_replace(name: TableName) -> bool:
+            return name in requested or self._orders.may_replace(name, leader)
+
+        emptied = await context.emptied_tables.current()
+        doubt = DoubtKeeper(context, repairing, emptied, source=leader.name, may_replace=may_replace)
+        corrupt = set(filter(may_replace, context.concerns.tables({Cause.CORRUPTION})))
+        saved = SavedRows.beside(context.records.directory)
         failure: BeyondRepair | ReaderLost | None = None
         async with self._replica.running(watch=False):
             try:
-                repair, received_bytes = await self._with_leader(doubt, saved)
+                repair, received_bytes = await self._with_leader(leader, doubt, saved, corrupt)
             except (BeyondRepair, ReaderLost) as error:
                 failure = error  # the role's nursery would wrap it
         if failure is not None:
             raise failure
+        still_corrupt = context.concerns.tables({Cause.CORRUPTION}) - corrupt
+        await self._orders.on_repaired({*names, *doubt.accepted} - doubt.withheld - still_corrupt)
+        await context.concerns.add(Cause.OMISSION, doubt.withheld, repairing.since)
         if context.records.current.repair is not None:
             await make_durable(context.database)
             await context.records.update(taken=False, differs="", repair=None)
@@ -277,12 +311,11 @@ class RepairStep:
             saved_in=self._outcome.saved_in or None,
         )
 
-    async def _with_leader(self, doubt: DoubtKeeper, saved: SavedRows) -> tuple[Repair, int]:
+    async def _with_leader(
+        self, leader: Peer, doubt: DoubtKeeper, saved: SavedRows, corrupt: Collection[TableName]
+    ) -> tuple[Repair, int]:
         """Run a repair for as long as one leader lasts, and return it with the bytes that the leader sent."""
-        context = self._context
-        cluster, leader = context.cluster, self.leader()
-        if leader is None:
-            raise ReaderLost("the leader takes no writes any more")
+        context, cluster = self._context, self._context.cluster
 
         def say(what: str) -> None:
             self._condition.become(DatabaseState.RECOVERING, f"repairing from {leader.name}: {what}")
@@ -291,7 +324,7 @@ class RepairStep:
             RemoteReader.open(cluster, leader) as remote,
             LocalReader.open(context.database, cluster.log, context.feed) as local,
         ):
-            repair = Repair(context, doubt, leader=remote, local=local, saved=saved, say=say)
+            repair = Repair(context, doubt, leader=remote, local=local, saved=saved, say=say, corrupt=corrupt)
             await repair.run()
             return repair, remote.received_bytes
 

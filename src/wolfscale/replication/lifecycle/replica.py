@@ -12,6 +12,7 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.net.timers import next_aligned, sleep_aligned
 from wolfscale.replication.errors import DatabaseUnavailable, Superseded
 from wolfscale.replication.lifecycle.condition import Condition
+from wolfscale.replication.lifecycle.conflicts import Conflicts
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.parallel_apply import ParallelApply
 from wolfscale.replication.lifecycle.replica_health import watch_replica, watch_responses
@@ -124,6 +125,7 @@ class ReplicaRole:
         self._committed = committed
         self._held_up = context.held_up
         self._retries = context.retries
+        self._conflicts = Conflicts(context)
         self._row_searches = row_searches
         self._parallel_apply = ParallelApply(database, context.feed, self.tracker)
 
@@ -150,7 +152,9 @@ class ReplicaRole:
             nursery.start_soon(watch_responses, self._database)
             if watch:
                 nursery.start_soon(self._ask_for_vote)
-                nursery.start_soon(watch_replica, self._database, self.tracker, self._retries)
+                nursery.start_soon(
+                    watch_replica, self._database, self.tracker, self._retries, self._conflicts.get_past
+                )
                 nursery.start_soon(self._watch_lineage)
             if parallel:
                 nursery.start_soon(self._parallel_apply.run)

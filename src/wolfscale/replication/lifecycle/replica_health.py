@@ -1,9 +1,11 @@
 """The node checks that a replica's server responds and that its replica threads run.
 
-The error that stopped a thread decides between waiting, retrying and a repair.
+The error that stopped a thread decides between waiting, retrying, a comparison and a repair.
 """
 
+import re
 import shutil
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 import trio
@@ -51,6 +53,12 @@ PASSING_ERRNOS = frozenset(
 The numbers below 100 concern files that MariaDB writes for itself (mysys_err.h).
 """
 
+OF_THE_TABLE = frozenset({Errno.GET_ERRNO, Errno.RECORD_FILE_FULL})
+"""If these errors last, this server's own table is the cause."""
+
+_OF_FOREIGN_KEY = re.compile(r"errno: (?:121|150)\b")
+"""A table cannot be created with these errors because of the definition of another one."""
+
 _NO_ROOM_FOR_INDEX = "'Temp file write failure' from InnoDB"
 """When ALTER TABLE copies a table, a full disk gives this message under a generic error number (1296)."""
 
@@ -69,6 +77,13 @@ class ReplicaBroken(WolfScaleError):
             f"MariaDB could not apply the log (error {errno}: {message}). Its data differs from the "
             "cluster's and is repaired from the leader's; nothing is to be done."
         )
+
+    @property
+    def is_own_fault(self) -> bool:
+        """Return whether this server's files are the cause; other errors may come from the writer's data."""
+        if self.errno == Errno.CANT_CREATE_TABLE:
+            return not _OF_FOREIGN_KEY.search(self.message)
+        return self.errno in {*OF_THE_TABLE, Errno.MASTER_FATAL_ERROR_READING_BINLOG}
 
 
 class Retries:
@@ -115,14 +130,19 @@ class Retries:
     def _may_be_the_table(self, errno: int, message: str) -> bool:
         """Return whether a repair may end an error; it frees no lock, and needs disk space itself."""
         return (
-            errno in {Errno.GET_ERRNO, Errno.RECORD_FILE_FULL}
+            errno in OF_THE_TABLE
             and " event on table " in message
             and shutil.disk_usage(self._database.data_directory).free > _FULL_BYTES
         )
 
 
-async def watch_replica(database: Database, tracker: AppliedTracker, retries: Retries) -> None:
-    """Watch the replica threads, and restart them after transient errors.
+async def watch_replica(
+    database: Database,
+    tracker: AppliedTracker,
+    retries: Retries,
+    get_past: Callable[[ReplicaBroken], Awaitable[None]],
+) -> None:
+    """Watch the replica threads, retry transient errors, and have `get_past` deal with the others.
 
     Raises:
         ReplicaBroken: a thread stopped on an error that only a repair or a clone ends.
@@ -152,8 +172,11 @@ async def watch_replica(database: Database, tracker: AppliedTracker, retries: Re
                     )
                 # The next such group may follow at once.
                 pause = SOON_SECONDS
+            elif (stop := ReplicaBroken(errno, message)).is_own_fault:
+                raise stop
             else:
-                raise ReplicaBroken(errno, message)
+                await get_past(stop)
+                pause = SOON_SECONDS
             applied = tracker.applied_sequence
             await sleep_aligned(pause)
             # A replica that keeps applying is healthy, so its status need not be polled.

@@ -1,5 +1,6 @@
 """This module reads from the log which tables each event group changes."""
 
+import re
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 
@@ -18,6 +19,10 @@ from wolfscale.replication.log.interface import ReplicatedLog
 XA_FLAGS = GroupFlag.PREPARED_XA | GroupFlag.COMPLETED_XA
 
 _NAMING = frozenset({EventType.GTID, EventType.TABLE_MAP, EventType.QUERY, EventType.QUERY_COMPRESSED})
+_CREATES = re.compile(
+    r"\s*CREATE\s+(?:OR\s+REPLACE\s+)?TABLE\s+(?:`?(\w+)`?\.)?`?(\w+)`?\s*(?:\(|\sLIKE\s)",
+    re.IGNORECASE | re.ASCII,
+)
 
 
 class GroupsDropped(ReplicationError):
@@ -33,12 +38,14 @@ class GroupTables:
         tables: the tables; None if the group has a statement that does not show them.
         is_statement: whether the group is DDL or another statement, which may change any definition.
         is_xa: whether the group prepares or ends an XA transaction.
+        created: the table that the group certainly creates, if any.
     """
 
     gtid: Gtid
     tables: frozenset[TableName] | None
     is_statement: bool
     is_xa: bool
+    created: TableName | None = None
 
 
 async def visit_groups(
@@ -78,7 +85,7 @@ def group_tables(gtid: Gtid, slices: Iterable[bytes | memoryview]) -> GroupTable
         BinlogError: the slices do not hold valid events.
     """
     tables: set[TableName] = set()
-    flags, known = 0, True
+    flags, known, created = 0, True, None
     for event in _naming_events(slices):
         header = parse_header(event)
         if header.type == EventType.GTID:
@@ -91,11 +98,14 @@ def group_tables(gtid: Gtid, slices: Iterable[bytes | memoryview]) -> GroupTable
             named = statement.changed_tables
             known &= named is not None
             tables.update(named or ())
+            if found := _CREATES.match(statement.sql):
+                created = TableName(found[1] or statement.database, found[2])
     return GroupTables(
         gtid=gtid,
         tables=frozenset(tables) if known else None,
         is_statement=bool(flags & (GroupFlag.STANDALONE | GroupFlag.DDL)),
         is_xa=bool(flags & XA_FLAGS),
+        created=created,
     )
 
 

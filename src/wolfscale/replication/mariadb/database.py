@@ -222,13 +222,13 @@ class Database:
         A backup that blocks commits is handled by retrying instead of waiting. Waiting would keep the
         server's variables locked, and would deadlock with the backup when that next reads them.
         """
-        for row in (await self.query("SHOW PROCESSLIST")).mappings():
-            if (row["State"] or "").startswith(_WAITING_FOR_GTID):
-                await self.sessions.kill_query(int(row["Id"] or 0))
         async with await self.connect() as connection:
             await connection.query("SET SESSION lock_wait_timeout=0")
             with self.waits.on("a backup or another session's lock holds up MariaDB's change of role"):
                 while True:
+                    for row in (await self.query("SHOW PROCESSLIST")).mappings():
+                        if (row["State"] or "").startswith(_WAITING_FOR_GTID):
+                            await self.sessions.kill_query(int(row["Id"] or 0))
                     try:
                         await connection.query(
                             f"SET GLOBAL gtid_slave_pos={literal(str(position) if position else '')}"

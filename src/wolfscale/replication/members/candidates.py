@@ -7,19 +7,22 @@ from collections.abc import Iterable, Sequence
 
 from wolfscale.mariadb_versions import is_newer, series_of
 from wolfscale.replication.members.cluster import Peer
+from wolfscale.replication.members.damage import soundness
+from wolfscale.replication.members.notice import Soundness, Verification
 from wolfscale.replication.members.steps import DatabaseState
 
 _GIVES_DATA = frozenset({DatabaseState.REPLICA, DatabaseState.PRIMARY})
+_WITHOUT_DATA = frozenset({DatabaseState.NONE, DatabaseState.CLONE_NEEDED, DatabaseState.CLONING})
 
 
 def donor(peers: Iterable[Peer], version: str, failed: Sequence[str] = ()) -> Peer | None:
-    """Choose the donor of a clone, preferring a replica to the primary, which has clients to serve.
+    """Choose the donor of a clone, by its data first, and then preferring a replica to the busier primary.
 
     Args:
         peers: the members with a recent status.
         version: the version of the server that will open the cloned data.
-        failed: the ids of the donors whose clones have failed, the latest last. They come after all others,
-            and take turns.
+        failed: the ids of the donors whose clones have failed, the latest last. They come after all others
+            that are as sound, and take turns.
     """
     turns = {member: turn for turn, member in enumerate(failed, start=1)}
     able = [
@@ -30,12 +33,29 @@ def donor(peers: Iterable[Peer], version: str, failed: Sequence[str] = ()) -> Pe
     return max(
         able,
         key=lambda peer: (
+            peer.notice.soundness,
             -turns.get(peer.id, 0),
             peer.notice.state is DatabaseState.REPLICA,
             peer.notice.applied_sequence,
         ),
         default=None,
     )
+
+
+def sounder_than(giver: Peer, others: Iterable[str], peers: Iterable[Peer], known: Verification) -> list[str]:
+    """Return the members whose data is better than a donor's, even if they are down or recovering.
+
+    Args:
+        giver: the best donor that is available.
+        others: the names of the members with data, except the recipient.
+        peers: the members with a recent status.
+        known: the verdicts.
+    """
+    grades = {name: soundness(name, (), known) for name in others}
+    for peer in peers:
+        has_data = peer.notice.state not in _WITHOUT_DATA
+        grades[peer.name] = peer.notice.soundness if has_data else Soundness.DAMAGED
+    return sorted(name for name, grade in grades.items() if grade > giver.notice.soundness)
 
 
 def version_for_data(peers: Iterable[Peer], version: str) -> str:

@@ -1,7 +1,7 @@
 """A notice is the status of a member's database, which the member sends to its peers beside Raft messages."""
 
 from contextlib import suppress
-from enum import IntEnum
+from enum import IntEnum, StrEnum
 
 import msgspec
 
@@ -127,11 +127,76 @@ class LockNotice(msgspec.Struct, frozen=True, kw_only=True):
     seconds: float = 0.0
 
 
+class Soundness(IntEnum):
+    """The data of a member is graded by what is known against it; higher is better."""
+
+    DAMAGED = 0
+    """A table is shown to be wrong, or lacks an acknowledged change."""
+    DISPUTED = 1
+    """A table differs from another member's, and nothing shows yet which is wrong."""
+    SOUND = 2
+
+
+class Cause(StrEnum):
+    """A member has a concern about a table for one of these causes."""
+
+    CONFLICT = "conflict"
+    """A change of the log did not fit the rows, and was made nevertheless."""
+    OMISSION = "omission"
+    """A change of the log did not fit, and was left out."""
+    FAULT = "fault"
+    """A change of the log was left out, for a reason that lies with this server."""
+    CORRUPTION = "corruption"
+    """The server has found the table's files corrupt."""
+    FAILED_STATEMENT = "failed statement"
+    """A statement has failed on the primary that MariaDB may have logged incompletely."""
+    COPY = "copy"
+    """A clone or a repair took the table from another member, so the two are not independent."""
+
+
+class Concern(msgspec.Struct, frozen=True, kw_only=True):
+    """A concern is a reason to compare a member's table with the others', or not to count on it.
+
+    Attributes:
+        id: a random number by which the leader clears the concern; 0 if it stands for further ones.
+        cause: a `Cause`; later releases may have others.
+        table: the table, or `damage.DEFINITIONS`; None for all data.
+        sequence: the GTID sequence number at which the concern arose; 0 if it is not known.
+        source: the name of the member that a copy was taken from.
+    """
+
+    id: int
+    cause: str
+    table: TableName | None
+    sequence: int = 0
+    source: str = ""
+
+    @property
+    def is_clone(self) -> bool:
+        """Return whether the concern is that all data was taken from another member."""
+        return self.cause == Cause.COPY and self.table is None
+
+
 class Differing(msgspec.Struct, frozen=True, kw_only=True):
-    """An object differs on these members from the majority; without a majority, all members are named."""
+    """This record is the verdict on an object that differs between members.
+
+    Attributes:
+        name: the object.
+        members: the members that are wrong; all that were compared, if nobody can tell.
+        sound: the members that are shown to be right; none if nobody can tell.
+        contradicted: a member whose changes as leader did not fit a majority, while nobody can tell yet.
+            That costs it the leadership, and only a comparison its data.
+        corrupt: the members whose servers have called the object corrupt.
+        repair: 0 if the repair waits for an operator; otherwise each wrong member repairs the object once
+            for each new number.
+    """
 
     name: TableName
     members: tuple[str, ...]
+    sound: tuple[str, ...] = ()
+    contradicted: str = ""
+    corrupt: tuple[str, ...] = ()
+    repair: int = 0
 
 
 class Verification(msgspec.Struct, frozen=True, kw_only=True):
@@ -144,7 +209,10 @@ class Verification(msgspec.Struct, frozen=True, kw_only=True):
         began_at: the start of the background pass that is under way.
         done: the last object that this pass has compared.
         flawed: whether this pass has found a difference or left something out.
-        differing: the objects that differed when they were last compared.
+        differing: the verdicts on the objects that differed when they were last compared.
+        followed: the GTID sequence number up to which the verdicts have followed their tables through DDL.
+        cleared: the ids of the concerns that are over, until their members have dropped them.
+        clones: the ids of the concerns about clones that were there when the newest pass began.
     """
 
     version: tuple[int, int] = (0, 0)
@@ -154,6 +222,17 @@ class Verification(msgspec.Struct, frozen=True, kw_only=True):
     done: TableName | None = None
     flawed: bool = False
     differing: tuple[Differing, ...] = ()
+    followed: int = 0
+    cleared: tuple[int, ...] = ()
+    clones: tuple[int, ...] = ()
+
+    def verdict_on(self, name: TableName) -> Differing | None:
+        """Return the verdict on an object, or None if it is not known to differ."""
+        return next((verdict for verdict in self.differing if verdict.name == name), None)
+
+    def rank(self) -> tuple[tuple[int, int], bool]:
+        """Return a key that is greatest for the valid findings; an old release passes on only a part."""
+        return self.version, bool(self.followed or self.cleared or self.clones)
 
 
 class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
@@ -196,6 +275,9 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         apply_retries: the times in a row that the replica has failed to apply the same group.
         verification: the findings of the comparisons; None for a witness, and for an old version, which
             cannot be compared.
+        concerns: what the member has seen against its own data.
+        soundness: the grade of the member's data, from its concerns and the verdicts.
+        heir: the id of a member that is not sound, and that a switchover has named to lead nevertheless.
         api_url: the URL of the member's HTTP API; empty when it has none.
         leader: the id of the leader; empty when the member knows none; None if an old version does not report
             it.
@@ -232,6 +314,9 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     lock: LockNotice | None = None
     apply_retries: int = 0
     verification: Verification | None = None
+    concerns: tuple[Concern, ...] = ()
+    soundness: Soundness = Soundness.SOUND
+    heir: str = ""
     api_url: str = ""
     leader: str | None = None
     mysql_address: str = ""

@@ -108,13 +108,13 @@ class Succession:
         expected = _expected([outlook.own, *peers]) if outlook.now < self._elected_at + OLDER_SECONDS else []
         # A peer that names this member as leader is reachable both ways and has reported since the election.
         following = [peer for peer in peers if peer.notice.leader in (None, outlook.own.id)]
-        heir = self._heir(outlook, [peer for peer in following if not _would_strand(peer, expected)])
+        heir = self._heir(outlook, [peer for peer in following if not _would_harm(peer, expected)])
         if heir is not None:
             self._tried.add(heir.id)
             return Choice(heir=heir)
         if seconds_to_writable(outlook.own.notice) > CURRENT_SECONDS:
             self._tried.clear()  # retrying the failed transfers costs nothing while this member lags
-        return Choice(may_promote=not _would_strand(outlook.own, expected))
+        return Choice(may_promote=not _would_harm(outlook.own, expected))
 
     def _note_term(self, outlook: Outlook) -> None:
         if outlook.term != self._term:
@@ -130,7 +130,7 @@ class Succession:
         if best is None or own not in order:
             return best
         own_seconds, seconds = seconds_to_writable(own.notice), seconds_to_writable(best.notice)
-        if _differ_in_version(own, best):
+        if _differ_in_kind(own, best):
             return best if order[0] is best else None
         if outlook.is_ready:
             return None
@@ -156,7 +156,7 @@ def _is_outranked(own: Peer, peers: Sequence[Peer]) -> bool:
         own not in order
         or seconds_to_writable(own.notice) > CURRENT_SECONDS
         or own.notice.priority < best.notice.priority
-        or _differ_in_version(own, best)
+        or _differ_in_kind(own, best)
     )
 
 
@@ -171,10 +171,14 @@ def _expected(members: Sequence[Peer]) -> list[Peer]:
     ]
 
 
-def _would_strand(leader: Peer, members: Sequence[Peer]) -> bool:
-    """Return whether any of these members has a server that is too old to follow this leader's."""
-    return any(is_newer(leader.notice.server_version, member.notice.server_version) for member in members)
+def _would_harm(leader: Peer, members: Sequence[Peer]) -> bool:
+    """Return whether any of these members has sounder data than this leader, or is too old to follow it."""
+    return any(
+        member.notice.soundness > leader.notice.soundness
+        or is_newer(leader.notice.server_version, member.notice.server_version)
+        for member in members
+    )
 
 
-def _differ_in_version(one: Peer, other: Peer) -> bool:
-    return _would_strand(one, [other]) or _would_strand(other, [one])
+def _differ_in_kind(one: Peer, other: Peer) -> bool:
+    return _would_harm(one, [other]) or _would_harm(other, [one])

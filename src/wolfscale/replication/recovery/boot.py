@@ -354,7 +354,8 @@ async def put_in_place(database: Database, store: RecordStore) -> None:
         swap = msgspec.structs.replace(swap, emptied=True)
         await store.update(swap=swap)
     await trio.to_thread.run_sync(move_in, directory, target, database.server.owner)
-    await store.update(**fresh_data(swap.settled))
+    donors = tuple(concern for concern in store.current.concerns if concern.is_clone)
+    await store.update(**fresh_data(swap.settled) | {"concerns": donors})
 
 
 def fresh_data(settled: Settled | None = None) -> dict[str, object]:

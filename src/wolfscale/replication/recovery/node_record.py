@@ -15,6 +15,7 @@ import trio
 
 from wolfscale.host.durability import replace_file
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
+from wolfscale.replication.members.notice import Concern
 from wolfscale.replication.recovery.scope import Scope
 from wolfscale.replication.server_errors import RecordDamaged
 
@@ -174,6 +175,7 @@ class NodeRecord(msgspec.Struct, frozen=True, kw_only=True):
         repair: the scope of `differs` and `taken`; None if it is unknown.
         swap: the progress of swapping in a clone; the data is `UNFINISHED` meanwhile.
         lineage: the term of the last choice of doubtful data from which this data descends; 0 if none.
+        concerns: what this member has seen against its data.
     """
 
     data: DataState = DataState.ABSENT
@@ -194,6 +196,7 @@ class NodeRecord(msgspec.Struct, frozen=True, kw_only=True):
     repair: Repairing | None = None
     swap: Swap | None = None
     lineage: int = 0
+    concerns: tuple[Concern, ...] = ()
 
 
 _decoder = msgspec.json.Decoder(NodeRecord)

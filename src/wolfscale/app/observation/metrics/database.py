@@ -3,7 +3,7 @@
 from wolfscale.api.models import VerificationStatus
 from wolfscale.app.observation.metrics.metric import Sample, Samples, counter, gauge, info, states
 from wolfscale.replication.lifecycle.statistics import LifecycleStatistics
-from wolfscale.replication.members.notice import MemberNotice
+from wolfscale.replication.members.notice import MemberNotice, Soundness
 from wolfscale.replication.members.steps import DatabaseState
 
 UP = gauge("mariadb_up", "1 while the server's process runs.")
@@ -39,6 +39,7 @@ REPAIR_BYTES = counter("repair_bytes", "Bytes received from the leader in repair
 REPAIR_SECONDS = counter("repair_seconds", "Seconds that all repairs took.")
 EQUAL_AT = gauge("verify_equal_timestamp_seconds", "When all members' data was last found equal; 0 if never.")
 DIFFERING = gauge("verify_differing_tables", "Tables and databases that differ between members, up to 20.")
+SOUND = gauge("mariadb_data_sound", "1 unless a table of this server is corrupt, wrong or disputed.")
 FAILURES = counter(
     "mariadb_role_failures", "Recoveries, clones, promotions and other database tasks that failed."
 )
@@ -47,7 +48,7 @@ METRICS = (
     *(UP, STATE, VERSION, WRITABLE, APPLIED, APPLIED_INDEX, COMMITTED, LAG, LAG_SECONDS, SETTLED),
     *(PROMOTIONS, PROMOTION_SECONDS, DEMOTIONS, RECOVERIES, RECOVERY_SECONDS),
     *(CLONES, CLONE_BYTES, CLONE_SECONDS, CLONES_FAILED, CLONES_GIVEN, FAILURES),
-    *(REPAIRS, REPAIR_BYTES, REPAIR_SECONDS, EQUAL_AT, DIFFERING),
+    *(REPAIRS, REPAIR_BYTES, REPAIR_SECONDS, EQUAL_AT, DIFFERING, SOUND),
 )
 
 
@@ -57,6 +58,7 @@ def database_samples(notice: MemberNotice, lag_seconds: float | None) -> Samples
     yield Sample(STATE, {state.value: state is notice.state for state in DatabaseState})
     if notice.server_version:
         yield Sample(VERSION, {"version": notice.server_version})
+    yield Sample(SOUND, notice.soundness is Soundness.SOUND)
     yield Sample(WRITABLE, notice.writable)
     yield Sample(APPLIED, notice.applied_sequence)
     yield Sample(APPLIED_INDEX, notice.applied_index)

@@ -1,0 +1,123 @@
+"""Every member keeps what the comparisons have found, so that it outlives failovers and restarts.
+
+Only the leader changes the findings. They travel in the notices, and the greatest version wins.
+"""
+
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import accumulate
+from pathlib import Path
+
+import msgspec
+import trio
+from msgspec.structs import replace
+
+from wolfscale.changes import Changes
+from wolfscale.host.durability import replace_file
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.net.timers import next_aligned
+from wolfscale.replication.log.positions import CommittedSequence
+from wolfscale.replication.log.table_history import later_names
+from wolfscale.replication.members.cluster import Cluster
+from wolfscale.replication.members.notice import Concern, Differing, Verification
+
+VERIFICATION_FILE = "verification"
+MAX_VERDICT_BYTES = 24 << 10
+"""The verdicts take no more of a notice than this, which is enough for some hundred tables."""
+_SAVE_SECONDS = 5.0
+
+
+def read_findings(directory: Path) -> Verification:
+    """Return the findings that a node has saved in its data directory. This call blocks."""
+    try:
+        return msgspec.json.decode((directory / VERIFICATION_FILE).read_bytes(), type=Verification)
+    except (OSError, msgspec.MsgspecError):  # the peers have them too
+        return Verification()
+
+
+class Findings:
+    """This object owns one member's copy of the findings. One task calls `run`.
+
+    Attributes:
+        current: the newest findings that this member knows of.
+        changes: notified when the verdicts or the cleared concerns change.
+    """
+
+    def __init__(self, cluster: Cluster, directory: Path) -> None:
+        self.current = read_findings(directory)
+        self.changes = Changes()
+        self._cluster = cluster
+        self._path = directory / VERIFICATION_FILE
+
+    def concerns(self) -> dict[str, Sequence[Concern]]:
+        """Return the open concerns of the members that are heard from, by name."""
+        return {
+            member.name: [each for each in member.notice.concerns if each.id not in self.current.cleared]
+            for member in (self._cluster.own, *self._cluster.peers())
+        }
+
+    def note(self, **changes: object) -> None:
+        """Change fields of the findings, as the leader."""
+        term, number = self.current.version
+        if (changed := replace(self.current, **changes)) != self.current:
+            self._take(replace(changed, version=(max(term, self._cluster.term), number + 1)))
+
+    def set_verdict(self, name: TableName, verdict: Differing | None) -> None:
+        """Replace or remove the verdict on an object; those that lead to a repair get room first."""
+        if verdict is not None and not self.current.differing:
+            self.note(followed=CommittedSequence(self._cluster.log).value)
+        verdicts = {each.name: each for each in self.current.differing} | {name: verdict}
+        ordered = sorted(filter(None, verdicts.values()), key=lambda each: not each.repair)
+        sizes = accumulate(len(msgspec.msgpack.encode(each)) for each in ordered)
+        self.note(differing=tuple(ordered[: sum(size <= MAX_VERDICT_BYTES for size in sizes)]))
+
+    async def follow_ddl(self) -> set[TableName]:
+        """Extend each verdict to the names that DDL may have given its table, and return these names."""
+        known, log = self.current, self._cluster.log
+        if not known.differing:
+            return set()
+        until = CommittedSequence(log).value
+        renamed = await later_names(
+            log, (each.name for each in known.differing), known.followed or until, until
+        )
+        for verdict in known.differing:
+            for name in renamed.get(verdict.name, set()) - {verdict.name}:
+                if self.current.verdict_on(name) is None:
+                    # The other table may be unrelated, so it needs a majority of its own.
+                    self.set_verdict(name, replace(verdict, name=name, sound=()))
+        self.note(followed=max(until, self.current.followed))
+        return set().union(*renamed.values())
+
+    def clear(self, ids: Iterable[int]) -> None:
+        """Tell the members that the concerns with these ids are over."""
+        members = self._cluster.own, *self._cluster.peers()
+        reported = {each.id for member in members for each in member.notice.concerns if each.id}
+        self.note(cleared=tuple(sorted(reported & {*self.current.cleared, *ids})))
+
+    async def run(self) -> None:
+        """Take newer findings from the peers, and save them, until cancelled."""
+        saved = self.current
+        with self._cluster.changes.calling(self._learn):
+            self._learn()
+            while True:
+                with trio.move_on_at(next_aligned(_SAVE_SECONDS)):
+                    await self.changes.wait_until(partial(self._has_other_verdicts, saved))
+                if self.current != saved:
+                    saved = self.current
+                    with suppress(OSError):  # a full disk has an alert of its own
+                        await trio.to_thread.run_sync(
+                            partial(replace_file, mode=0o600), self._path, msgspec.json.encode(saved)
+                        )
+
+    def _has_other_verdicts(self, earlier: Verification) -> bool:
+        return self.current.differing != earlier.differing
+
+    def _learn(self) -> None:
+        known = filter(None, (peer.notice.verification for peer in self._cluster.peers()))
+        self._take(max([self.current, *known], key=Verification.rank))
+
+    def _take(self, newer: Verification) -> None:
+        before, self.current = self.current, newer
+        if (before.differing, before.cleared) != (newer.differing, newer.cleared):
+            self.changes.notify()
