@@ -20,7 +20,7 @@ from wolfscale.demo.writers import CREATE_TABLE, Writers, connect
 
 pytestmark = pytest.mark.compat
 
-RELEASED = ("7ecdba3", "44db14c")
+RELEASED = ("7ecdba3", "44db14c", "71020c6f")
 REPOSITORY = ROOT
 
 
