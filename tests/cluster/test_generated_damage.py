@@ -170,6 +170,7 @@ class Round:
             await self.repair(min(set(self.cluster.numbers) - self.replaced - {victim}))
         elif kind == "lost":
             await self.write(self.replacing([ROWS]))
+        await self.cluster.wait_level()  # a new session need not see the writes of others before
         with trio.fail_after(2 * PATIENCE):
             while not await self.is_readable(victim):
                 for sql in self.scans():

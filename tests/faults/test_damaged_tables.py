@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.faults.fault_rig import running_rig
+from tests.faults.fault_rig import running_rig, until
 from wolfscale.replication.recovery.boot import place
 
 pytestmark = pytest.mark.faults
@@ -33,3 +33,21 @@ async def test_position_table_without_tablespace_is_created_again():
 async def test_other_table_of_the_node_without_tablespace_leads_to_a_clone():
     async with running_rig(members=2) as rig:
         assert (await _rejoin_without(rig, "wolfscale/term.ibd")).clones == 1
+
+
+async def test_replica_that_keeps_crashing_on_the_same_group_is_cloned():
+    async with running_rig(members=2) as rig:
+        follower = rig.members[2]
+        statistics = follower.lifecycle.statistics
+        await until(lambda: follower.records.current.unsettled is None, rig.describe)
+        with follower.feed.gate.holds.hold():
+            await rig.on_leader("CREATE TABLE demo.fatal SELECT 1 AS id")
+            while not follower.clone_reasons:
+                failures = statistics.failures
+                follower.kill_server()
+                await until(lambda before=failures: statistics.failures > before, rig.describe)
+                await until(lambda: not follower.lifecycle.serving, rig.describe)
+                await until(lambda: follower.lifecycle.serving or bool(follower.clone_reasons), rig.describe)
+        await rig.level()
+        assert statistics.clones == 1
+        assert await rig.differences() == []

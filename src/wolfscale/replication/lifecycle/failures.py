@@ -1,6 +1,7 @@
 """The failure handler deals with the errors that end a step of a database's lifecycle."""
 
 import contextlib
+import shutil
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -9,8 +10,8 @@ from typing import Self
 import trio
 
 from wolfscale import logs
-from wolfscale.mysql.errors import ServerError
-from wolfscale.replication.errors import Superseded, WritebackLost
+from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.replication.errors import DatabaseUnavailable, Superseded, WritebackLost
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.fencing import fence
@@ -31,6 +32,9 @@ log = logs.logger("wolfscale.replication.lifecycle")
 REPEATED_FAILURE_SECONDS = 10.0
 STARTS_BEFORE_CLONE = 3
 """After this many consecutive failed starts, the server's data is replaced by a clone."""
+CRASHES_BEFORE_CLONE = 5
+"""A replica that has crashed this often on the same group is cloned; a corrupt page can cause that."""
+_FULL_BYTES = 1 << 30
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,6 +47,7 @@ class Failure:
         replica_broken: the error, if the data turned out to differ from the cluster's.
         start_failed: whether the server did not start, possibly because of its data.
         damaged: whether a table that the node needs cannot be used.
+        crashed: whether the server ended or stopped responding.
     """
 
     reason: str
@@ -50,6 +55,7 @@ class Failure:
     replica_broken: ReplicaBroken | Superseded | None
     start_failed: bool
     damaged: bool
+    crashed: bool
 
     @classmethod
     def of(cls, group: BaseExceptionGroup[BaseException], data_directory: Path) -> Self:
@@ -68,6 +74,7 @@ class Failure:
             start_failed=any(
                 isinstance(error, ServerStartFailed) and error.data_may_be_why for error in errors
             ),
+            crashed=all(isinstance(error, DatabaseUnavailable | ConnectionLost) for error in errors),
             damaged=any(isinstance(error, ServerError) and error.errno in DAMAGE_ERRNOS for error in errors),
         )
 
@@ -89,6 +96,7 @@ class FailureHandler:
         self._versions = versions
         self._failed_at = -REPEATED_FAILURE_SECONDS
         self._repetition = logs.Repetition()
+        self._crashed_after = self._crashes = 0
 
     async def handle(self, step: Step, group: BaseExceptionGroup[BaseException]) -> bool:
         """Kill the server after a failed step, and decide whether its data is still good.
@@ -107,6 +115,7 @@ class FailureHandler:
         context.statistics.clones_failed += (
             step is Step.CLONE and condition.state is DatabaseState.CLONE_NEEDED
         )
+        keeps_crashing = failure.crashed and step in {Step.WAIT, Step.REPAIR} and self._note_crash()
         await fence(context, condition, failure.reason)
         if failure.writeback_lost is not None:
             # This makes recovery request a clone. If the record cannot be written now, its next update writes
@@ -117,8 +126,8 @@ class FailureHandler:
             await self._doubt_data(failure.replica_broken)
         condition.failed_starts += failure.start_failed or (failure.damaged and step is Step.RECOVER)
         condition.failed_recoveries += step is Step.RECOVER
-        if self._is_useless():
-            condition.failed_starts = condition.failed_recoveries = 0
+        if keeps_crashing or self._is_useless():
+            condition.failed_starts = condition.failed_recoveries = self._crashes = 0
             condition.need_clone(CloneNeeded(reason=CloneReason.UNUSABLE, detail=failure.reason))
         now = trio.current_time()
         repeated = now - self._failed_at < REPEATED_FAILURE_SECONDS
@@ -147,6 +156,20 @@ class FailureHandler:
                 conflicts=True,
             )
         )
+
+    def _note_crash(self) -> bool:
+        """Count a replica's crash, and return whether only a clone takes it past the next group."""
+        context, position = self._context, self._condition.applied_sequence
+        donor = self._versions.donor()
+        if donor is None or donor.notice.applied_sequence <= position:
+            return False
+        self._crashes = self._crashes + 1 if position == self._crashed_after else 1
+        self._crashed_after = position
+        if self._crashes < CRASHES_BEFORE_CLONE or context.concerns.undecided:
+            return False
+        with contextlib.suppress(OSError):  # a full disk makes a server crash too, and a clone cannot help
+            return shutil.disk_usage(context.database.data_directory).free > _FULL_BYTES
+        return False
 
     def _is_useless(self) -> bool:
         """Return whether the server has failed to start so often that a clone should replace its data."""
