@@ -19,6 +19,7 @@ from tests.support.cluster.damage import (
 )
 from tests.support.cluster.logs import logged
 from wolfscale.api.client import ask, fetch_diagnosis, switch_over
+from wolfscale.demo.cluster import Part
 
 pytestmark = pytest.mark.cluster
 
@@ -122,6 +123,10 @@ async def test_known_damage_outlives_restarts_and_a_rename_and_is_never_passed_o
         ((100, 0),),
     ]
     code, _, words = await wolfscale("backup", str(tmp_path / "backup"), *config_of(cluster, bad))
+    assert (code, "is damaged" in words) == (1, True)
+    cluster.pause(bad, Part.NODE)
+    code, _, words = await wolfscale("backup", str(tmp_path / "backup"), *config_of(cluster, bad))
+    cluster.resume(bad, Part.NODE)
     assert (code, "is damaged" in words) == (1, True)
 
     await lose_data(cluster, other)

@@ -21,7 +21,7 @@ from wolfscale.replication.comparison.findings import read_findings
 from wolfscale.replication.mariadb.children import data_owner
 from wolfscale.replication.mariadb.process import Account
 from wolfscale.replication.members.damage import soundness
-from wolfscale.replication.members.notice import Soundness
+from wolfscale.replication.members.notice import Soundness, Verification
 from wolfscale.replication.recovery.backup_programs import RunningServer
 from wolfscale.replication.recovery.node_record import RECORD_FILE, RecordStore
 
@@ -84,8 +84,9 @@ def find_server(settings: Config, config: Path | None, *, leader: bool) -> Sourc
             f"the data of {name} is in doubt",
             next_step=f"wait for its repair, or run it {_elsewhere(status)}",
         )
-    if (grade := soundness(name, record.concerns, read_findings(settings.data_dir))) is not Soundness.SOUND:
-        _check_none_is_sound(name, grade, status)
+    known = read_findings(settings.data_dir)
+    if (grade := soundness(name, record.concerns, known)) is not Soundness.SOUND:
+        _check_none_is_sound(name, grade, known, status)
         role += f"; its data is {grade.name.lower()}, and no sound member is known to be up"
     typer.echo(f"backing up {name}, {role}", err=True)
     server = RunningServer(
@@ -98,18 +99,21 @@ def find_server(settings: Config, config: Path | None, *, leader: bool) -> Sourc
     return Source(server=server, knows_position=not is_left)
 
 
-def _check_none_is_sound(name: str, grade: Soundness, status: NodeStatus | None) -> None:
+def _check_none_is_sound(name: str, grade: Soundness, known: Verification, status: NodeStatus | None) -> None:
     """Refuse a backup of data that is not sound while a better one can be taken; none at all would be worse.
 
     Raises:
-        CommandError: another member serves sound data.
+        CommandError: another member serves sound data, or may do so while the node cannot be asked.
     """
-    sound = sorted(
-        member.name
-        for member in (status.members if status is not None else ())
-        if member.alive and member.name != name and member.database.data == "sound"
-        if member.database.state in {DatabaseState.REPLICA, DatabaseState.PRIMARY}
-    )
+    if status is None:
+        sound = sorted({other for each in known.differing if name in each.members for other in each.sound})
+    else:
+        sound = sorted(
+            member.name
+            for member in status.members
+            if member.alive and member.name != name and member.database.data == "sound"
+            if member.database.state in {DatabaseState.REPLICA, DatabaseState.PRIMARY}
+        )
     if sound:
         raise CommandError(
             f"the data of {name} is {grade.name.lower()}",

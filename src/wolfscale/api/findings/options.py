@@ -25,7 +25,7 @@ def mixed_password_rules(seen: Seen) -> Iterator[Finding]:
         if len(set(values.values())) > 1:
             yield warning(
                 f"the members have different rules for passwords, such as {variable}: {listed(values)}",
-                "give all servers the same plugins and values: a follower stops and is repaired if it "
+                "give all servers the same plugins and values: a follower needs a repair if it "
                 "refuses a password that the leader has accepted",
             )
             return

@@ -12,7 +12,7 @@ _WHEN_SET = {
     "password_reuse_check_interval": OptionEffect(
         option="password_reuse_check",
         effect="each server has its own history, so a new leader may accept an old password, and a member "
-        "that remembers it then stops and is repaired",
+        "that remembers it then needs a repair",
         remedy="change passwords only with ALTER USER, which every server records, or unload the plugin",
         harmful=True,
     ),
