@@ -77,3 +77,8 @@ def test_comment_for_a_later_version_is_skipped():
 )
 def test_other_character_set_is_relied_on_for_ascii_only(sql, names):
     assert changed_tables(sql.decode(errors="replace"), "d", is_utf8=False) == names
+
+
+def test_words_that_no_table_can_be_named_after_are_not_valid():
+    found = changed_tables(f"RENAME TABLE a.b TO a.`c `, a.{'d' * 65} TO a.`é`", "")
+    assert {str(name) for name in found if name.is_valid} == {"a.b", "a.é"}

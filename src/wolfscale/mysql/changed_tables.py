@@ -25,7 +25,13 @@ class TableName(NamedTuple):
     def __str__(self) -> str:
         return f"{self.schema}.{self.name}" if self.name else self.schema
 
+    @property
+    def is_valid(self) -> bool:
+        """Return whether a table can have this name; a server would refuse to look for any other."""
+        return all(map(_IDENTIFIER.fullmatch, self))
 
+
+_IDENTIFIER = re.compile(r"[\x01-\uffff]{1,64}(?<![ \t-\r])")
 _WITHOUT_ROWS = frozenset({"GRANT", "REVOKE", "FLUSH", "ANALYZE", "SAVEPOINT", "ROLLBACK", "COMMIT", "XA"})
 _OF_TABLES = frozenset({"TABLE", "TABLES", "SEQUENCE", "INDEX"})
 _OF_OTHERS = frozenset(

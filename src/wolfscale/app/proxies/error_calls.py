@@ -44,5 +44,5 @@ class ErrorCalls:
             lifecycle.corruption.suspect(report.corruption, f"{schema} {sql}")
             return
         with suppress(OSError):
-            names = changed_tables(sql, schema) or [DEFINITIONS]
+            names = [name for name in changed_tables(sql, schema) or () if name.is_valid] or [DEFINITIONS]
             await lifecycle.concerns.add(Cause.FAILED_STATEMENT, names, lifecycle.committed_sequence)

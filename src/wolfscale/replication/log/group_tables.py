@@ -97,7 +97,7 @@ def group_tables(gtid: Gtid, slices: Iterable[bytes | memoryview]) -> GroupTable
             statement = parse_query(event, end=end, compressed=header.type == EventType.QUERY_COMPRESSED)
             named = statement.changed_tables
             known &= named is not None
-            tables.update(named or ())
+            tables.update(name for name in named or () if name.is_valid)
             if found := _CREATES.match(statement.sql):
                 created = TableName(found[1] or statement.database, found[2])
     return GroupTables(
