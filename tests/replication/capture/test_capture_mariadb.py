@@ -16,7 +16,6 @@ from tests.support.replication.capture_clients import (
 )
 from tests.support.replication.memory_log import MemoryLog
 from tests.support.replication.servers import LIMIT_SECONDS, PRIMARY, TERM, capturing, connector, run
-from wolfscale.mysql.binlog.events import Statement
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.mysql.client import Connection
 from wolfscale.replication.capture.capture import Capture
@@ -276,15 +275,17 @@ async def test_start_that_the_primary_does_not_know_is_a_gap(server: ScratchMari
 async def test_hook_is_called_in_order_for_what_is_not_plain_and_holds_nobody_up(
     server: ScratchMariaDB, start: Gtid
 ) -> None:
-    calls: list[tuple[int, str]] = []
+    calls, noted = [], []
     go = trio.Event()
 
-    async def after(gtid: Gtid, statement: Statement | None) -> None:
-        calls.append((gtid.sequence - start.sequence, statement.sql if statement else ""))
+    async def after(gtid: Gtid) -> None:
+        calls.append(gtid.sequence - start.sequence)
         await go.wait()
 
     log = MemoryLog(term=TERM)
-    async with capturing(server, log, start=start, after_not_plain=after) as capture:
+    async with capturing(
+        server, log, start=start, on_not_plain=noted.append, after_not_plain=after
+    ) as capture:
         await run(
             server,
             "CREATE TABLE m (i INT) ENGINE=Aria",
@@ -297,14 +298,15 @@ async def test_hook_is_called_in_order_for_what_is_not_plain_and_holds_nobody_up
         )
         assert capture.acknowledged is not None
         assert capture.acknowledged.sequence == start.sequence + 6
+        texts = [group.statement and group.statement.sql for group in noted]
         go.set()
         with trio.fail_after(LIMIT_SECONDS):
             while len(calls) < 5:
                 await trio.sleep(0.01)
-    assert [number for number, _ in calls] == [1, 3, 4, 5, 6]
-    assert calls[0][1].startswith("CREATE TABLE m")
-    assert "event e ON SCHEDULE" in calls[2][1] or "EVENT e ON SCHEDULE" in calls[2][1]
-    assert calls[3][1] == "DROP EVENT e"
+    assert calls == [1, 3, 4, 5, 6]
+    assert texts[0].startswith("CREATE TABLE m")
+    assert "event e ON SCHEDULE" in texts[2] or "EVENT e ON SCHEDULE" in texts[2]
+    assert texts[3] == "DROP EVENT e"
     assert capture.statistics.not_plain == 5
 
 

@@ -23,7 +23,6 @@ from wolfscale import logs
 from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.errors import BinlogError
-from wolfscale.mysql.binlog.events import Statement
 from wolfscale.mysql.binlog.groups import GroupAssembler, GroupEnd, GroupSlice
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.primary_dump import Checkpoint, PrimaryDump
@@ -70,7 +69,7 @@ Connect = Callable[[], Awaitable[Connection]]
 
 It raises `ConnectionLost` or `ServerError` on failure.
 """
-AfterNotPlain = Callable[[Gtid, Statement | None], Awaitable[None]]
+AfterNotPlain = Callable[[Gtid], Awaitable[None]]
 
 
 class Capture:
@@ -90,7 +89,7 @@ class Capture:
         log: ReplicatedLog,
         term: int,
         start: Gtid | None,
-        on_not_plain: Callable[[int], None] = lambda _index: None,
+        on_not_plain: Callable[[CapturedGroup], None] = lambda _group: None,
         after_not_plain: AfterNotPlain | None = None,
         unpersisted_limit_bytes: int = UNPERSISTED_LIMIT_BYTES,
         statistics: CaptureStatistics | None = None,
@@ -104,7 +103,7 @@ class Capture:
             term: the term that this node leads; the primary's server id must equal it.
             start: the last group that both the log and the primary have; None if the log has no group and the
                 primary's binlog has everything.
-            on_not_plain: called with the log index of each non-transactional group when it is acknowledged.
+            on_not_plain: called with each non-transactional group when it is acknowledged.
             after_not_plain: awaited after the ACK of each non-transactional group, in order and one at a
                 time; later groups are captured and acknowledged meanwhile.
             unpersisted_limit_bytes: the number of bytes that may wait for the node's disk.
@@ -388,7 +387,7 @@ class Capture:
         self._acknowledged_group = newest
         fresh = [group for group in not_plain if group.gtid.sequence > before]
         for group in fresh:
-            self._on_not_plain(group.index)
+            self._on_not_plain(group)
         if fresh and self._after_not_plain is not None:
             self._not_plain.extend(fresh)
             self._not_plain_arrived.notify()
@@ -397,8 +396,7 @@ class Capture:
     async def _call_after_not_plain(self, hook: AfterNotPlain) -> None:
         while True:
             await self._not_plain_arrived.wait_until(lambda: bool(self._not_plain))
-            group = self._not_plain.popleft()
-            await hook(group.gtid, group.statement)
+            await hook(self._not_plain.popleft().gtid)
 
 
 def _first_error(group: BaseException) -> BaseException:

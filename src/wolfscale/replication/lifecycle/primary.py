@@ -11,12 +11,12 @@ from collections.abc import Awaitable, Callable, Iterable, Set
 import trio
 
 from wolfscale.changes import Changes
-from wolfscale.mysql.binlog.events import Statement
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.capture.capture import Capture
 from wolfscale.replication.capture.flow_control import FlowControl
 from wolfscale.replication.capture.follower_speed import Follower
+from wolfscale.replication.capture.groups import CapturedGroup
 from wolfscale.replication.errors import Diverged
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.first_database import create_missing
@@ -127,7 +127,7 @@ class PrimaryRole:
                 log=context.cluster.log,
                 term=self.term,
                 start=start,
-                on_not_plain=context.definitions.note,
+                on_not_plain=self._on_not_plain,
                 after_not_plain=self._after_not_plain,
                 statistics=context.statistics.capture,
                 flow_control=self._flow_control,
@@ -242,14 +242,17 @@ class PrimaryRole:
         end = BinlogPosition(file=group.file, offset=group.end_position)
         return Settled(gtid=str(group.gtid), index=group.index, binlog=end)
 
-    async def _after_not_plain(self, gtid: Gtid, statement: Statement | None) -> None:
+    def _on_not_plain(self, group: CapturedGroup) -> None:
+        self._context.definitions.note(group.index)
+        if group.statement is not None:
+            self._sequence_marks.note_definition(group.statement.sql)
+
+    async def _after_not_plain(self, gtid: Gtid) -> None:
         """Settle a non-transactional group, and record the enabled events, which DDL may have changed.
 
         Settling takes as long as the statement itself and keeps the disk busy, so a burst of DDL, as from a
         schema file, shares one round.
         """
-        if statement is not None:
-            self._sequence_marks.note_definition(statement.sql)
         if gtid.sequence <= self._settled_sequence:
             return
         await trio.sleep_until(self._settled_at + BURST_SECONDS)

@@ -77,14 +77,15 @@ class SequenceMarks:
         self._database = database
         self._intents = intents
         self._lock = trio.Lock()
-        self._names: Sequence[Name] | None = None
+        self._names: Sequence[Name] = ()
+        self._names_are_stale = True
         self._recorded: dict[Name, int] = {}
         self._over = False
 
     def note_definition(self, sql: str) -> None:
         """Note a DDL statement, which may have created or dropped sequences."""
         if "SEQUENCE" in sql.upper():
-            self._names = None
+            self._names_are_stale = True
 
     async def catch_up(self) -> None:
         """Advance the sequences past the values that an earlier primary issued, before clients write.
@@ -123,25 +124,31 @@ class SequenceMarks:
             while written() == seen:
                 await changes.wait()
             started, seen = trio.current_time(), written()
-            if not self._over:
-                await self._record()
+            if not self._over and not await self._record():
+                seen = None  # no further write may come
             await trio.sleep(max(POLL_SECONDS, PAUSE * (trio.current_time() - started)))
 
     async def finish(self) -> None:
         """Record the sequences' values a last time, after all other writes have stopped."""
         self._over = True
-        await self._record()
+        if not await self._record() and self._names_are_stale:
+            await self._record()
 
-    async def _record(self) -> None:
+    async def _record(self) -> bool:
+        """Record the values that have changed, and return whether that succeeded."""
         async with self._lock:
+            is_listed = not self._names_are_stale
+            self._names_are_stale = False  # DDL that is noted during the listing may be missing from it
             try:
-                if self._names is None:
+                if not is_listed:
                     self._names = await self._database.tables("table_type = 'SEQUENCE'")
                 await self._write(await self._states(self._names))
             except (ServerError, ConnectionLost) as error:
                 log.debug("sequences could not be looked at", reason=str(error))
-                if not (isinstance(error, ServerError) and error.errno == Errno.LOCK_WAIT_TIMEOUT):
-                    self._names = None  # a sequence may have been dropped
+                is_locked = isinstance(error, ServerError) and error.errno == Errno.LOCK_WAIT_TIMEOUT
+                self._names_are_stale |= not (is_listed and is_locked)  # one may be dropped or renamed
+                return False
+            return True
 
     async def _write(self, states: Mapping[Name, SequenceState]) -> None:
         changed = {name: state for name, state in states.items() if self._recorded.get(name) != state.value}

@@ -1,0 +1,29 @@
+"""The leader records a sequence's value after the last write, whatever DDL went before it."""
+
+import pytest
+import trio
+
+from tests.faults.fault_rig import LIMIT_SECONDS, running_rig
+from wolfscale.replication.recovery.settler import Settler
+
+pytestmark = pytest.mark.faults
+
+
+async def _wait_recorded(rig, name, value):
+    sql = f"SELECT value FROM wolfscale.sequence_value WHERE sequence_name = '{name}'"
+    with trio.fail_after(LIMIT_SECONDS):
+        while [tuple(row) for row in (await rig.leader.database.query(sql)).rows] != [(str(value),)]:
+            await trio.sleep(0.05)
+
+
+async def test_new_or_renamed_sequence_is_recorded_before_the_ddl_is_settled(monkeypatch):
+    async with running_rig(members=1) as rig:
+        await rig.on_leader("CREATE SEQUENCE demo.first")
+        await _wait_recorded(rig, "first", 1)
+        monkeypatch.setattr(Settler, "settle_now", lambda *_: trio.Event().wait())
+        await rig.on_leader(
+            "CREATE TABLE demo.t (i INT)", "CREATE SEQUENCE demo.s CACHE 10", "DO NEXTVAL(demo.s)"
+        )
+        await _wait_recorded(rig, "s", 11)
+        await rig.on_leader("RENAME TABLE demo.s TO demo.renamed")
+        await _wait_recorded(rig, "renamed", 11)
