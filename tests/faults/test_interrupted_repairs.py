@@ -22,6 +22,11 @@ async def _break_follower(rig, damage, statement, engine="InnoDB"):
     return follower
 
 
+async def _wait_settled(rig, member):
+    await rig.level()
+    await until(lambda: member.records.current.unsettled is None, rig.describe)
+
+
 async def test_member_killed_while_it_replaces_a_table_repairs_it_at_its_next_start(monkeypatch):
     reached = trio.Event()
 
@@ -78,14 +83,19 @@ async def test_error_that_repeats_is_reported_and_then_repaired(monkeypatch):
         assert (follower.lifecycle.statistics.clones, follower.lifecycle.notice().apply_retries) == (0, 0)
 
 
-async def test_torn_myisam_table_takes_the_log_and_is_repaired(monkeypatch):
+@pytest.mark.parametrize("evidence", ["crash", "majority"])
+async def test_torn_myisam_table_takes_the_log_and_is_repaired(monkeypatch, evidence):
+    """MariaDB repairs the file by itself, so a table that was settled only seems to lack rows."""
     monkeypatch.setattr(doubtful_apply, "MAX_SKIPPED", 0)
-    async with running_rig(members=2) as rig:
-        await rig.on_leader(
-            "CREATE TABLE demo.t (KEY (seq)) ENGINE=MyISAM SELECT seq, MD5(seq) FROM demo.seq_1_to_999"
-        )
-        await rig.level()
+    async with running_rig(members=2 if evidence == "crash" else 3) as rig:
         follower = rig.members[2]
+        await rig.on_leader("CREATE TABLE demo.t (seq INT, hash TEXT, KEY (seq)) ENGINE=MyISAM")
+        await _wait_settled(rig, follower)
+        if evidence == "crash":
+            follower.before_settling = lambda _: trio.Event().wait()
+        await rig.on_leader("INSERT INTO demo.t SELECT seq, MD5(seq) FROM demo.seq_1_to_999")
+        await (rig.level() if evidence == "crash" else _wait_settled(rig, follower))
+        follower.before_settling = None
         follower.kill()
         await follower.wait_dead()
         os.truncate(follower.database.data_directory / "demo" / "t.MYD", 10_001)
