@@ -194,7 +194,10 @@ async def test_replica_follows_by_the_file_and_position_of_a_dump(
     [change_master] = re.findall(r"^CHANGE MASTER TO MASTER_LOG_FILE.*(?=;)", text, re.MULTILINE)
     [gtid] = re.findall(r"gtid_slave_pos='(.+)'", text)
     await cluster.on_writable(["INSERT INTO demo.numbers VALUES (2)"])
-    assert len(of_type(await dump(cluster, node, gtid), EventType.WRITE_ROWS)) == 1
+    # The leader writes rows of its own too, such as the one that records the event.
+    assert (
+        sum(b"numbers" in each for each in of_type(await dump(cluster, node, gtid), EventType.TABLE_MAP)) == 1
+    )
     replica.execute(
         "CREATE DATABASE demo",
         "CREATE TABLE demo.numbers (id INT PRIMARY KEY)",

@@ -165,8 +165,9 @@ async def test_request_that_arrives_in_a_later_term_does_not_run_its_statement_a
         proxy.change(term=2)
         await until(lambda: len(proxy.leader_streams) == 2)
         await there.open()
+        await until(lambda: len(served) == 2)  # each request has its own stream, so either may come first
         assert (await errno(client), len(written(servers))) == (0, 1)
-        assert served == [(1, "refused"), (2, "accepted")]
+        assert sorted(served) == [(1, "refused"), (2, "accepted")]
 
 
 async def test_write_whose_login_was_never_answered_is_not_run_twice(servers: Pair) -> None:
