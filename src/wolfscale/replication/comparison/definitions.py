@@ -4,7 +4,7 @@ Stored routines, events and accounts are rows of tables in the schema `mysql`, a
 """
 
 import re
-from collections.abc import Hashable, Sequence
+from collections.abc import Collection, Hashable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -193,3 +193,13 @@ async def cascades(reader: Reader) -> set[tuple[TableName, TableName]]:
     )
     names = [[part or "" for part in row] for row in rows]
     return {(TableName(*row[:2]), TableName(*row[2:])) for row in names}
+
+
+def reached_by_cascades(
+    tables: Collection[TableName], keys: Collection[tuple[TableName, TableName]]
+) -> set[TableName]:
+    """Return the tables whose rows a change of these tables may change, given the result of `cascades`."""
+    found: set[TableName] = set()
+    while reached := {child for parent, child in keys if parent in tables or parent in found} - found:
+        found |= reached
+    return found

@@ -25,7 +25,7 @@ from wolfscale.mysql.binlog.row_changes import (
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
-from wolfscale.replication.comparison.definitions import cascades
+from wolfscale.replication.comparison.definitions import cascades, reached_by_cascades
 from wolfscale.replication.comparison.reader import ROW_SESSION, LocalReader, Reader
 from wolfscale.replication.comparison.saved_rows import SavedRows
 from wolfscale.replication.errors import DatabaseUnavailable
@@ -215,10 +215,7 @@ class _Batch:
     async def _children(self, local: Reader, table: TableName) -> set[TableName]:
         if self._cascades is None:
             self._cascades = await cascades(local)
-        found: set[TableName] = set()
-        while reached := {child for parent, child in self._cascades if parent in {table, *found}} - found:
-            found |= reached
-        return found
+        return reached_by_cascades({table}, self._cascades)
 
 
 @contextmanager

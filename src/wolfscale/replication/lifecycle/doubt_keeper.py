@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from msgspec.structs import replace
 
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.replication.comparison.definitions import STATEMENT_TABLES
+from wolfscale.replication.comparison.definitions import STATEMENT_TABLES, reached_by_cascades
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.log.group_tables import GroupsDropped, GroupTables, visit_groups
 from wolfscale.replication.members.notice import Cause
@@ -138,7 +138,7 @@ class DoubtKeeper:
         self.pending |= {name for name in objects if scope.covers(name)}
         if scope.definitions:
             self.pending |= STATEMENT_TABLES
-        while reached := {child for parent, child in cascades if parent in self.pending} - self.pending:
+        if reached := reached_by_cascades(self.pending, cascades) - self.pending:
             self.pending |= reached
             self._repairing = replace(self._repairing, scope=self._repairing.scope | Scope.of(reached))
         self.withheld |= {name for name in self.pending if not self._may_replace(name)}

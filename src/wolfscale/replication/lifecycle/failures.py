@@ -1,7 +1,6 @@
 """The failure handler deals with the errors that end a step of a database's lifecycle."""
 
 import contextlib
-import shutil
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,7 +18,7 @@ from wolfscale.replication.lifecycle.replica_health import ReplicaBroken
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.log.gtid_position import parse_position
 from wolfscale.replication.mariadb.database import DAMAGE_ERRNOS
-from wolfscale.replication.mariadb.filesystem import describe_fault
+from wolfscale.replication.mariadb.filesystem import describe_fault, has_room
 from wolfscale.replication.members.candidates import are_stranded
 from wolfscale.replication.members.steps import DatabaseState, Step
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, has_gap
@@ -34,7 +33,6 @@ STARTS_BEFORE_CLONE = 3
 """After this many consecutive failed starts, the server's data is replaced by a clone."""
 CRASHES_BEFORE_CLONE = 5
 """A replica that has crashed this often on the same group is cloned; a corrupt page can cause that."""
-_FULL_BYTES = 1 << 30
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -167,9 +165,7 @@ class FailureHandler:
         self._crashed_after = position
         if self._crashes < CRASHES_BEFORE_CLONE or context.concerns.undecided:
             return False
-        with contextlib.suppress(OSError):  # a full disk makes a server crash too, and a clone cannot help
-            return shutil.disk_usage(context.database.data_directory).free > _FULL_BYTES
-        return False
+        return has_room(context.database.data_directory)
 
     def _is_useless(self) -> bool:
         """Return whether the server has failed to start so often that a clone should replace its data."""

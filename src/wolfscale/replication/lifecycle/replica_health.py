@@ -4,7 +4,6 @@ The error that stopped a thread decides between waiting, retrying, a comparison 
 """
 
 import re
-import shutil
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
@@ -19,6 +18,7 @@ from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lost_rows import pass_lost_rows
 from wolfscale.replication.mariadb.applied import AppliedTracker
 from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.mariadb.filesystem import has_room
 from wolfscale.replication.mariadb.replica_threads import ReplicaStatus
 
 log = logs.logger("wolfscale.replication.replica")
@@ -28,7 +28,6 @@ SOON_SECONDS = 0.02
 RETRY_SECONDS = 2.0
 MAX_RETRIES = 10
 """A row change that has failed this often in a row leads to a repair."""
-_FULL_BYTES = 1 << 30
 ASK_SECONDS = 2.0
 MISSES = 5
 """A server that has not responded after this many periods of `ASK_SECONDS` is considered hung."""
@@ -132,7 +131,7 @@ class Retries:
         return (
             errno in OF_THE_TABLE
             and " event on table " in message
-            and shutil.disk_usage(self._database.data_directory).free > _FULL_BYTES
+            and has_room(self._database.data_directory)
         )
 
 

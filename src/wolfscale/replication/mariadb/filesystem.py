@@ -11,6 +11,8 @@ import trio
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
+_FULL_BYTES = 1 << 30
+
 _ADVICE = {
     errno.EACCES: "give it back to the user that runs this node (chown -R), the node then goes on by itself",
     errno.ENOSPC: "free some space on this file system, the node then goes on by itself",
@@ -30,6 +32,13 @@ def describe_fault(error: OSError, directory: Path) -> str:
     text = str(error) if error.filename else f"{directory}: {error}"
     advice = _ADVICE.get(error.errno or 0)
     return f"{text}: {advice}" if advice else text
+
+
+def has_room(directory: Path) -> bool:
+    """Return whether so much space is free that a full disk cannot be the cause of a server's failure."""
+    with contextlib.suppress(OSError):
+        return shutil.disk_usage(directory).free > _FULL_BYTES
+    return False
 
 
 def sync_file_system_now(path: Path) -> None:
