@@ -8,7 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.faults.test_exact_repairs import BODY, TABLES
+from tests.support.cluster.commands import config_of, run, wolfscale
 from tests.support.cluster.comparing import assert_identical
+from tests.support.cluster.damage import damage, wait_sound
 from tests.support.cluster.under_test import PATIENCE, ClusterUnderTest
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
 from wolfscale.api.client import fetch_diagnosis, switch_over
@@ -16,6 +19,7 @@ from wolfscale.api.models import NodeStatus
 from wolfscale.api.switching import SwitchOverFailed
 from wolfscale.demo.conditions import serving
 from wolfscale.demo.plan import Settings
+from wolfscale.mysql.literals import identifier
 
 OLDER = Path(os.environ.get("WOLFSCALE_OLDER_MARIADB", "/opt/older-mariadb")) / "usr"
 """Where docker/older-mariadb unpacks the packages of an older release."""
@@ -167,3 +171,41 @@ async def test_only_node_that_is_killed_and_then_upgraded_has_everything_that_wa
         await assert_nothing_lost(cluster, writers)
         # Nothing was replayed in doubt.
         assert "nobody's data is beyond doubt" not in cluster.node(1).log_path.read_text(encoding="utf-8")
+
+
+async def test_objects_that_the_older_series_has_made_are_repaired_exactly():
+    names = [identifier(name) for name in TABLES]
+    async with older_cluster() as cluster:
+        leader = await cluster.wait_writable()
+        define(cluster, leader, "before")
+        for name, definition in zip(names, TABLES.values(), strict=True):
+            statements = [
+                "SET time_zone = '+05:00'",
+                f"CREATE TABLE {name} {definition}",
+                f"CREATE TRIGGER {name} BEFORE INSERT ON {name} FOR EACH ROW {BODY}",
+                f"INSERT INTO {name} (id, vote) VALUES (1, '👍'), (2, '👎')",
+            ]
+            await run(cluster, leader, statements)
+        readings = [f"SELECT *, CAST(rate AS DOUBLE) FROM {name} ORDER BY id" for name in names]
+        readings.append("SELECT * FROM before_view ORDER BY c")
+        for number in (*cluster.followers(leader), leader):
+            await upgrade(cluster, number)
+        leader = await cluster.wait_writable()
+        bad = cluster.followers(leader)[0]
+        code, output, words = await wolfscale("verify", *config_of(cluster, leader))
+        assert code == 0, (output, words)
+        wanted = await cluster.run_on(bad, readings, "demo")
+        for statements in ([f"UPDATE {name} SET rate = 0" for name in names], ["DROP DATABASE demo"]):
+            cluster.plant(bad)
+            await damage(cluster, bad, *statements)
+            code, output, words = await wolfscale("verify", "--repair", *config_of(cluster, leader))
+            assert code == 0, (output, words)
+            await wait_sound(cluster)
+            assert await cluster.run_on(bad, readings, "demo") == wanted
+        for name in names:
+            trial = [
+                "SET sql_log_bin = 0",
+                f"INSERT INTO {name} () VALUES ()",
+                f"SELECT * FROM {name} ORDER BY id",
+            ]
+            assert await cluster.run_on(bad, trial, "demo") == await cluster.run_on(leader, trial, "demo")

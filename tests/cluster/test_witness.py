@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 import trio
 
+from tests.support.cluster.commands import config_of, wolfscale
+from tests.support.cluster.damage import wait_graded, wait_result
 from tests.support.cluster.http import Http
 from tests.support.forked_nodes import ForkedCluster
 from wolfscale.api.client import ask
@@ -77,6 +79,23 @@ async def assert_witness_is_no_heir(cluster: DemoCluster) -> None:
     assert (after.role, after.term) == (before.role, before.term)
 
 
+async def assert_witness_decides_no_difference(cluster):
+    """Two copies that differ are both kept, and take the log, until an operator names the right one."""
+    await cluster.run_on(1, ["CREATE TABLE stock (id INT KEY) SELECT seq id FROM seq_1_to_9"], "demo")
+    await cluster.run_on(1, ["SET sql_log_bin = 0", "DELETE FROM stock"], "demo")
+    await cluster.run_on(1, ["INSERT INTO stock VALUES (1), (10)"], "demo")
+    await wait_graded(cluster, {1: "disputed", 2: "disputed"})
+    repair = "verify", "demo", "--repair", *config_of(cluster, 3)
+    code, _, words = await wolfscale(*repair)
+    assert (code, "--from" in words) == (1, True)
+    for number, rows in ((1, 2), (2, 10)):
+        await wait_result(cluster, number, "SELECT COUNT(*) FROM stock", ((rows,),))
+    code, _, words = await wolfscale(*repair, "--from", "node-2")
+    assert code == 0, words
+    await wait_result(cluster, 1, "SELECT COUNT(*) FROM stock", ((10,),))
+    await wait_graded(cluster, {1: "sound", 2: "sound"})
+
+
 @pytest.fixture
 def scratch() -> Iterator[Path]:
     path = Path(tempfile.mkdtemp(prefix="wolfscale-test-", dir="/tmp"))
@@ -112,6 +131,7 @@ async def test_witness_gives_two_servers_a_majority_when_one_dies(scratch: Path)
         assert await cluster.wait_writable(other_than=2) == 1
         cluster.launch(2)
         await cluster.wait_for(level(1, 2), "the stopped node to catch up")
+        await assert_witness_decides_no_difference(cluster)
         # Nothing delays the end of a removed witness but the answer to who asked it for that.
         left = await Http(cluster).done(3, "/cluster/remove", {"member": "node-3"})
         assert left["members"] == ["node-1", "node-2"]
