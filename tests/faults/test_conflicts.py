@@ -48,6 +48,14 @@ CASES = {
         "conflict",
         "",
     ),
+    "generated_missing": (
+        "(id INT PRIMARY KEY, a INT, g INT AS (2 * a) STORED, v INT AS (3 * a), KEY (v))",
+        "INSERT {t} (id, a) VALUES (4, 4), (5, 5), (6, 6)",
+        ["REPLACE {t} (id, a) VALUES (1, 8), (4, 9)", "UPDATE {t} SET a = 7 WHERE id IN (2, 5)"],
+        "1:8 2:7 3:3 4:9 5:7",
+        "conflict",
+        "",
+    ),
     "moved": (KEYED, LOSE, ["UPDATE {t} SET id = 2"], "2:1 3:3", "conflict", "(2,2)"),
     "missing": (
         KEYED,
@@ -130,6 +138,8 @@ async def test_changes_that_do_not_fit_are_made_where_a_key_allows_and_reported(
         await until(lambda: len(findings.current.differing) == len(CASES), lambda: str(findings.current))
         assert not any(verdict.sound for verdict in findings.current.differing)
         assert follower.lifecycle.statistics.failures == 0
+        computed = "SELECT id, g, v FROM generated_missing FORCE INDEX (v) WHERE v > 20"
+        assert await unlogged(follower, computed) == await unlogged(leader, computed) != []
 
         # Neither does a crash that puts everything in doubt give the disputed rows away.
         await unlogged(leader, "SET foreign_key_checks = 0", "INSERT child VALUES (2, 2)")

@@ -64,15 +64,16 @@ class RowChange:
         The deletion and the insertion ignore foreign keys, so neither cascades.
 
         Raises:
-            BinlogError: the rows cannot be told apart with certainty, or lack columns.
+            BinlogError: the rows cannot be told apart with certainty.
         """
         kind = self.event[4]
-        width, columns, rows = row_images(self.table_map, self.event)
+        width, bitmaps, rows = row_images(self.table_map, self.event)
         for images in rows:
-            deletion = self._with(EventType.DELETE_ROWS, width + columns + images[0], _NO_FOREIGN_KEY_CHECKS)
-            insertion = self._with(EventType.WRITE_ROWS, width + columns + images[-1], _NO_FOREIGN_KEY_CHECKS)
+            before, after = (width + bitmaps[side] + images[side] for side in (0, -1))
+            deletion = self._with(EventType.DELETE_ROWS, before, _NO_FOREIGN_KEY_CHECKS)
+            insertion = self._with(EventType.WRITE_ROWS, after, _NO_FOREIGN_KEY_CHECKS)
             yield (
-                self._with(kind, width + columns * len(images) + b"".join(images)),
+                self._with(kind, b"".join([width, *bitmaps, *images])),
                 None if kind == EventType.WRITE_ROWS else deletion,
                 None if kind == EventType.DELETE_ROWS else insertion,
             )

@@ -6,6 +6,7 @@ and sql/field.cc of 10.11.
 """
 
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 
 import msgspec
 
@@ -113,11 +114,13 @@ def changed_rows(events: bytes) -> Iterator[ChangedRows]:
             raise BinlogError(f"a row event cannot be read: {error}") from error
 
 
-def row_images(table_map: bytes, event: bytes) -> tuple[bytes, bytes, list[list[bytes]]]:
-    """Split a rows event into its number of columns, their bitmap, and the one or two images of each row.
+def row_images(table_map: bytes, event: bytes) -> tuple[bytes, list[bytes], list[list[bytes]]]:
+    """Split a rows event into its number of columns, one or two bitmaps, and as many images of each row.
+
+    Even with full row images MariaDB 11.8 may leave generated columns out, which the replica then computes.
 
     Raises:
-        BinlogError: the events cannot be parsed with certainty, or an update lacks columns.
+        BinlogError: the events cannot be parsed with certainty.
     """
     start, sides = HEADER_BYTES + _TABLE_ID_AND_FLAGS, 1 + (parse_header(event).type == EventType.UPDATE_ROWS)
     data = event[start:-CHECKSUM_BYTES]
@@ -131,18 +134,16 @@ def row_images(table_map: bytes, event: bytes) -> tuple[bytes, bytes, list[list[
     try:
         table = _table(PacketBuffer(table_map[start:-CHECKSUM_BYTES]))
         count, width = len(table.types), taken_by(body.lenenc_int)
-        present, *after = (_present(body, count) for _ in range(sides))
-        if not present or count != PacketBuffer(width).lenenc_int():
+        bitmaps = [taken_by(lambda: _present(body, count)) for _ in range(sides)]
+        present = [_present(PacketBuffer(bitmap), count) for bitmap in bitmaps]
+        if not all(present) or count != PacketBuffer(width).lenenc_int():
             raise BinlogError("a rows event does not have the columns of its table")
-        # MariaDB 11.8 leaves generated columns out of some insertions, and the replica computes them.
-        if after and min(len(present), len(after[0])) < count:
-            raise BinlogError("an update does not have whole rows")
         rows = []
         while body.remaining:
-            rows.append([taken_by(lambda: _row(table, present, body)) for _ in range(sides)])
+            rows.append([taken_by(partial(_row, table, columns, body)) for columns in present])
     except RemoteProtocolError as error:
         raise BinlogError(f"a row event cannot be read: {error}") from error
-    return width, data[len(width) :][: (count + 7) // 8], rows
+    return width, bitmaps, rows
 
 
 _OTHER_ROWS = frozenset({20, 21, 22, 30, 31, 32, 166, 167, 168, 169, 170, 171, 172})
