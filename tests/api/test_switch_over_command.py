@@ -20,7 +20,7 @@ class Switch:
         self.asked: list[str | None] = []
         self._failure = failure
 
-    async def switch_over(self, to: str | None) -> SwitchedOver:
+    async def switch_over(self, to: str | None, *, accept_damage: bool = False) -> SwitchedOver:
         self.asked.append(to)
         if self._failure is not None:
             raise self._failure

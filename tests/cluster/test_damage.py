@@ -109,6 +109,8 @@ async def test_known_damage_outlives_restarts_and_a_rename_and_is_never_passed_o
     await damage(cluster, bad, LOSE)
     assert (await compare(cluster)).differences
     await wait_graded(cluster, {bad: "damaged"})
+    code, _, words = await wolfscale("switch-over", "--to", f"node-{bad}", *config_of(cluster, other))
+    assert (code, "is damaged" in words) == (1, True)
     await run(cluster, leader, ["RENAME TABLE stock TO renamed"])
     await cluster.wait_for(
         lambda found: (

@@ -212,11 +212,19 @@ async def fetch_cluster(
 
 
 async def switch_over(
-    endpoint: str, to: str | None, *, access: Access = Access(), timeout_seconds: float
+    endpoint: str,
+    to: str | None,
+    *,
+    access: Access = Access(),
+    timeout_seconds: float,
+    accept_damage: bool = False,
 ) -> SwitchedOver:
     """Request a switchover; raise the errors of `ask`, `TokenRefusedError`, or `SwitchOverFailed`."""
+    body = (
+        {"to": to, "accept_damage": True} if accept_damage else {"to": to}
+    )  # older releases refuse the field
     response = await ask(
-        endpoint, "/cluster/leader", access=access, timeout_seconds=timeout_seconds, body={"to": to}
+        endpoint, "/cluster/leader", access=access, timeout_seconds=timeout_seconds, body=body
     )
     return _changed(SwitchedOver, SwitchOverFailed, endpoint, response, access)
 

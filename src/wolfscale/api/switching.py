@@ -6,6 +6,9 @@ from pydantic import BaseModel
 
 from wolfscale.api.errors import ApiError
 
+NOT_SOUND = "not_sound"
+"""A switchover fails with this word if the named member's data is worse than the leader's."""
+
 
 class ClusterChangeFailed(ApiError):
     """The cluster was not changed as requested, or the outcome is unknown.
@@ -44,11 +47,12 @@ class SwitchedOver(BaseModel):
 class LeaderSwitch(Protocol):
     """A leader switch performs a switchover, from any node."""
 
-    async def switch_over(self, to: str | None) -> SwitchedOver:
+    async def switch_over(self, to: str | None, *, accept_damage: bool = False) -> SwitchedOver:
         """Transfer leadership to a member, and return when that member takes writes.
 
         Args:
             to: the member's name or id; None for the best-placed member.
+            accept_damage: whether that member may lead although its data is worse than the leader's.
 
         Raises:
             SwitchOverFailed: the member does not lead, or not yet.

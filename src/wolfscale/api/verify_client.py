@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import TypeVar
 from urllib.parse import quote
 
@@ -9,6 +10,7 @@ import trio
 from pydantic import BaseModel
 
 from wolfscale.api.client import Access, ask_verifier, fetch_status, switch_over
+from wolfscale.api.switching import NOT_SOUND, SwitchOverFailed
 from wolfscale.api.verification import (
     Named,
     RepairReport,
@@ -107,7 +109,15 @@ class VerifyClient:
             return status.leader.name
         voters = {member.name for member in status.members if member.suffrage == "voter"}
         source = max(sources, key=lambda name: name in voters)
-        await switch_over(self._endpoint, source, access=self._access, timeout_seconds=_SWITCH_SECONDS)
+        switch = partial(
+            switch_over, self._endpoint, source, access=self._access, timeout_seconds=_SWITCH_SECONDS
+        )
+        try:
+            await switch()
+        except SwitchOverFailed as error:
+            if error.word != NOT_SOUND:
+                raise
+            await switch(accept_damage=True)
         say(f"{source} leads now, since only a follower can be repaired")
         return source
 

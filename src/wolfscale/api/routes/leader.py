@@ -24,11 +24,13 @@ class LeaderRequest(BaseModel):
 
     Attributes:
         to: the member's name or id; by default the best-placed member.
+        accept_damage: whether that member may lead although its data is worse than the leader's.
     """
 
     model_config = ConfigDict(extra="forbid")
 
     to: Annotated[str | None, Field(min_length=1, max_length=255)] = None
+    accept_damage: bool = False
 
 
 def router(services: Services) -> APIRouter:
@@ -41,7 +43,7 @@ def router(services: Services) -> APIRouter:
         if services.leader is None:
             raise Problem(503, "starting", "this node is starting, ask again")
         try:
-            return await services.leader.switch_over(body.to)
+            return await services.leader.switch_over(body.to, accept_damage=body.accept_damage)
         except SwitchOverFailed as error:
             raise change_problem(error, "to") from error
 

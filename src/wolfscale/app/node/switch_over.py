@@ -6,7 +6,7 @@ import msgspec
 import trio
 
 from wolfscale import logs
-from wolfscale.api.switching import SwitchedOver, SwitchOverFailed
+from wolfscale.api.switching import NOT_SOUND, SwitchedOver, SwitchOverFailed
 from wolfscale.app.node.cluster import NodeCluster
 from wolfscale.app.node.leader_change import ask_leader, is_meant, named_member
 from wolfscale.mariadb_versions import is_newer, series_name
@@ -15,6 +15,7 @@ from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.raft.types import Member, NodeId, Suffrage
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.members.cluster import Peer
+from wolfscale.replication.members.notice import Soundness
 from wolfscale.replication.members.ranking import successor
 from wolfscale.replication.members.steps import DatabaseState
 
@@ -32,6 +33,7 @@ class Call(msgspec.Struct, frozen=True, kw_only=True):
     """This RPC request asks the leader's node for a switchover."""
 
     to: str | None = None
+    accept_damage: bool = False
 
 
 class Outcome(msgspec.Struct, frozen=True, kw_only=True):
@@ -70,13 +72,13 @@ class SwitchOvers:
 
     # On any node
 
-    async def switch_over(self, to: str | None) -> SwitchedOver:
+    async def switch_over(self, to: str | None, *, accept_damage: bool = False) -> SwitchedOver:
         """Transfer leadership to a member, and wait until that member accepts writes; see `LeaderSwitch`."""
         started = trio.current_time()
         response = await ask_leader(
             self._node,
             SWITCH_OVER,
-            Call(to=to),
+            Call(to=to, accept_damage=accept_damage),
             timeout=LEADER_SECONDS,
             failure=SwitchOverFailed,
             uncertain="whether the leader changes is unknown, look at its state",
@@ -111,10 +113,10 @@ class SwitchOvers:
     # On the leader's node
 
     async def _on_call(self, payload: bytes) -> bytes:
-        to = msgspec.msgpack.decode(payload, type=Call).to
-        return msgspec.msgpack.encode(await self.hand_over(to))
+        call = msgspec.msgpack.decode(payload, type=Call)
+        return msgspec.msgpack.encode(await self.hand_over(call.to, accept_damage=call.accept_damage))
 
-    async def hand_over(self, to: str | None) -> Outcome:
+    async def hand_over(self, to: str | None, *, accept_damage: bool = False) -> Outcome:
         """Transfer this node's leadership to the member `to`, or to the best successor if `to` is None."""
         if self._under_way:
             return Outcome(
@@ -122,13 +124,13 @@ class SwitchOvers:
             )
         self._under_way = True
         try:
-            return await self._transfer_leadership(to)
+            return await self._transfer_leadership(to, accept_damage=accept_damage)
         except SwitchOverFailed as error:
             return Outcome(word=error.word, status=error.status, message=str(error))
         finally:
             self._under_way = False
 
-    async def _transfer_leadership(self, to: str | None) -> Outcome:
+    async def _transfer_leadership(self, to: str | None, *, accept_damage: bool) -> Outcome:
         node, lifecycle = self._node, self._lifecycle
         heir = self._named(to) if to is not None else None
         if heir is not None and heir.id == node.id:
@@ -141,14 +143,15 @@ class SwitchOvers:
             if node.term != term:
                 return Outcome(term=node.term)  # this node could not become writable, and stepped down
             goal = 0 if lifecycle.is_contradicted else lifecycle.committed_sequence
-            await node.changes.wait_until(lambda: self._obstacle(heir, goal) is None)
+            grade = Soundness.DAMAGED if accept_damage else lifecycle.concerns.soundness
+            await node.changes.wait_until(lambda: self._obstacle(heir, goal, grade) is None)
         if catch_up.cancelled_caught:
             assert lifecycle is not None
             if not lifecycle.writable:
                 raise SwitchOverFailed(
                     "no_primary", 503, f"{node.name} leads, but its MariaDB takes no writes yet: try again"
                 )
-            obstacle = self._obstacle(heir, goal)
+            obstacle = self._obstacle(heir, goal, grade)
             if obstacle is not None:
                 raise obstacle
         assert lifecycle is not None
@@ -169,7 +172,7 @@ class SwitchOvers:
             raise SwitchOverFailed("not_a_voter", 409, f"{to} is a {what} and cannot lead")
         return member
 
-    def _obstacle(self, heir: Member | None, goal: int) -> SwitchOverFailed | None:
+    def _obstacle(self, heir: Member | None, goal: int, grade: Soundness) -> SwitchOverFailed | None:
         """Return the error that prevents a leadership transfer for now, or None if nothing does."""
         peers = self._cluster.peers()
         if heir is None:
@@ -188,6 +191,13 @@ class SwitchOvers:
             state = peer.notice.state.value
             return SwitchOverFailed(
                 "not_ready", 409, f"{heir.name} cannot lead, its MariaDB is {state}: wait until it serves"
+            )
+        if peer.notice.soundness < grade:
+            return SwitchOverFailed(
+                NOT_SOUND,
+                409,
+                f"the data of {heir.name} is {peer.notice.soundness.name.lower()}, and its writes would pass "
+                "wrong values on: run `wolfscale verify --repair` first",
             )
         return self._left_behind(peer, peers) or _lag(peer, goal)
 
