@@ -195,13 +195,16 @@ async def test_objects_that_the_older_series_has_made_are_repaired_exactly():
         code, output, words = await wolfscale("verify", *config_of(cluster, leader))
         assert code == 0, (output, words)
         wanted = await cluster.run_on(bad, readings, "demo")
-        for statements in ([f"UPDATE {name} SET rate = 0" for name in names], ["DROP DATABASE demo"]):
-            cluster.plant(bad)
+        wrong_rows = [f"UPDATE {name} SET rate = 0" for name in names]
+        cluster.plant(bad)
+        for statements in (wrong_rows, ["DROP DATABASE demo"]):
             await damage(cluster, bad, *statements)
             code, output, words = await wolfscale("verify", "--repair", *config_of(cluster, leader))
             assert code == 0, (output, words)
             await wait_sound(cluster)
             assert await cluster.run_on(bad, readings, "demo") == wanted
+            if statements is wrong_rows:
+                assert not cluster.was_cloned(bad)
         for name in names:
             trial = [
                 "SET sql_log_bin = 0",

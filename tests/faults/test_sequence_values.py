@@ -3,7 +3,8 @@
 import pytest
 import trio
 
-from tests.faults.fault_rig import LIMIT_SECONDS, running_rig
+from tests.faults.fault_rig import running_rig
+from tests.support.single_server import until_true
 from wolfscale.replication.recovery.settler import Settler
 
 pytestmark = pytest.mark.faults
@@ -11,9 +12,11 @@ pytestmark = pytest.mark.faults
 
 async def _wait_recorded(rig, name, value):
     sql = f"SELECT value FROM wolfscale.sequence_value WHERE sequence_name = '{name}'"
-    with trio.fail_after(LIMIT_SECONDS):
-        while [tuple(row) for row in (await rig.leader.database.query(sql)).rows] != [(str(value),)]:
-            await trio.sleep(0.05)
+
+    async def is_recorded():
+        return [tuple(row) for row in (await rig.leader.database.query(sql)).rows] == [(str(value),)]
+
+    await until_true(is_recorded)
 
 
 async def test_new_or_renamed_sequence_is_recorded_before_the_ddl_is_settled(monkeypatch):
