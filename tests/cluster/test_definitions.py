@@ -1,5 +1,6 @@
-"""Many clients create tables, and the leader dies: its successor has little left to apply."""
+"""Many clients create tables, and the leader dies: its successor has little to apply, and it is repaired."""
 
+import signal
 import threading
 from collections import Counter
 
@@ -9,7 +10,9 @@ import trio
 
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.seeds import CHAOS
 from wolfscale.demo.cluster import Part
+from wolfscale.demo.processes import send_signal
 from wolfscale.replication.lifecycle.ddl_throttle import MAX_WAITING
 
 pytestmark = pytest.mark.cluster
@@ -45,7 +48,23 @@ class Definitions:
             await trio.sleep(0.01)
 
 
-async def test_successor_is_there_soon_whatever_clients_define(cluster: ClusterUnderTest) -> None:
+async def slow_down(cluster, number, stop):
+    """Let a node run a third of the time, like one on a weaker machine than the others."""
+    while not stop.is_set():
+        pids = cluster.process_ids(number)
+        for _ in range(30):
+            send_signal(pids, signal.SIGSTOP)
+            try:
+                await trio.sleep(0.02)
+            finally:
+                send_signal(pids, signal.SIGCONT)
+            await trio.sleep(0.01)
+
+
+@pytest.mark.parametrize("returns_slower", [False, True] if CHAOS else [False])
+async def test_successor_is_there_soon_whatever_clients_define(
+    cluster: ClusterUnderTest, returns_slower
+) -> None:
     definitions = Definitions(cluster)
     leader = await cluster.wait_writable()
     async with trio.open_nursery() as nursery:
@@ -59,6 +78,8 @@ async def test_successor_is_there_soon_whatever_clients_define(cluster: ClusterU
             await cluster.wait_successor(leader)
             await definitions.wait_more(MAX_WAITING)
             cluster.launch(leader)
+            if returns_slower:
+                nursery.start_soon(slow_down, cluster, leader, definitions.stop)
             await cluster.wait_serving()
         finally:
             definitions.stop.set()

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from wolfscale.histogram import Histogram
-from wolfscale.mysql.binlog.events import Statement
+from wolfscale.mysql.binlog.events import GroupFlag, Statement
 from wolfscale.mysql.binlog.groups import GroupEnd, GroupSlice
 from wolfscale.mysql.binlog.gtid import Gtid
 
@@ -19,6 +19,7 @@ class CapturedGroup(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         file: the primary's binlog file.
         end_position: the group's end offset in that file.
         plain: true if the group is transactional.
+        is_ddl: true if the group has a statement that MariaDB marks as DDL.
         statement: the group's first statement; None if the group has only rows.
     """
 
@@ -27,6 +28,7 @@ class CapturedGroup(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     file: str
     end_position: int
     plain: bool
+    is_ddl: bool
     statement: Statement | None
 
 
@@ -69,5 +71,6 @@ def captured_group(piece: GroupSlice, end: GroupEnd, index: int) -> CapturedGrou
         file=end.file,
         end_position=end.end_position,
         plain=end.plain,
+        is_ddl=end.statement is not None and bool(piece.flags2 & GroupFlag.DDL),
         statement=end.statement,
     )

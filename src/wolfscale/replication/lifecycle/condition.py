@@ -95,6 +95,7 @@ class Condition:
         committed: the GTID sequence number of the newest group that this node knows to be committed.
         retiring: whether this member is about to stop.
         replaying: whether this member leads and replays the log on doubtful data as a last resort.
+        repairing: whether a repair is running with the leader.
         lag: measures how far the replica is behind.
     """
 
@@ -110,7 +111,7 @@ class Condition:
         self.ending = False
         self.tracker: AppliedTracker | None = None
         self.committed = CommittedSequence(context.cluster.log)
-        self.retiring = self.replaying = False
+        self.retiring = self.replaying = self.repairing = False
         self.lag = ReplicaLag(
             context,
             self.committed,
@@ -202,6 +203,7 @@ class Condition:
             lag_seconds=lag_seconds,
             catch_up_seconds=catch_up_seconds,
             settled_index=record.settled.index,
+            repair_applies_ddl=self.repairing and context.feed.gate.in_use,
             reason=self._explanation(),
             doubt=worth.doubt,
             salvage=worth.salvage,

@@ -243,7 +243,7 @@ class PrimaryRole:
         return Settled(gtid=str(group.gtid), index=group.index, binlog=end)
 
     def _on_not_plain(self, group: CapturedGroup) -> None:
-        self._context.definitions.note(group.index)
+        self._context.definitions.note(group.index, is_ddl=group.is_ddl)
         if group.statement is not None:
             self._sequence_marks.note_definition(group.statement.sql)
 

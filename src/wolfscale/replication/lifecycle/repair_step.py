@@ -278,10 +278,13 @@ class RepairStep:
         saved = SavedRows.beside(context.records.directory)
         failure: BeyondRepair | ReaderLost | None = None
         async with self._replica.running(watch=False):
+            self._condition.repairing = True
             try:
                 repair, received_bytes = await self._with_leader(leader, doubt, saved, corrupt)
             except (BeyondRepair, ReaderLost) as error:
                 failure = error  # the role's nursery would wrap it
+            finally:
+                self._condition.repairing = False
         if failure is not None:
             raise failure
         still_corrupt = context.concerns.tables({Cause.CORRUPTION}) - corrupt

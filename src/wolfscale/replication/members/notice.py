@@ -255,6 +255,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         catch_up_seconds: the estimated time to apply everything committed if writes stopped now; None in the
             same cases as `lag_seconds`.
         settled_index: the log index up to which the server's data survives a power cut.
+        repair_applies_ddl: whether a repair is applying non-transactional groups, to reach the leader.
         reason: the reason why the server is not serving; empty when it is.
         doubt: the grade of data that needs a clone, in case no member has better data.
         salvage: the `Salvage` grade of that data, in case every member's data is hopeless.
@@ -298,6 +299,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     lag_seconds: float | None = None
     catch_up_seconds: float | None = None
     settled_index: int = 0
+    repair_applies_ddl: bool = False
     reason: str = ""
     doubt: Doubt = Doubt.HOPELESS
     salvage: int = Salvage.NOTHING
