@@ -124,6 +124,7 @@ class Dying:
 async def dying(
     pair: Pair, monkeypatch: pytest.MonkeyPatch, limits: SessionLimits | None = None
 ) -> AsyncIterator[tuple[Cluster, Dying]]:
+    pair.primary.execute("FLUSH BINARY LOGS")  # `Cluster.groups_written` parses the whole newest file
     async with cluster(pair, limits=limits) as proxy:
         proxy.log_tells = True
         proxy.link = None
