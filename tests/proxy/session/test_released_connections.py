@@ -134,6 +134,42 @@ async def test_idle_session_has_no_connection_and_gets_one_again(servers: Pair) 
         await proxy.run(connection.close)
 
 
+@pytest.mark.parametrize(
+    "of_leader", ["insert_id = 50", "identity = 7", "tx_read_only = 0", "completion_type = 1", "@a = 1"]
+)
+@pytest.mark.parametrize(
+    "of_all",
+    [
+        "time_zone = '+03:00'",
+        "NAMES latin1",
+        "timestamp = DEFAULT",
+        "timestamp = 1000.5",
+        "system_versioning_asof = DEFAULT",
+    ],
+)
+async def test_each_assignment_of_one_set_lasts_as_on_a_plain_server(servers, monkeypatch, of_leader, of_all):
+    monkeypatch.setattr(held_connections, "MIN_IDLE_SECONDS", 0.0)
+    monkeypatch.setattr(held_connections, "STEP_SECONDS", 0.01)
+    insert, settings = "INSERT INTO ids VALUES ()", "SELECT @@time_zone, CHARSET(''), YEAR(NOW()) = 1970"
+
+    async def responses(**options):
+        servers.change("CREATE OR REPLACE TABLE demo.ids (id SERIAL)")
+        with await proxy.run(lambda: proxy.connect(**options)) as connection:
+
+            async def run(*statements):
+                return [await proxy.run(rows, connection, sql) for sql in statements]
+
+            before = await run("SET timestamp = 1", f"SET {of_leader}, {of_all}", settings, insert)
+            with trio.fail_after(60):
+                while any(row["Leader_id"] for row in await proxy.sessions()):
+                    await trio.sleep(0.01)
+            after = await run("SELECT LAST_INSERT_ID()", insert, "SELECT id FROM ids", settings)
+            return before, after, await run("SELECT NOW(6)") == await run("SELECT NOW(6)")
+
+    async with cluster(servers, server_connections=NOT_EVEN_ONE) as proxy:
+        assert await responses(port=servers.primary.port) == await responses()
+
+
 HIDDEN = {
     # What a function does, what shows it, and whether the connection can be given back.
     "user variable": ("SET @tenant = 42", "SELECT @tenant", True),

@@ -26,7 +26,12 @@ from wolfscale.proxy.sql.set_statement import Assignment, Scope
 from wolfscale.proxy.sql.variable_names import literal_variables
 from wolfscale.proxy.state.dialect import dialect
 from wolfscale.proxy.state.facts import REPEATABLE_READ, RoutingFacts
-from wolfscale.proxy.state.settings_journal import ONE_SHOT_VARIABLES, SettingsJournal, names_of
+from wolfscale.proxy.state.settings_journal import (
+    ONE_SHOT_VARIABLES,
+    SettingsJournal,
+    belongs_to_leader,
+    names_of,
+)
 from wolfscale.proxy.state.user_variable_values import KEPT_BYTES
 
 MAX_LITERALS_BYTES = 2 * KEPT_BYTES
@@ -236,7 +241,9 @@ class SettingsTracker:
             self.on_counts(found_rows, row_count)
             connection.last_insert_id = int(last or 0)
             connection.given_insert_id = int(given or 0), connection.last_gtid
-        if statement.kind is Kind.SETTINGS:
+        # As one entry, such a SET would bring back a used INSERT_ID, or keep a time zone from the replica.
+        is_mixed = len(statement.assignments) > 1 and belongs_to_leader(statement.assignments)
+        if statement.kind is Kind.SETTINGS and not is_mixed:
             self.journal.add_settings(statement.assignments, sql)
         elif names_of(statement.assignments):
             await self._note_values(connection, statement.assignments)
@@ -249,7 +256,7 @@ class SettingsTracker:
             connection.applied_settings = self.journal.last_number
 
     async def _note_values(self, connection: BackendConnection, assignments: tuple[Assignment, ...]) -> None:
-        """Query the values of a SET that only the leader could evaluate, so that they can be replayed."""
+        """Query the values of a SET whose text cannot be replayed, and record each by itself."""
         names = sorted(
             _variable_name(name, connection.version) for name in names_of(assignments) if name != "ROLE"
         )
@@ -271,7 +278,9 @@ class SettingsTracker:
             return False
         self.on_counts(found_rows, row_count)
         for name, value in zip(names, values, strict=True):
-            self._add_value(name, value)
+            # A clock that runs must not be replayed as a fixed time.
+            runs = name == "TIMESTAMP" and await connection.ask(select("@@SESSION.timestamp")) != (value,)
+            self._add_value(name, b"0" if runs else value)
         return True
 
     def _note_hidden_changes(self, connection: BackendConnection, variables: dict[bytes, bytes]) -> None:
@@ -359,7 +368,7 @@ def _command_of(properties: Assignment) -> bytes:
 def _value_literal(value: bytes | None) -> bytes:
     if value is None:
         return b"NULL"
-    if re.fullmatch(rb"-?\d+(\.\d+)?", value):
+    if re.fullmatch(rb"-?\d+(\.\d+)?|DEFAULT", value):  # system_versioning_asof shows the keyword
         return value
     # No value worth keeping contains a backslash or a quote; doubling the quote is correct in every sql_mode.
     return b"'" + value.replace(b"'", b"''") + b"'"
