@@ -186,7 +186,8 @@ async def test_replica_follows_by_the_file_and_position_of_a_dump(
 ) -> None:
     # Each new leader enables this event, which the replica does not have.
     event = "CREATE OR REPLACE EVENT demo.`jährlich``` ON SCHEDULE EVERY 1 YEAR DO DO 1"
-    await cluster.on_writable([*SET_UP, event, "INSERT INTO demo.numbers VALUES (1)", "FLUSH BINARY LOGS"])
+    # The rotation may overtake the leader's own write; the next commit ends that (MARIADB.md, 39.1).
+    await cluster.on_writable([*SET_UP, event, "FLUSH BINARY LOGS", "INSERT INTO demo.numbers VALUES (1)"])
     node = cluster.followers(await cluster.wait_writable())[0]
     text = await run_client(
         cluster, node, "mariadb-dump", "--single-transaction", "--master-data", "demo", "numbers"

@@ -12,17 +12,15 @@ from typing import Protocol, TypeVar
 import trio
 
 from wolfscale.errors import WolfScaleError
-from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection, Row, TakeRow
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import identifier, literal
+from wolfscale.replication.comparison.primary_position import PrimaryPosition
 from wolfscale.replication.errors import ReplicationError
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.feed.holds import Hold
-from wolfscale.replication.log.file_names import file_number
-from wolfscale.replication.log.file_positions import FilePosition, newest_boundary, newest_position
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.positions import newest_group
 from wolfscale.replication.mariadb.database import Database
@@ -163,6 +161,7 @@ class LocalReader:
         self._log = log
         self._feed = feed
         self._yields = yields
+        self._primary = PrimaryPosition(self._run, log)
         self._holding = ExitStack()
         self._hold: Hold | None = None
         self._in_snapshot = False
@@ -229,28 +228,20 @@ class LocalReader:
             return False
 
     async def _freeze_primary(self, at_least: int, locked: Sequence[TableName]) -> int:
+        primary = self._primary
         while True:
             await self._open_view(locked)
-            shown = {row[0]: row[1] for row in await self._run("SHOW STATUS LIKE 'binlog_snapshot_%'")}
-            file = file_number(shown["Binlog_snapshot_file"] or "")
-            if file is None:
+            shown = await primary.shown()
+            if shown is None:
                 raise ReaderLost("its MariaDB is not the primary")
-            gtid = await self._group_at(FilePosition(file, int(shown["Binlog_snapshot_position"] or 0)))
-            if gtid is not None and gtid.sequence >= at_least:
-                return gtid.sequence
+            sequence = await (primary.upper_bound() if locked else primary.of_snapshot(shown))
             # A replica may have a commit before the primary shows it.
+            if sequence is not None and sequence >= at_least:
+                return sequence
             await self.release()
             await trio.sleep(_POLL_SECONDS)
-
-    async def _group_at(self, position: FilePosition) -> Gtid | None:
-        """Return the newest group that ends at or before a recent position of the primary's binlog."""
-        log = self._log
-        await log.changes.wait_until(lambda: newest_position(log, log.commit_index) >= position)
-        index = log.commit_index
-        while (boundary := newest_boundary(log, index)) is not None and boundary.position > position:
-            index = boundary.index - 1
-        newest = newest_group(log, index)
-        return newest[0] if newest is not None else None
+            if sequence is None:
+                await primary.wait_for_commits()
 
     async def _open_view(self, locked: Sequence[TableName]) -> None:
         if locked:

@@ -71,8 +71,12 @@ class RecentChanges:
                 return
 
     def sequence_at(self, position: FilePosition) -> int:
-        """Return the GTID sequence of the last group before a binlog position, or 0 if it is forgotten."""
-        return next((change.sequence for change in reversed(self._changes) if change.end <= position), 0)
+        """Return the GTID sequence of the group that ends at a binlog position, or 0 if none is known.
+
+        Any other position that the primary shows may lie beyond a commit that still waits (MARIADB.md, 39.1).
+        """
+        found = next((change for change in reversed(self._changes) if change.end <= position), None)
+        return found.sequence if found is not None and found.end == position else 0
 
     def changed(self, after: int, through: int) -> set[TableName] | None:
         """Return the `folded` tables that the groups in a range name, or None if any table may differ."""

@@ -263,7 +263,8 @@ class Database:
         """Return the binlog position after the last group that the storage engine has committed.
 
         `binlog_snapshot_*` is advanced under the lock in which the engine commits (MariaDB sql/log.cc,
-        `trx_group_commit_leader`), after the wait for the ACK, so it never includes a waiting group.
+        `trx_group_commit_leader`), after the wait for the ACK. Only around a rotation can it include a
+        waiting group (MARIADB.md, 39.1).
         """
         rows = (await self.query("SHOW GLOBAL STATUS LIKE 'binlog_snapshot_%'")).rows
         values = {(name or "").lower(): value or "" for name, value in rows}

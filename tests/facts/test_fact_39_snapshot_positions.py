@@ -1,0 +1,91 @@
+"""A primary's snapshot holds exactly the groups up to its position, whatever `binlog_snapshot_*` shows."""
+
+import itertools
+
+import pytest
+import trio
+
+from tests.facts.facts_on_one_server import Attempt, capturing_primary, session
+from tests.support.seeds import CHAOS
+from tests.support.single_server import until_true
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.replication.comparison.reader import LocalReader, rows_of
+from wolfscale.replication.feed.feed import Feed
+from wolfscale.replication.log.file_names import file_number
+from wolfscale.replication.log.file_positions import FilePosition
+from wolfscale.replication.log.recent_changes import RecentChanges
+
+pytestmark = pytest.mark.mariadb
+
+SNAPSHOTS = 5000 if CHAOS else 60
+FLUSHES = "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'FLUSH%'"
+
+
+def open_reader(node):
+    return LocalReader.open(node.database, node.log, Feed(node.log, user="", password=""))
+
+
+async def assert_exact(reader, first, locked=()):
+    """Check one view of app.t, to which each group after the sequence `first` has added a row."""
+    sequence = await reader.freeze(first, locked)
+    assert await rows_of(reader, "SELECT COUNT(*) FROM app.t") == [(str(sequence - first),)]
+    await reader.release()
+
+
+async def test_fact_39_1_rotation_overtakes_a_waiting_commit():
+    async with (
+        capturing_primary() as (node, primary),
+        open_reader(node) as reader,
+        await primary.client() as admin,
+    ):
+        first, old = node.log.newest().sequence, await node.database.engine_position()
+        node.log.held = True
+        await primary.leave_waiting("INSERT INTO app.t VALUES (1, '')")
+        await primary.captured_everything()
+        flush = Attempt(primary.nursery, admin, "FLUSH BINARY LOGS")
+
+        async def has_rotated():
+            return (await node.database.engine_position()).file != old.file
+
+        await until_true(has_rotated)
+        shown = await node.database.engine_position()
+        assert await node.database.value("SELECT COUNT(*) FROM app.t") == "0"
+
+        async def reader_waits():
+            return len((await node.database.query(FLUSHES)).rows) == 2
+
+        # The log has committed the group, and the capture has not heard of that.
+        node.log.commit_index = len(node.log.entries)
+        changes = RecentChanges(node.log)
+        await changes.read(first, first + 1)
+        assert changes.sequence_at(FilePosition(file_number(shown.file), shown.offset)) <= first
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(assert_exact, reader, first)
+            await until_true(reader_waits)
+            node.log.held = False
+            node.log.commit()
+        assert await flush.wait() == ""
+        await assert_exact(reader, first)
+        assert (await node.database.binlog_end()).file == shown.file
+
+
+@pytest.mark.parametrize("disturbance", ["FLUSH BINARY LOGS", "SHOW STATUS LIKE 'uptime'"])
+async def test_fact_39_views_are_exact_beside_writers(disturbance):
+    async with (
+        capturing_primary("SET GLOBAL max_binlog_size = 4096") as (node, _primary),
+        open_reader(node) as reader,
+        trio.open_nursery() as nursery,
+    ):
+        first, ids = node.log.newest().sequence, itertools.count()
+
+        async def repeat(sql):
+            async with await session(node.database) as client:
+                for number in ids:
+                    await client.query(sql.format(number))
+
+        for sql in ("INSERT INTO app.t VALUES ({}, '')",) * 2 + (disturbance,):
+            nursery.start_soon(repeat, sql)
+        for number in range(SNAPSHOTS):
+            await assert_exact(reader, first, () if number % 10 else [TableName("app", "t")])
+        assert node.log.newest().sequence > first
+        nursery.cancel_scope.cancel()
