@@ -1,6 +1,5 @@
 """Many clients create tables, and the leader dies: its successor has little to apply, and it is repaired."""
 
-import signal
 import threading
 from collections import Counter
 
@@ -9,10 +8,10 @@ import pytest
 import trio
 
 from tests.support.cluster.comparing import assert_identical
+from tests.support.cluster.slowing import stop_for
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.seeds import CHAOS
 from wolfscale.demo.cluster import Part
-from wolfscale.demo.processes import send_signal
 from wolfscale.replication.lifecycle.ddl_throttle import MAX_WAITING
 
 pytestmark = pytest.mark.cluster
@@ -53,11 +52,7 @@ async def slow_down(cluster, number, stop):
     while not stop.is_set():
         pids = cluster.process_ids(number)
         for _ in range(30):
-            send_signal(pids, signal.SIGSTOP)
-            try:
-                await trio.sleep(0.02)
-            finally:
-                send_signal(pids, signal.SIGCONT)
+            await stop_for(pids, 0.02)
             await trio.sleep(0.01)
 
 

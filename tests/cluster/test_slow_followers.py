@@ -1,6 +1,5 @@
 """Both followers apply more slowly than the leader writes, and then the leader dies."""
 
-import signal
 import threading
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
@@ -10,12 +9,12 @@ import pytest
 import trio
 
 from tests.support.cluster.comparing import assert_identical
+from tests.support.cluster.slowing import stop_for
 from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
 from wolfscale.api.client import fetch_diagnosis
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.conditions import Statuses
-from wolfscale.demo.processes import send_signal
 
 pytestmark = pytest.mark.cluster
 
@@ -33,11 +32,7 @@ async def slowed(cluster: ClusterUnderTest, numbers: Sequence[int]) -> AsyncIter
 
     async def stop_and_continue() -> None:
         while True:
-            send_signal(pids, signal.SIGSTOP)
-            try:
-                await trio.sleep(STOPPED_SECONDS)
-            finally:
-                send_signal(pids, signal.SIGCONT)
+            await stop_for(pids, STOPPED_SECONDS)
             await trio.sleep(RUNNING_SECONDS)
 
     async with trio.open_nursery() as nursery:

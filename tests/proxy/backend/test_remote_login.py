@@ -61,7 +61,7 @@ async def tapped(pair: Pair) -> AsyncIterator[tuple[Cluster, Direction, Directio
         cluster(pair) as proxy,
         trio.open_nursery() as nursery,
     ):
-        proxy.log_tells = True
+        proxy.let_log_tell()
         proxy.link_to_leader(nursery, ours, theirs)
         nursery.start_soon(there.carry, follower, leader)
         nursery.start_soon(back.carry, leader, follower)

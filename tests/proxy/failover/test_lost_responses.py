@@ -209,13 +209,14 @@ async def test_ok_of_a_leader_that_is_replaced_is_checked_in_the_log(servers: Pa
     async with cluster(servers) as proxy, raw_client(proxy) as client:
         await fill(proxy)
         await client.query("DELETE FROM n WHERE id = 0")
+        proxy.let_log_tell()
         proxy.hold_commits = True
         before = content(proxy)
         await client.send(b"\x03INSERT INTO n (v) VALUES ('x')")
         with trio.fail_after(60):
             while content(proxy) == before:
                 await trio.sleep(0.002)
-        proxy.log_tells, proxy.forgets = True, not kept
+        proxy.forgets = not kept
         proxy.change(term=2)
         answer = await client.answer(Command.QUERY)
         if kept:

@@ -26,7 +26,7 @@ async def session(
     servers: Pair, capabilities: int = MODERN_CLIENT
 ) -> AsyncIterator[tuple[Cluster, RawClient]]:
     async with cluster(servers) as proxy, raw_client(proxy, capabilities) as client:
-        proxy.log_tells = True
+        proxy.let_log_tell()
         await fill(proxy)
         yield proxy, client
 
@@ -100,7 +100,7 @@ async def test_statement_in_flight_is_applied_once(
 async def test_statement_that_a_demoted_leader_refuses_runs_on_the_next(servers: Pair, sql: str) -> None:
     servers.create_account("plain")
     async with cluster(servers) as proxy, raw_client(proxy, user="plain") as client:
-        proxy.log_tells = True
+        proxy.let_log_tell()
         await fill(proxy)
         await run(client, sql, "BEGIN", APPEND)
         proxy.change(writable=False)

@@ -124,9 +124,8 @@ class Dying:
 async def dying(
     pair: Pair, monkeypatch: pytest.MonkeyPatch, limits: SessionLimits | None = None
 ) -> AsyncIterator[tuple[Cluster, Dying]]:
-    pair.primary.execute("FLUSH BINARY LOGS")  # `Cluster.groups_written` parses the whole newest file
     async with cluster(pair, limits=limits) as proxy:
-        proxy.log_tells = True
+        proxy.let_log_tell()
         proxy.link = None
         leader = Dying(proxy)
         monkeypatch.setattr(proxy, "open_leader", leader.open_leader)

@@ -326,6 +326,11 @@ class Cluster:
             raise ControlLost("no majority confirmed a leader")
         return self.confirmed
 
+    def let_log_tell(self) -> None:
+        """Tell what became of later statements. A new binlog begins, since all of the newest is parsed."""
+        self.pair.primary.execute("FLUSH BINARY LOGS")
+        self.log_tells = True
+
     async def is_written(self, *, term: int, sequence: int) -> bool:
         if not self.log_tells:
             raise ControlLost("the log does not tell")
