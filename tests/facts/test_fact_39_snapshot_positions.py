@@ -9,8 +9,7 @@ from tests.facts.facts_on_one_server import Attempt, capturing_primary, session
 from tests.support.seeds import CHAOS
 from tests.support.single_server import until_true
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.replication.comparison.reader import LocalReader, rows_of
-from wolfscale.replication.feed.feed import Feed
+from wolfscale.replication.comparison.reader import rows_of
 from wolfscale.replication.log.file_names import file_number
 from wolfscale.replication.log.file_positions import FilePosition
 from wolfscale.replication.log.recent_changes import RecentChanges
@@ -19,10 +18,6 @@ pytestmark = pytest.mark.mariadb
 
 SNAPSHOTS = 5000 if CHAOS else 60
 FLUSHES = "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'FLUSH%'"
-
-
-def open_reader(node):
-    return LocalReader.open(node.database, node.log, Feed(node.log, user="", password=""))
 
 
 async def assert_exact(reader, first, locked=()):
@@ -35,7 +30,7 @@ async def assert_exact(reader, first, locked=()):
 async def test_fact_39_1_rotation_overtakes_a_waiting_commit():
     async with (
         capturing_primary() as (node, primary),
-        open_reader(node) as reader,
+        node.reading() as reader,
         await primary.client() as admin,
     ):
         first, old = node.log.newest().sequence, await node.database.engine_position()
@@ -73,7 +68,7 @@ async def test_fact_39_1_rotation_overtakes_a_waiting_commit():
 async def test_fact_39_views_are_exact_beside_writers(disturbance):
     async with (
         capturing_primary("SET GLOBAL max_binlog_size = 4096") as (node, _primary),
-        open_reader(node) as reader,
+        node.reading() as reader,
         trio.open_nursery() as nursery,
     ):
         first, ids = node.log.newest().sequence, itertools.count()

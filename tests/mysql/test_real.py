@@ -1,5 +1,6 @@
 """Our client, login and headers against a real MariaDB."""
 
+from collections import Counter
 from collections.abc import Iterator
 
 import pytest
@@ -55,6 +56,26 @@ async def test_query_gives_every_kind_of_value(server: ScratchMariaDB) -> None:
         assert await connection.value("SELECT 1 FROM DUAL WHERE FALSE") is None
         assert connection.server_version == server.execute("SELECT VERSION()")[0][0]
         assert await connection.value("SELECT CONNECTION_ID()") == str(connection.connection_id)
+
+
+async def test_other_tasks_run_during_a_long_result(server):
+    turn, rows_by_turn = 0, Counter()
+
+    async def count_turns():
+        nonlocal turn
+        while True:
+            turn += 1
+            await trio.lowlevel.checkpoint()
+
+    async def take(_row):
+        rows_by_turn[turn] += 1
+
+    async with await server.connect() as connection, trio.open_nursery() as nursery:
+        nursery.start_soon(count_turns)
+        await connection.query_all("SELECT seq FROM app.seq_1_to_50000", take)
+        nursery.cancel_scope.cancel()
+    assert rows_by_turn.total() == 50000
+    assert max(rows_by_turn.values()) < 1000
 
 
 async def test_query_tells_gtids_and_counts(server: ScratchMariaDB) -> None:

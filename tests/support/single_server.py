@@ -18,6 +18,8 @@ from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.client import Connection
 from wolfscale.replication.capture.capture import Capture
 from wolfscale.replication.capture.flow_control import FlowControl
+from wolfscale.replication.comparison.reader import LocalReader
+from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.log.fragments import decode_fragment, sequence_of
 from wolfscale.replication.log.interface import EVENTS
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
@@ -130,6 +132,10 @@ class Node:
         self.database = Database(self.server)
         self.store = RecordStore.open(self.directory / "record")
         self.intent_mark = DurableIntentMark(self.store)
+
+    def reading(self):
+        """Open a comparison's reader of the server."""
+        return LocalReader.open(self.database, self.log, Feed(self.log, user="", password=""))
 
     async def recover(self) -> Recovery:
         """Recover and boot the server."""

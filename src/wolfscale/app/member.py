@@ -1,6 +1,7 @@
 """This module builds a node's parts from its configuration, and starts and stops them in the right order."""
 
 import functools
+import gc
 import signal
 import socket as sockets
 from collections.abc import AsyncIterator
@@ -88,6 +89,8 @@ def run(config: Config, *, bootstrap: bool, note: Path) -> int:
         WolfScaleError: the node could not start, or had to stop.
         OSError: a directory or an address cannot be used.
     """
+    # Each full collection would delay heartbeats to visit the permanent objects of all modules.
+    gc.freeze()
     return trio.run(_run, config, bootstrap, note)
 
 

@@ -49,6 +49,8 @@ DEFAULT_CAPABILITIES = (
 )
 
 ATTRIBUTES = {b"program_name": b"wolfscale"}
+ROWS_A_TURN = 256
+"""Other tasks, such as a leader's heartbeats, get a turn after this many rows of a result."""
 
 Row = tuple[str | None, ...]
 TakeRow = Callable[[Row], Awaitable[None]]
@@ -315,6 +317,7 @@ class Connection:
         if not deprecates_eof:
             await self.packets.read()
         rows: list[tuple[str | None, ...]] = []
+        taken = 0
         while True:
             payload = await read_past_progress(self.packets)
             header = payload[0] if payload else -1
@@ -328,6 +331,9 @@ class Connection:
                 rows.append(row)
             else:
                 await take(row)
+            taken += 1
+            if not taken % ROWS_A_TURN:
+                await trio.lowlevel.checkpoint()
 
 
 @functools.lru_cache(maxsize=256)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.replication.comparison.test_rows_mariadb import TABLE, reading
+from tests.replication.comparison.test_rows_mariadb import TABLE
 from tests.support.seeds import CHAOS, chance_from
 from tests.support.single_server import fresh_node
 from wolfscale.mysql.literals import literal
@@ -76,7 +76,7 @@ async def test_chunks_add_up_to_a_full_scan_with_awkward_keys(monkeypatch):
     chance = chance_from(48)
     async with fresh_node() as node:
         await node.boot()
-        async with reading(node) as reader, await node.database.connect() as writer:
+        async with node.reading() as reader, await node.database.connect() as writer:
             await writer.query("SET sql_log_bin = 0, sql_mode = 'ALLOW_INVALID_DATES'")
             await writer.query("CREATE DATABASE d")
             collations = [row[0] for row in (await writer.query(COLLATIONS)).rows]

@@ -5,8 +5,7 @@ import pytest
 from tests.support.single_server import fresh_node
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.comparison import rows
-from wolfscale.replication.comparison.reader import LocalReader, rows_of
-from wolfscale.replication.feed.feed import Feed
+from wolfscale.replication.comparison.reader import rows_of
 
 pytestmark = pytest.mark.mariadb
 
@@ -28,16 +27,12 @@ KEYS = {
 }
 
 
-def reading(node):
-    return LocalReader.open(node.database, node.log, Feed(node.log, user="", password=""))
-
-
 async def test_chunks_cover_each_row_once_with_any_key(monkeypatch):
     monkeypatch.setattr(rows, "MAX_CHUNK_ROWS", 29)
     async with fresh_node() as node:
         await node.boot()
         await node.database.query("CREATE DATABASE d")
-        async with reading(node) as reader:
+        async with node.reading() as reader:
             for kind, value in KEYS.items():
                 await node.database.query(
                     f"CREATE OR REPLACE TABLE d.t (k {kind} PRIMARY KEY) SELECT {value} k FROM d.seq_1_to_100"
@@ -59,7 +54,7 @@ async def test_checksum_sees_the_last_byte_of_a_row_beyond_the_packet_limit():
             "SET GLOBAL max_allowed_packet = 1048576",
         ):
             await node.database.query(sql)
-        async with reading(node) as reader:
+        async with node.reading() as reader:
             checksum = (await rows.describe(reader, TABLE, "")).checksums("TRUE")
             before = await rows_of(reader, checksum)
             await node.database.query("UPDATE d.t SET b = CONCAT(b, ' ')")

@@ -14,7 +14,7 @@ import trio
 
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.mysql.client import Row, TakeRow
+from wolfscale.mysql.client import ROWS_A_TURN, Row, TakeRow
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.net.frames import FrameError, build_frame, read_frame
@@ -157,7 +157,9 @@ class RemoteReader:
                 raise ReaderLost(response.error)
             if not response.rows or take is None:
                 return response
-            for row in response.rows:
+            for number, row in enumerate(response.rows):
+                if not number % ROWS_A_TURN:
+                    await trio.lowlevel.checkpoint()
                 await take(
                     tuple(None if value is None else value.decode(errors="surrogateescape") for value in row)
                 )
