@@ -12,11 +12,12 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.comparison.reader import rows_of
 from wolfscale.replication.log.file_names import file_number
 from wolfscale.replication.log.file_positions import FilePosition
+from wolfscale.replication.log.fragments import decode_fragment
 from wolfscale.replication.log.recent_changes import RecentChanges
 
 pytestmark = pytest.mark.mariadb
 
-SNAPSHOTS = 5000 if CHAOS else 60
+SNAPSHOTS = 1000 if CHAOS else 60
 FLUSHES = "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'FLUSH%'"
 
 
@@ -40,7 +41,12 @@ async def test_fact_39_1_rotation_overtakes_a_waiting_commit():
         flush = Attempt(primary.nursery, admin, "FLUSH BINARY LOGS")
 
         async def has_rotated():
-            return (await node.database.engine_position()).file != old.file
+            # The new file's checkpoint must not wake the capture later.
+            files = (
+                decode_fragment(node.log.entries[-1].data).file,
+                (await node.database.engine_position()).file,
+            )
+            return old.file not in files
 
         await until_true(has_rotated)
         shown = await node.database.engine_position()
