@@ -41,6 +41,7 @@ PROMISES = {
     "Reads see what their level promises": [
         "cluster/test_own_writes.py",
         "cluster/test_transaction_reads.py",
+        "cluster/test_owed_locks.py::test_statement_that",
         "proxy/execution/test_consistency_levels.py",
         "proxy/execution/test_read_only_transactions.py",
     ],

@@ -44,6 +44,9 @@ class _Lifecycle:
     async def turn(self) -> None:
         self.while_waiting()
 
+    async def demand(self) -> None:
+        pass
+
     async def begin(self, connection_id: int, _tables: object) -> None:
         self.open.append(connection_id)
 
@@ -59,7 +62,7 @@ def lifecycle() -> _Lifecycle:
 
 @pytest.fixture
 def calls(lifecycle: _Lifecycle) -> IntentCalls:
-    return IntentCalls(cast("Node", _Node()), cast("Lifecycle", lifecycle))
+    return IntentCalls(cast("Node", _Node()), cast("Lifecycle", lifecycle), lifecycle)
 
 
 async def test_mark_stands_until_the_statement_ends(calls: IntentCalls, lifecycle: _Lifecycle) -> None:

@@ -15,7 +15,7 @@ from wolfscale.net.shared_link import SharedLink
 from wolfscale.net.streams import NonblockingStream, over_tls
 from wolfscale.node import Credentials
 from wolfscale.node.peers.tls import HOSTNAME
-from wolfscale.proxy.cluster.confirmed_socket import Heads
+from wolfscale.proxy.cluster.confirmed_socket import Heads, confirmed
 
 HEADER = b"PROXY TCP4 192.0.2.1 192.0.2.2 1 2\r\n"
 MEGABYTES = bytes(range(251)) * 20_000
@@ -29,7 +29,7 @@ def relayed(request: pytest.FixtureRequest, tmp_path: Path):
 
 @asynccontextmanager
 async def _relayed(
-    directory: Path, shared: bool, committed: Callable[[], int] | None = None
+    directory: Path, shared: bool, confirm: Callable[[bytes], bytes] | None = None
 ) -> AsyncIterator[tuple[NonblockingStream, trio.SocketStream]]:
     """Both ends of a session: what the peer's proxy has, and what the server has accepted."""
     path = directory / "server.sock"
@@ -49,7 +49,7 @@ async def _relayed(
                 await nursery.start(loop.run)
 
                 def serve(header: bytes, stream: NonblockingStream) -> None:
-                    nursery.start_soon(relay_session, loop, stream, str(path), header, committed)
+                    nursery.start_soon(relay_session, loop, stream, str(path), header, confirm)
 
                 links = [SharedLink(loop, peer), SharedLink(loop, leaders, serve)] if shared else []
                 if shared:
@@ -94,7 +94,7 @@ async def test_answer_that_nobody_reads_does_not_keep_the_next_command_back(rela
 
 async def test_each_answer_says_what_is_committed_by_then(relayed) -> None:
     numbers = iter(range(5, 100))
-    async with relayed(lambda: next(numbers)) as (peer, server):
+    async with relayed(lambda data: confirmed(data, next(numbers))) as (peer, server):
         heads = Heads()
         for sequence in (5, 6):
             await server.send_all(b"OK")

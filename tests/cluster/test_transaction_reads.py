@@ -1,16 +1,13 @@
 """A transaction reads on a follower before its first write, and behaves as on a single MariaDB."""
 
-import itertools
-import time
-from contextlib import ExitStack, nullcontext, suppress
+from contextlib import nullcontext, suppress
 from types import SimpleNamespace
 
 import pymysql
 import pytest
-import trio
 
 from tests.support.cluster.proxy import rows, standalone_proxy, status
-from tests.support.cluster.under_test import PATIENCE
+from tests.support.cluster.scene import attempts, scene_in
 from tests.support.proxy.raw_client import raw_client
 from wolfscale.demo.accounts import PASSWORD
 from wolfscale.mysql.changed_tables import TableName
@@ -20,67 +17,13 @@ from wolfscale.proxy.rules.classifier import Classifier
 pytestmark = pytest.mark.cluster
 
 SETTINGS = {"proxy": {"workers": 1}}
-SCHEMA = (
-    *(f"CREATE OR REPLACE TABLE {name} (id INT PRIMARY KEY, n INT) SELECT 1 id, 0 n" for name in "abC"),
-    "CREATE OR REPLACE TABLE aria (n INT) ENGINE=Aria SELECT 0 n",
-    "CREATE OR REPLACE VIEW viewed AS SELECT n FROM b",
-)
-_digests = itertools.count()
-
-
-class Scene:
-    """A scene has a client without autocommit on a follower, and another client on the leader."""
-
-    def __init__(self, client, other, follower):
-        self.client, self.other, self.follower = client, other, follower
-
-    def run(self, sql):
-        return rows(self.client, sql)
-
-    def read(self, table, alias="n"):
-        """Return a table's value, and whether the follower read it."""
-        before = status(self.client, "local_transaction_reads")
-        [(value,)] = self.run(f"SELECT n AS {alias} FROM {table}")
-        return value, status(self.client, "local_transaction_reads") != before
-
-    def first_read(self, table):
-        """Read with a digest about which the proxy has learned nothing."""
-        return self.read(table, f"n{next(_digests)}")
-
-    def split(self, *tables, start="ROLLBACK"):
-        """Begin transactions until one has read the tables locally, which a busy follower may not."""
-        for _ in attempts():
-            self.run("ROLLBACK")
-            self.run(start)
-            if all(self.first_read(table)[1] for table in tables):
-                return
-
-    def is_locked(self, table):
-        try:
-            rows(self.other, f"LOCK TABLES {table} WRITE NOWAIT")
-        except pymysql.OperationalError as error:
-            return error.args[0] == 1205
-        rows(self.other, "UNLOCK TABLES")
-        return False
-
-
-def attempts():
-    deadline = time.monotonic() + PATIENCE
-    while True:
-        assert time.monotonic() < deadline
-        yield
+COUNTERS = ("relayed_statements", "local_transaction_reads")
 
 
 @pytest.fixture
 def scene(cluster):
-    leader = trio.run(cluster.wait_writable)
-    follower = cluster.followers(leader)[0]
-    with ExitStack() as stack:
-        client, other = (stack.enter_context(cluster.clients.connect(n)) for n in (follower, leader))
-        for sql in SCHEMA:
-            rows(other, sql)
-        client.autocommit(False)
-        yield Scene(client, other, follower)
+    with scene_in(cluster) as scene:
+        yield scene
 
 
 @pytest.mark.parametrize("autocommit", [False, True])
@@ -98,14 +41,11 @@ def test_reads_and_writes_share_one_snapshot(scene, autocommit):
 
 
 def test_snapshot_has_what_another_node_has_just_acknowledged(scene):
-    local = 0
-    for n, _ in enumerate(attempts()):
-        rows(scene.other, f"UPDATE a SET n = {n}")
-        value, is_local = scene.first_read("a")
+    for n in range(20):
+        scene.split("a")
         scene.run("COMMIT")
-        assert value == n
-        if (local := local + is_local) == 20:
-            break
+        rows(scene.other, f"UPDATE a SET n = {n}")
+        assert scene.first_read("a")[0] == n
 
 
 def test_read_committed_sees_each_commit(scene):
@@ -138,7 +78,7 @@ def test_rejected_first_read_keeps_its_lock_and_an_earlier_savepoint(scene):
     for before, after in (("DO 0", "DO 0"), ("SAVEPOINT s", "ROLLBACK TO s")):
         scene.run(before)
         with pytest.raises(pymysql.OperationalError, match="1054"):
-            scene.run(f"SELECT missing{next(_digests)} FROM a")
+            scene.run("SELECT missing FROM a")
         assert scene.is_locked("a")
         scene.run(after)
         scene.run("COMMIT")
@@ -253,19 +193,82 @@ def test_diagnostics_are_those_of_the_local_read(scene):
     assert [code for _, code, _ in scene.run("SHOW WARNINGS")] == [1365]
 
 
-def test_transactions_of_one_short_read_go_straight_to_the_leader(scene):
-    for _ in attempts():
-        scene.run("SELECT n AS once FROM a")
+def test_first_read_that_finds_nothing_goes_straight_to_the_leader_for_a_while(scene):
+    def explained():
         scene.run("COMMIT")
-        if "have not paid" in scene.run("WOLFSCALE EXPLAIN SELECT n AS once FROM a")[0][1]:
+        return scene.run("WOLFSCALE EXPLAIN SELECT n AS once FROM a WHERE id = 1")[0][1]
+
+    for _ in attempts():
+        scene.run("SELECT n AS once FROM a WHERE id = 9")
+        if "no row" in explained():
+            break
+    for _ in attempts():
+        scene.run("SELECT n AS once FROM a WHERE id = 1")
+        if "no row" not in explained():
+            break
+
+
+@pytest.mark.parametrize("first", ["SELECT COUNT(*) FROM C", "SELECT n FROM C WHERE id = 9"])
+def test_reads_are_local_once_a_row_from_the_leader_has_shown_the_snapshot(scene, first):
+    for _ in attempts():
+        scene.run("ROLLBACK")
+        scene.run(first.replace(" FROM", ", 1 AS late FROM"))
+        if not scene.read("a")[1] and scene.read("b")[1]:
+            break
+    rows(scene.other, "UPDATE a, b SET a.n = 1, b.n = 1")
+    assert [scene.read("a"), scene.read("b")] == [(0, False), (0, True)]
+
+
+@pytest.mark.parametrize(
+    ("characteristics", "seen", "error"),
+    [("READ ONLY", 0, "1792"), ("ISOLATION LEVEL READ COMMITTED", 1, None)],
+)
+def test_characteristics_of_one_transaction_hold_for_its_local_reads(scene, characteristics, seen, error):
+    scene.split("a", start=f"SET TRANSACTION {characteristics}")
+    rows(scene.other, "UPDATE a SET n = 1")
+    assert next(value for _ in attempts() for value, is_local in [scene.read("a")] if is_local) == seen
+    with pytest.raises(pymysql.OperationalError, match=error) if error else nullcontext():
+        scene.run("UPDATE b SET n = 1")
+
+
+def test_queries_without_tables_leave_later_reads_local(scene):
+    scene.split("a", start="BEGIN /* as MediaWiki sends it */")
+    assert scene.run("SELECT GET_LOCK('page', 0), @@GLOBAL.read_only") == [(1, 0)]
+    rows(scene.other, "UPDATE a SET n = 1")
+    assert [scene.read("a"), scene.read("b")] == [(0, True), (0, True)]
+
+
+def test_query_with_a_timeout_is_local_and_times_out(scene):
+    scene.split("a")
+    before = status(scene.client, "local_transaction_reads")
+    assert scene.run("SET STATEMENT max_statement_time=30 FOR SELECT n FROM a") == [(0,)]
+    assert status(scene.client, "local_transaction_reads") != before
+    with pytest.raises(pymysql.OperationalError, match="1969"):
+        scene.run("SET STATEMENT max_statement_time=0.01 FOR SELECT SLEEP(9) FROM a UNION SELECT n FROM a")
+    assert scene.read("a") == (0, True)
+
+
+@pytest.mark.parametrize(("level", "asked"), [("REPEATABLE READ", 2), ("READ COMMITTED", 1)])
+def test_relay_serves_a_transaction_that_costs_the_leader_a_snapshot_at_most(scene, level, asked):
+    def counts():
+        [(_, questions)] = scene.run("SHOW SESSION STATUS LIKE 'Questions'")
+        scene.run("COMMIT")
+        return [int(questions), *(int(status(scene.client, name)) for name in COUNTERS)]
+
+    def cost(*statements):
+        before = counts()
+        for sql in statements:
+            scene.run(sql)
+        return [after - first for after, first in zip(counts(), before, strict=True)]
+
+    scene.run(f"SET SESSION TRANSACTION ISOLATION LEVEL {level}")
+    for _ in attempts():
+        nothing, work = cost(), cost(*(f"SELECT n FROM {table}" for table in "abCab"), "COMMIT")
+        if [each - idle for each, idle in zip(work, nothing, strict=True)] == [asked, 6, 5]:
             break
 
 
 def test_classifier_names_the_tables_that_mariadb_locks(scene):
-    held = (
-        "SELECT table_name FROM information_schema.metadata_lock_info "
-        "WHERE table_schema = 'demo' AND lock_type = 'Table metadata lock'"
-    )
     for sql in (
         "SELECT * FROM a, b AS x, `demo` . `C` c",
         "SELECT * FROM a STRAIGHT_JOIN b LEFT JOIN C ON 1",
@@ -285,7 +288,7 @@ def test_classifier_names_the_tables_that_mariadb_locks(scene):
         for each in ("BEGIN", sql):
             rows(scene.other, each)
         named = Classifier().classify(sql.encode(), LexerMode()).reads
-        assert {table.name for table in named} == {name for (name,) in rows(scene.other, held)}, sql
+        assert {table.name for table in named} == scene.held(), sql
     assert TableName("", "C") in named
 
 

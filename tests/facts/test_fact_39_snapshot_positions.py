@@ -11,9 +11,8 @@ from tests.support.single_server import until_true
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.comparison.reader import rows_of
 from wolfscale.replication.log.file_names import file_number
-from wolfscale.replication.log.file_positions import FilePosition
+from wolfscale.replication.log.file_positions import FilePosition, sequence_ending_at
 from wolfscale.replication.log.fragments import decode_fragment
-from wolfscale.replication.log.recent_changes import RecentChanges
 
 pytestmark = pytest.mark.mariadb
 
@@ -57,9 +56,7 @@ async def test_fact_39_1_rotation_overtakes_a_waiting_commit():
 
         # The log has committed the group, and the capture has not heard of that.
         node.log.commit_index = len(node.log.entries)
-        changes = RecentChanges(node.log)
-        await changes.read(first, first + 1)
-        assert changes.sequence_at(FilePosition(file_number(shown.file), shown.offset)) <= first
+        assert sequence_ending_at(node.log, FilePosition(file_number(shown.file), shown.offset)) <= first
         async with trio.open_nursery() as nursery:
             nursery.start_soon(assert_exact, reader, first)
             await until_true(reader_waits)

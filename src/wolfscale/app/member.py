@@ -44,12 +44,14 @@ from wolfscale.app.proxies.descriptor_passing import DescriptorPassing
 from wolfscale.app.proxies.error_calls import ErrorCalls
 from wolfscale.app.proxies.global_settings import GlobalSettingCalls
 from wolfscale.app.proxies.intent_calls import IntentCalls
+from wolfscale.app.proxies.lock_calls import LockCalls
 from wolfscale.app.proxies.node_queries import NodeQueries
 from wolfscale.app.proxies.peer_sessions import PeerSessions
 from wolfscale.app.proxies.session_calls import SessionCalls
-from wolfscale.app.proxies.snapshot_comparison import SnapshotComparison
 from wolfscale.app.proxies.statement_calls import StatementCalls
+from wolfscale.app.proxies.table_watch import TableWatch
 from wolfscale.app.proxies.views import ViewPublisher
+from wolfscale.app.proxies.visible_calls import VisibleCalls
 from wolfscale.app.proxies.workers import Workers, bind_clients
 from wolfscale.config import Config, parse_address
 from wolfscale.errors import WolfScaleError
@@ -181,12 +183,15 @@ class _Member:
         self._publisher = publisher = ViewPublisher(
             node, parts.database if parts else None, parts.lifecycle if parts else None, numbers, config
         )
-        intents = IntentCalls(node, parts.lifecycle if parts else None)
+        callers: set[Caller] = set()
+        self._locks = LockCalls(
+            node, publisher, callers, lambda: parts.lifecycle.open_intents.count if parts else 0
+        )
+        intents = IntentCalls(node, parts.lifecycle if parts else None, self._locks)
         errors = ErrorCalls(node, parts.lifecycle if parts else None)
         self._switch_overs = SwitchOvers(node, parts.lifecycle if parts else None, publisher.views)
         self._removals = Removals(node, self._switch_overs)
         self._verifications = Verifications(node, parts.lifecycle if parts else None)
-        callers: set[Caller] = set()
         self._statements = StatementCalls(node, callers)
         self._api_account = api_account(secret)
         logs.hide(self._api_account.password)
@@ -207,6 +212,7 @@ class _Member:
         if parts is not None:
             node.before_reading = parts.lifecycle.wait_visible
             accounts = AccountLookup(node, parts.database, parts.lifecycle.is_in_doubt)
+            visible = VisibleCalls(node, parts.database, parts.lifecycle)
             if memory is not None:
                 self._workers = Workers(
                     config=config,
@@ -220,7 +226,8 @@ class _Member:
                     settings=GlobalSettingCalls(node, parts.lifecycle),
                     sessions=SessionCalls(node, parts.lifecycle, callers),
                     statements=self._statements,
-                    snapshots=SnapshotComparison(node.log, parts.database.query),
+                    tables=TableWatch(node.log, parts.database.query, visible.ask, publisher.views, numbers),
+                    locks=self._locks,
                     ids=self._ids,
                     questions=NodeQueries(self._status.status, self._gateway.confirmed_sequence),
                     log=node.log,
@@ -284,6 +291,7 @@ class _Member:
         await nursery.start(self._node.run)
         nursery.start_soon(self._waits.watch)
         nursery.start_soon(self._publisher.run)
+        nursery.start_soon(self._locks.run)
         nursery.start_soon(self._ids.run)
         nursery.start_soon(self._partitions.run)
         nursery.start_soon(keep_note, self._node, self._note)

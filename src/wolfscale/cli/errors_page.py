@@ -53,7 +53,8 @@ PROXY: Final = (
     Row(
         TransactionLost(),
         "the leader changed, and the open transaction was rolled back and not "
-        "[replayed](transaction-replay.md); also after a deadlock, as in MariaDB",
+        "[replayed](transaction-replay.md); or DDL has [passed it](transaction-reads.md#metadata-locks); "
+        "or a deadlock, as in MariaDB",
         "run the transaction again",
     ),
     Row(

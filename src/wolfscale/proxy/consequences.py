@@ -138,8 +138,10 @@ def _ends_split(split: Split, reader: BackendConnection) -> bool:
     """Return whether the leader must run a read of a split transaction after all."""
     error, is_first = reader.tracker.error, split.before is not None
     if error is not None:
-        return error.errno in _OF_REPLICA or (is_first and error.errno not in _INTERRUPTIONS)
-    return is_first and split.local.snapshots is not None and not reader.tracker.rows
+        # Only the leader knows which locks a failed read leaves.
+        is_in_doubt = is_first or bool(split.local.fresh)
+        return error.errno in _OF_REPLICA or (is_in_doubt and error.errno not in _INTERRUPTIONS)
+    return is_first and split.local.is_repeatable and not reader.tracker.rows
 
 
 def _lacks_characteristics(writer: BackendConnection, statement: Statement, transaction: Transaction) -> bool:

@@ -18,10 +18,12 @@ from wolfscale.mysql.transport import PacketStream
 from wolfscale.net.hangups import Hangups
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.pool import ConnectionPool
+from wolfscale.proxy.backend.position_requests import PositionRequests
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.limits import SessionLimits
+from wolfscale.proxy.cluster.lock_demand import LockDemand
 from wolfscale.proxy.cluster.statement_totals import StatementTable
 from wolfscale.proxy.entrance import accept_clients
 from wolfscale.proxy.errors import ProxyError
@@ -39,6 +41,7 @@ from wolfscale.proxy.session.client import Client
 from wolfscale.proxy.session.held_connections import HeldConnections
 from wolfscale.proxy.session.idle import IdleSessions
 from wolfscale.proxy.session.ids import SessionIds, first_id
+from wolfscale.proxy.session.owed_locks import report_table_locks, take_owed_locks
 from wolfscale.proxy.session.reaper import Reaper
 from wolfscale.proxy.session.replay_starter import ReplayStarter
 from wolfscale.proxy.session.session import Session
@@ -104,6 +107,8 @@ class Listener:
             relay=Relay(backends.views),
             hangups=Hangups(),
             head_start=HeadStart(),
+            lock_demand=LockDemand(),
+            positions=PositionRequests(backends.views),
             idle_sessions=IdleSessions(),
             held_connections=HeldConnections(self._share_of_connections),
             pool=ConnectionPool(),
@@ -135,6 +140,8 @@ class Listener:
             nursery.start_soon(worker.relay.run)
             nursery.start_soon(worker.hangups.run)
             nursery.start_soon(worker.idle_sessions.run)
+            nursery.start_soon(worker.positions.run)
+            nursery.start_soon(report_table_locks, self._all_sessions, worker.lock_demand, self._backends)
             nursery.start_soon(worker.limits.staleness.run, self._confirmed_sequence)
             if self._reuse_connections:
                 nursery.start_soon(worker.pool.run)
@@ -183,6 +190,11 @@ class Listener:
                 return rows + self._worker.pool.described()
             case "statements":
                 return msgspec.msgpack.encode(list(self._worker.statements.entries.values()))
+            case "take_locks":
+                self._worker.lock_demand.note(float(arguments["seconds"]))
+                if arguments["seconds"]:
+                    await take_owed_locks(self._all_sessions())
+                return True
             case "uploads":
                 return sum(session.connections.passing_on for session in self._sessions.values())
         raise WolfScaleError(f"a proxy worker knows no request {name!r}: worker and node differ in version")

@@ -5,7 +5,6 @@ and the cluster, and changes nothing. The relay forwards a statement only if the
 """
 
 from enum import Enum, auto
-from time import monotonic
 
 import msgspec
 
@@ -23,7 +22,7 @@ from wolfscale.proxy.state.transaction.machine import (
     SERIALIZABLE,
 )
 from wolfscale.proxy.state.transaction.response import rows_prove_snapshot
-from wolfscale.proxy.state.transaction.states import IDLE, LocalPart, ReadOnly, Snapshot, Split
+from wolfscale.proxy.state.transaction.states import IDLE, ReadOnly, Snapshot, Split, State
 
 
 class Target(Enum):
@@ -63,7 +62,9 @@ class Wait(Enum):
     SUCCESSOR = auto()
     """The next leader must take over: this one is stepping down, and the statement is hard to repeat."""
     SPLIT = auto()
-    """The local part of the transaction must first begin, take further tables, or end."""
+    """The transaction's local part must first begin or take further tables, which decides the target."""
+    SPLIT_END = auto()
+    """The leader must first take over from the transaction's local part."""
     NODE = auto()
     """The session's task must first check the connection to the chosen node."""
 
@@ -98,8 +99,10 @@ _PINNED = int(Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES | Effect
 _TOO_OLD = ", but the data of {here} may be too old (max_staleness_seconds)"
 _TOO_FAR = ", but this node's MariaDB is {lag} transactions behind (max_lag)"
 _COUNTERS = ", but only the leader knows the next AUTO_INCREMENT value"
-_BEFORE_WRITE = "a plain read before the transaction's first write"
+BEFORE_WRITE = "a plain read before the transaction's first write"
 _IF_SAME = ", if it reads InnoDB tables that are the same here as on the leader"
+_IS_SAME = Route(LOCAL, BEFORE_WRITE)
+_MAY_BE_SAME = Route(LOCAL, BEFORE_WRITE, Wait.SPLIT, remark=_IF_SAME)
 _NO_LEADER = "; no leader takes statements now, so it would wait"
 
 
@@ -125,18 +128,20 @@ def route(
     state, snapshot = transaction.state, None
     if state is not IDLE:
         if isinstance(state, Split):
-            return _in_split(statement, facts, state.local, consistency, view)
+            return _in_split(statement, facts, state, consistency, view)
         snapshot = state.snapshot if isinstance(state, ReadOnly) else None
     target, reason = _by_session(statement, facts)
     if (
         target is LEADER
         and statement.reads
+        and statement.kind is _READ
         and not view.is_leader
         and transaction.awaits_first_read(autocommit=facts.autocommit)
     ):
-        why_not = _why_not_split(statement, facts, consistency, view, limits)
+        why_not = _why_not_split(facts, consistency, view, limits)
         if not why_not:
-            return Route(LOCAL, _BEFORE_WRITE, Wait.SPLIT, remark=_IF_SAME)
+            is_repeatable = transaction.isolation(facts.isolation) == REPEATABLE_READ
+            return _before_write(statement, state, is_repeatable=is_repeatable)
         reason = f"{reason}, and {why_not}"
     if target is LOCAL and consistency.now is Level.LEADER:
         target, reason = LEADER, "wolfscale_consistency is 'leader'"
@@ -200,6 +205,15 @@ def why_reads_stay(facts: RoutingFacts, consistency: SessionConsistency) -> str:
     if target is LEADER:
         return _why_pinned(facts) or reason  # the state that outlasts a transaction tells more
     return "wolfscale_consistency is 'leader'" if consistency.level is Level.LEADER else ""
+
+
+def why_snapshot_stays(read: Statement, state: State) -> str:
+    """Return why the proxy must leave it to a read in REPEATABLE READ to take the snapshot, or "" if not."""
+    if isinstance(state, Split) and state.before is None:
+        return "" if state.local.has_snapshot else "no row has shown yet that the snapshot is taken"
+    if not rows_prove_snapshot(read):
+        return "the result of this first read would not show whether it has taken the snapshot"
+    return "this first read has lately returned no row" if read.profile.leader_turns else ""
 
 
 def _on_chosen_node(statement: Statement, facts: RoutingFacts) -> Route | None:
@@ -286,37 +300,37 @@ def _why_pinned(facts: RoutingFacts) -> str:
 
 
 def _why_not_split(
-    read: Statement, facts: RoutingFacts, consistency: SessionConsistency, view: View, limits: SessionLimits
+    facts: RoutingFacts, consistency: SessionConsistency, view: View, limits: SessionLimits
 ) -> str:
     """Return why the leader must run a transaction from its first read on, or "" if it need not."""
     if not may_split(facts, limits):
         return "local_transaction_reads is off"
     if consistency.now is Level.LEADER:
         return "wolfscale_consistency is 'leader'"
-    if facts.isolation not in (REPEATABLE_READ, READ_COMMITTED):
-        return f"its isolation level is {facts.isolation.decode()}"
+    if (isolation := facts.transaction.isolation(facts.isolation)) not in (REPEATABLE_READ, READ_COMMITTED):
+        return f"its isolation level is {isolation.decode()}"
     if not view.writable or view.ending or not (view.database_ready or view.elsewhere):
         return "the leader or the local server is not ready"
-    if facts.isolation == REPEATABLE_READ and not rows_prove_snapshot(read):
-        return "the result of its first read would not show whether that has taken the snapshot"
-    if read.kind is not _READ or monotonic() < read.profile.paused_until:
-        return "local reads have not paid lately for transactions that begin with this statement"
     return _why_pinned(facts)
 
 
+def _before_write(read: Statement, state: State, *, is_repeatable: bool) -> Route:
+    """Route a read that a split transaction has yet to admit."""
+    reason = why_snapshot_stays(read, state) if is_repeatable else ""
+    return Route(LEADER, reason, Wait.SPLIT) if reason else _MAY_BE_SAME
+
+
 def _in_split(
-    statement: Statement, facts: RoutingFacts, split: LocalPart, consistency: SessionConsistency, view: View
+    statement: Statement, facts: RoutingFacts, state: Split, consistency: SessionConsistency, view: View
 ) -> Route:
-    """Route a statement of a transaction that has a local part."""
-    tables = statement.reads if statement.kind is _READ else None
+    """Route a statement of a transaction that has only read."""
+    tables, split = statement.reads if statement.kind is _READ else None, state.local
     if tables is None or consistency.now is Level.LEADER or not view.database_ready:
         target, reason = _by_session(statement, facts)
-        return Route(LEADER if target is LOCAL else target, reason, Wait.SPLIT)
-    if split.snapshots is None or split.writer.closed or not tables <= split.locked:
-        return Route(LOCAL, _BEFORE_WRITE, Wait.SPLIT, remark=_IF_SAME)
-    if tables <= split.same:
-        return Route(LOCAL, _BEFORE_WRITE)
-    return Route(LEADER, "one of its tables changed while the transaction's snapshot was taken")
+        return Route(LEADER if target is LOCAL else target, reason, Wait.SPLIT_END)
+    if split.is_open and tables <= split.same and state.before is None:
+        return _MAY_BE_SAME if split.fresh or split.writer.closed else _IS_SAME
+    return _before_write(statement, state, is_repeatable=split.is_repeatable)
 
 
 def _why_not_local(view: View) -> str:

@@ -128,7 +128,7 @@ async def test_worker_that_shares_memory_is_told_of_commits_only_while_it_waits(
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(functools.partial(serve_control, process=1), node_end, node.views, node.handle)
-        client = ControlClient(proxy_end, Progress(SharedNumbers(descriptor), 1))
+        client = ControlClient(proxy_end, SharedNumbers(descriptor), 1)
         os.close(descriptor)
         await nursery.start(client.run)
         nursery.start_soon(count, client)

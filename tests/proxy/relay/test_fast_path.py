@@ -289,7 +289,6 @@ def test_end_of_a_transaction_is_seen() -> None:
     session.know(b"BEGIN", b"COMMIT", READ)
     assert session.query(b"BEGIN") is Verdict.DONE
     assert session.runner.facts.transaction.state.in_trans
-    assert session.query(READ) is Verdict.FALL_BACK
     session.runner.facts.splits = False
     assert session.query(READ) is Verdict.SEND
     assert session.fast_path.connection is session.writer

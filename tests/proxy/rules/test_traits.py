@@ -57,7 +57,7 @@ def wrapped(sql: str) -> list[str]:
     return [
         f"DO 1; {sql}",
         f"/*! {sql} */",
-        f"SET STATEMENT max_statement_time = 9 FOR {sql}",
+        f"SET STATEMENT lock_wait_timeout = 9 FOR {sql}",
         f"EXECUTE IMMEDIATE {quoted(sql, MODE)}",
     ]
 

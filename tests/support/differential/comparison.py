@@ -107,7 +107,7 @@ class _Run:
         self._user = ACCOUNT
         self._sessions: list[_Twins] = []
         self._transcript: list[str] = []
-        self._has_lost_leader = False
+        self._has_lost_leader = self._is_stirred = False
 
     async def prepare(self) -> None:
         steps = self._program.steps
@@ -175,6 +175,10 @@ class _Run:
             return
         if allowances.may_read_stale(sql, twins.status):
             await self._servers.wait_applied(twins.node)
+        if self._program.is_calm and "SELECT" in sql and twins.node != self._servers.places[0]:
+            await self._servers.wait_calm(twins.node, is_stirred=self._is_stirred)
+            self._is_stirred = False
+        self._is_stirred |= "LOCK TABLES" in sql or "CALL" in sql or "EXECUTE" in sql
         got = await twins.cluster.run(sql, binary=step.binary)
         line = f"{step.session}{' prepared' * step.binary}: {sql}"
         if await twins.may_get(sql, got[-1].errno):

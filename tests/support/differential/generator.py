@@ -24,7 +24,8 @@ class _Generator:
     def __init__(self, seed: int, loss: Loss) -> None:
         self._seed, self._loss = seed, loss
         self._chance = chance = random.Random(seed)
-        places = (1, 2) if loss is Loss.KILL else (0, 1, 1, 2, 2)
+        self._is_calm = loss is Loss.NONE and seed % 4 == 0
+        places = (1, 2) if loss is Loss.KILL or self._is_calm else (0, 1, 1, 2, 2)
         self._sessions = tuple(
             Session(place=chance.choice(places), modern=self._happens(0.5))
             for _ in range(chance.randint(3, 4))
@@ -55,6 +56,7 @@ class _Generator:
             before=tuple(before),
             opening=tuple(opening),
             after=tuple(after),
+            is_calm=self._is_calm,
         )
 
     def _free_steps(self, transactions: int) -> list[Step]:
@@ -77,18 +79,24 @@ class _Generator:
         tables = [word for word in re.findall(r"[\w`]+", first) if word in ("a", "b", self._odd)]
         if not (first.startswith("SELECT") and tables and self._happens(0.4)):
             return []
-        template = self._chance.choice(sql.REACTIONS + (sql.LOCK_TABLE,) * self._has_ddl)
+        locking = (sql.LOCK_TABLE, *[sql.REBUILD] * (3 * self._is_calm))
+        template = self._chance.choice(sql.REACTIONS + locking * self._has_ddl)
         return [self._step(_OUTSIDER, template.replace("{r}", tables[-1]))]
 
     def _transaction(self, session: int, *, may_commit: bool) -> tuple[list[Step], list[Step]]:
         """Return the steps that open and use a transaction, and those that look back and end it."""
         steps, kinds, begins, ends = [], self._kinds, sql.BEGINS, sql.ENDS
-        if self._happens(self._isolation_share):
+        if self._is_calm:
+            steps += self._steps(session, [sql.SPLIT_CHARACTERISTICS], 0, 1)
+            begins = sql.PLAIN_BEGINS[:2]
+        elif self._happens(self._isolation_share):
             steps += self._steps(session, [sql.ISOLATION], 1, 1)
             steps += self._steps(session, [sql.WITHOUT_ROWS, sql.WITHOUT_ROWS, *self._reads[2:]], 0, 1)
         if not may_commit and self._happens(0.6):
             # Most other transactions have something that rules a replay out.
             begins, kinds = sql.PLAIN_BEGINS, [sql.WRITES, self._chance.choice(kinds)]
+        elif self._is_calm:
+            kinds = [*kinds, sql.READS, sql.LIMITED_READS]
         elif self._happens(0.08):
             begins, ends = [sql.XA_BEGIN], sql.XA_ENDS
         elif not self._has_ddl and self._happens(0.3):
@@ -100,7 +108,7 @@ class _Generator:
         steps.append(self._step(session, begin, needed=not may_commit))
         if self._happens(0.15):
             steps += self._steps(session, [sql.WITHOUT_ROWS], 1, 1)
-        steps += self._steps(session, self._reads, 0, 5 if may_commit else 2)
+        steps += self._steps(session, self._reads, 2 * self._is_calm, 5 if may_commit else 2)
         if self._happens(0.6 if may_commit else 0.85):
             steps += self._steps(session, kinds, 1, 4)
         ending = [self._step(session, "ROLLBACK TO p")] if "SAVEPOINT" in begin else []

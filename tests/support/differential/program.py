@@ -50,6 +50,8 @@ class Program:
         name: the loss and the seed from which it was generated, such as "kill:7".
         before: the steps of transactions that end before the loss.
         opening: the steps of transactions that are open at the loss.
+        is_calm: whether its transactions are made to be split, and each query waits until it can be local
+            and owe its locks.
     """
 
     name: str
@@ -58,6 +60,7 @@ class Program:
     before: tuple[Step, ...]
     opening: tuple[Step, ...] = ()
     after: tuple[Step, ...] = ()
+    is_calm: bool = False
 
     @property
     def steps(self) -> tuple[Step, ...]:

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 import trio
 
 from tests.support.cluster.http import Http
-from tests.support.cluster.under_test import PATIENCE, ClusterUnderTest
+from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
 from tests.support.differential import schema
 from tests.support.differential.allowances import FINAL_ROWS
 from tests.support.differential.program import Loss
@@ -44,6 +44,8 @@ class Servers:
         self._oracle = oracle
         self._own: dict[int, Connection] = {}
         self._applied: dict[int, list[Row]] = {}
+        self._calm: dict[int, list[Row]] = {}
+        self._of_probes: Counter[str] = Counter()
         self._fresh: dict[str, set[str]] = {}
         self._counts_of_killed: Counter[str] = Counter()
 
@@ -100,6 +102,34 @@ class Servers:
             await self._query(number, "SELECT 1 FROM users")
             self._applied[number] = position
 
+    async def wait_calm(self, number: int, *, is_stirred: bool) -> None:
+        """Wait until a follower's transactions can read all tables locally, and owe their locks.
+
+        Args:
+            number: the follower's number.
+            is_stirred: whether a statement since the last call may have made the leader demand locks.
+        """
+        leader, position = self.places[0], await self._query(ORACLE, "SELECT @@gtid_binlog_pos")
+        if self._calm.get(number) == position and not is_stirred:
+            return
+        if not self._calm:
+            for table in ("probe", "owed"):
+                await self._query(leader, f"CREATE OR REPLACE TABLE {table} (n INT PRIMARY KEY) SELECT 0 n")
+        await self._query(leader, "UPDATE owed SET n = n + 1")
+        held = "SELECT 1 FROM information_schema.metadata_lock_info WHERE table_name = 'owed'"
+        before = await self._counts_of(number)
+        with trio.fail_after(PATIENCE):
+            while True:
+                for sql in ("BEGIN", "SELECT n FROM probe", "SELECT n FROM owed"):
+                    await self._query(number, sql)
+                is_locked = await self._query(leader, held)
+                await self._query(number, "COMMIT")
+                if not is_locked:
+                    break
+                await trio.sleep(POLL_SECONDS)
+        self._calm[number] = position
+        self._of_probes += await self._counts_of(number) - before
+
     async def rows(self, number: int, database: str) -> dict[str, list[Row]]:
         """Return the committed rows of each table on one server."""
         queries = (FINAL_ROWS.format(table=f"{database}.{table}") for table in schema.TABLES)
@@ -124,7 +154,8 @@ class Servers:
 
     async def counts(self) -> Counter[str]:
         """Return the sums of the proxies' counters."""
-        return sum([await self._counts_of(number) for number in self.places], self._counts_of_killed)
+        counts = sum([await self._counts_of(number) for number in self.places], self._counts_of_killed)
+        return counts - self._of_probes
 
     async def aclose(self) -> None:
         """Close the connections that are not a program's."""

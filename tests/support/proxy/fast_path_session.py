@@ -15,6 +15,7 @@ from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
 from wolfscale.proxy.backend.pool import ConnectionPool
+from wolfscale.proxy.backend.position_requests import PositionRequests
 from wolfscale.proxy.cluster.consistency import SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View, Views
@@ -22,6 +23,7 @@ from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.execution.split_transactions import SplitTransactions
 from wolfscale.proxy.relay.fast_path import FastPath
 from wolfscale.proxy.relay.response_path import Verdict
 from wolfscale.proxy.routing import Route, route
@@ -114,10 +116,12 @@ def following(
         limits=limits,
         statistics=statistics,
     )
+    splits = SplitTransactions(runner, PositionRequests(runner.views))
     fast_path = FastPath(
         client_capabilities=client,
         runner=runner,
-        prepared=PreparedStatements(Executor(runner), runner),
+        prepared=PreparedStatements(Executor(runner, splits), runner),
+        splits=splits,
         classifier=classifier,
         statistics=statistics,
     )

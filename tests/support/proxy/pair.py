@@ -38,9 +38,9 @@ from wolfscale.proxy.cluster.confirmed_socket import ConfirmedChannel
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.processes import NodeProcesses, Processes, merged
-from wolfscale.proxy.cluster.snapshot_calls import SnapshotCalls
 from wolfscale.proxy.cluster.statement_rows import statement_rows
 from wolfscale.proxy.cluster.statement_totals import Entry
+from wolfscale.proxy.cluster.table_changes import TableChanges
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.listener import Listener
@@ -214,7 +214,7 @@ class Cluster:
             server_connections=server_connections,
             reuse_connections=reuse_connections,
         )
-        self.snapshots = SnapshotCalls(_without_log)
+        self.tables = TableChanges(_without_log)
         self.intents: list[tuple[str, int]] = []
         self.address = ("127.0.0.1", 0)
         self.ids_given = 0
@@ -368,6 +368,9 @@ class Cluster:
             events, start = content[start : group.end_position], group.end_position
             written = WrittenGroup(sequence=group.gtid.sequence, plain=group.plain, events=events)
             yield written, thread_of_group(events)
+
+    async def lock_tables(self, *, term: int, begins: bool) -> None:
+        pass
 
     async def members(self) -> list[dict[str, str]]:
         return [{"Name": "n", "Role": "follower"}, {"Name": "m", "Role": "leader"}]

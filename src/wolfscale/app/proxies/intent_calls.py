@@ -4,6 +4,7 @@ from collections.abc import Iterable, Sequence
 
 import msgspec
 
+from wolfscale.app.proxies.lock_calls import LockCalls
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.node.node import Node
 from wolfscale.replication.errors import DatabaseUnavailable
@@ -39,9 +40,11 @@ class IntentCalls:
     Args:
         node: the Raft node, which calls the leader's node.
         lifecycle: the lifecycle of this node's MariaDB; None on a witness, which never serves these RPCs.
+        locks: the demand for the locks that split transactions owe, which each marked statement needs.
     """
 
-    def __init__(self, node: Node, lifecycle: Lifecycle | None) -> None:
+    def __init__(self, node: Node, lifecycle: Lifecycle | None, locks: LockCalls) -> None:
+        self._locks = locks
         self._node = node
         self._lifecycle = lifecycle
         if lifecycle is not None:
@@ -78,6 +81,7 @@ class IntentCalls:
         # The DDL throttle may wait for seconds, which is long enough for a switchover.
         await self._primary_of(call)
         await lifecycle.open_intents.begin(call.connection_id, call.tables)
+        await self._locks.demand()
         return b""
 
     async def _primary_of(self, call: IntentCall) -> Lifecycle:

@@ -7,6 +7,7 @@ the kind of a stream early enough, and those that no worker can take.
 
 import socket
 from collections.abc import Callable
+from contextlib import suppress
 
 import trio
 
@@ -18,6 +19,8 @@ from wolfscale.net.reactor import EventLoop
 from wolfscale.net.shared_link import SharedLink
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.node.peers.acceptor import Acceptor, StreamHandler
+from wolfscale.proxy.backend import position_requests
+from wolfscale.proxy.cluster.confirmed_socket import Confirmer
 from wolfscale.proxy.cluster.node_backends import open_local_socket
 from wolfscale.proxy.cluster.view import View, Views
 
@@ -63,15 +66,17 @@ class PeerSessions:
         """Relay a session to the primary, and send the committed GTID sequence with each response."""
         if not await self._is(lambda view: view.is_leader):
             return
-        progress, term = self._views.progress, self._views.current.term
-        await self._relay(header, stream, lambda: progress.committed_in(term))
+        await self._relay(header, stream, Confirmer(self._views.progress, self._views.current.term).confirm)
 
     async def serve_shared(self, kind: str, _header: bytes, stream: NonblockingStream) -> None:
         """Relay many sessions to the primary, each on its own channel of a shared stream."""
 
         async def serve_one(header: bytes, channel: NonblockingStream) -> None:
             try:
-                await (self.serve_confirmed(kind, header, channel) if header else self._log_in(channel))
+                if header.startswith(position_requests.HEADER):
+                    await self._tell_positions(header, channel)
+                else:
+                    await (self.serve_confirmed(kind, header, channel) if header else self._log_in(channel))
             except trio.BrokenResourceError as error:
                 log.debug("a stream ended", kind=kind, reason=str(error))
             finally:
@@ -89,6 +94,24 @@ class PeerSessions:
         if await self._is(lambda view: view.database_ready or view.inspectable):
             await self._relay(header, stream)
 
+    async def _tell_positions(self, header: bytes, stream: NonblockingStream) -> None:
+        """Respond to a proxy's `position_requests` while this node leads the term that it has named."""
+        views, channel, term = self._views, stream.socket, self._views.current.term
+        confirm, ended = Confirmer(views.progress, term).confirm, trio.Event()
+
+        def respond() -> None:
+            with suppress(OSError):
+                request = channel.recv(1)
+                if request and views.current.is_leader and views.current.term == term:
+                    channel.send(confirm(request))
+                    return
+            self._loop.forget(stream.descriptor)
+            ended.set()
+
+        if header == position_requests.HEADER + b"%d" % term:
+            self._loop.watch(stream.descriptor, respond)
+            await ended.wait()
+
     async def _log_in(self, stream: NonblockingStream) -> None:
         self._count(1)
         try:
@@ -102,13 +125,13 @@ class PeerSessions:
         return not waiting.cancelled_caught
 
     async def _relay(
-        self, header: bytes, stream: NonblockingStream, committed: Callable[[], int] | None = None
+        self, header: bytes, stream: NonblockingStream, confirm: Callable[[bytes], bytes] | None = None
     ) -> None:
         path = self._views.current.database_socket
         assert path is not None, "a node without a MariaDB neither leads nor serves"
         self._count(1)
         try:
-            await relay_session(self._loop, stream, path, header, committed)
+            await relay_session(self._loop, stream, path, header, confirm)
         except OSError as error:
             log.warning("a peer's session could not reach MariaDB", reason=str(error))
         finally:

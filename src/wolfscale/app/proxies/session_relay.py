@@ -18,7 +18,7 @@ from wolfscale.net.channels import Channel
 from wolfscale.net.reactor import EventLoop
 from wolfscale.net.streams import NOT_NOW, NonblockingStream, open_unix_stream
 from wolfscale.proxy.backend.remote_login import serve_login
-from wolfscale.proxy.cluster.confirmed_socket import confirmed
+from wolfscale.proxy.cluster.confirmed_socket import Confirmer, confirmed
 from wolfscale.proxy.cluster.node_backends import StreamOpener
 from wolfscale.proxy.cluster.view import Views
 
@@ -31,7 +31,7 @@ async def relay_session(
     stream: NonblockingStream,
     socket_path: str,
     proxy_header: bytes,
-    committed: Callable[[], int] | None = None,
+    confirm: Callable[[bytes], bytes] | None = None,
 ) -> None:
     """Relay bytes between a peer's stream and MariaDB's Unix socket until either side closes.
 
@@ -42,15 +42,14 @@ async def relay_session(
         stream: the stream from the peer; closed on return.
         socket_path: the path of MariaDB's Unix socket.
         proxy_header: the PROXY protocol header (v1 or v2), which is sent to MariaDB first.
-        committed: a function that returns the newest committed GTID sequence, which is sent with each
-            response; None if the peer's proxy does not expect the sequence.
+        confirm: see `Confirmer.confirm`; None if the peer's proxy expects no headers.
 
     Raises:
         OSError: MariaDB's socket cannot be reached.
     """
     async with stream, await open_unix_stream(socket_path) as database:
         await database.send_all(proxy_header)
-        await _Session(loop, stream, database, committed).run()
+        await _Session(loop, stream, database, confirm).run()
 
 
 async def log_in_and_relay(
@@ -71,19 +70,19 @@ async def log_in_and_relay(
             if connection is None:
                 await peer.send_raw(confirmed(response, 0))
                 return
-            database, progress, term = connection.packets.stream, views.progress, connection.term
+            database, confirm = connection.packets.stream, Confirmer(views.progress, connection.term).confirm
             assert isinstance(database, NonblockingStream)
             async with database:
-                await peer.send_raw(confirmed(response, 0))
+                await peer.send_raw(confirm(response))
                 if statement := peer.take_buffered():
                     await connection.packets.send_raw(statement)
-                await _Session(loop, stream, database, lambda: progress.committed_in(term)).run()
+                await _Session(loop, stream, database, confirm).run()
 
 
 class _End:
     """Each end of a relayed session has a socket, and the bytes that did not fit into its send buffer."""
 
-    __slots__ = ("committed", "descriptor", "is_database", "mask", "other", "sends", "socket", "unsent")
+    __slots__ = ("confirm", "descriptor", "is_database", "mask", "other", "sends", "socket", "unsent")
 
     def __init__(self, stream: NonblockingStream, *, is_database: bool) -> None:
         self.is_database = is_database
@@ -93,7 +92,7 @@ class _End:
         self.sends = True
         self.mask = 0
         self.other = self
-        self.committed: Callable[[], int] | None = None
+        self.confirm: Callable[[bytes], bytes] | None = None
 
 
 class _Session:
@@ -104,13 +103,13 @@ class _Session:
         loop: EventLoop,
         peer: NonblockingStream,
         database: NonblockingStream,
-        committed: Callable[[], int] | None,
+        confirm: Callable[[bytes], bytes] | None,
     ) -> None:
         self.ended = trio.Event()
         self._loop = loop
         self._database = database
         self._ends = first, second = [_End(peer, is_database=False), _End(database, is_database=True)]
-        first.committed = committed
+        first.confirm = confirm
         first.other, second.other = second, first
         self._watch(first)
         self._watch(second)
@@ -148,8 +147,8 @@ class _Session:
                 if not data:
                     self._on_eof(end)
                     return
-                if other.committed is not None:
-                    data = confirmed(data, other.committed())
+                if other.confirm is not None:
+                    data = other.confirm(data)
                 other.unsent = data
                 _send(other)
         except NOT_NOW:

@@ -15,6 +15,7 @@ from wolfscale.app.node.leader_change import missing_for_majority
 from wolfscale.app.proxies.local_reads import LocalReads
 from wolfscale.changes import Changes
 from wolfscale.config import Config
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.isolation import Contact, Isolation
@@ -24,6 +25,7 @@ from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.raft.types import Suffrage
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.log.positions import CommittedSequence
+from wolfscale.replication.log.recent_changes import RecentStatements
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.hardening import requires_tls, tls_1_3_only
 from wolfscale.replication.members.notice import MemberNotice, decode_notice
@@ -66,6 +68,8 @@ class ViewPublisher:
         self._database = database
         self._lifecycle = lifecycle
         self._committed = CommittedSequence(node.log)
+        self._statements = RecentStatements(node.log)
+        self._unlogged_lock = 0
         self._election_seconds = config.cluster.election_timeout_ms / 1000
         self._isolation = Isolation(config.proxy.write_wait_ms / 1000)
         self._isolation_changes = Changes()
@@ -99,6 +103,15 @@ class ViewPublisher:
         finally:
             self._followers -= 1
 
+    def note_unlogged_lock(self) -> None:
+        """Publish that LOCK TABLES is about to run although locks may be owed, as if it were the next DDL."""
+        self._unlogged_lock = self._committed.value + 1
+        self._progress.note_redefined(self._unlogged_lock)
+
+    def locked_after(self, sequence: int) -> set[TableName] | None:
+        """Return the tables that statements after a GTID sequence have locked, or None if any may be."""
+        return None if self._unlogged_lock > sequence else self._statements.named_after(sequence)
+
     async def _follow(self, changes: Changes) -> None:
         while True:
             # Record the positions before any proxy learns of a new term.
@@ -131,6 +144,7 @@ class ViewPublisher:
         lifecycle = self._lifecycle
         committed = self._committed.value if lifecycle is None else lifecycle.committed_sequence
         applied = 0 if lifecycle is None else lifecycle.applied_sequence
+        self._progress.note_redefined(self._statements.newest())
         self._progress.note(term=self._node.term, committed=committed, applied=applied)
 
     def _update_followers(self, view: View) -> None:

@@ -28,7 +28,6 @@ from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.control_stream import ControlClient
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.node_backends import ControlledBackends, open_local_socket
-from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
 from wolfscale.proxy.cluster.staleness import Staleness
 from wolfscale.proxy.cluster.view import View, Views
@@ -71,8 +70,7 @@ async def _run(options: WorkerOptions) -> None:
     control_socket = socket.socket(fileno=options.control_descriptor)
     stream = trio.SocketStream(trio.socket.from_stdlib_socket(control_socket))
     numbers = SharedNumbers(options.numbers_descriptor)
-    progress = Progress(numbers, options.place)
-    control = ControlClient(stream, progress)
+    control = ControlClient(stream, numbers, options.place)
     acknowledged = Acknowledged(numbers, options.place)
     os.close(options.numbers_descriptor)
 

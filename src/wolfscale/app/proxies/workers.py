@@ -25,20 +25,21 @@ from wolfscale.app.proxies.descriptor_passing import DescriptorPassing
 from wolfscale.app.proxies.error_calls import ErrorCalls
 from wolfscale.app.proxies.global_settings import ChangeCall, GlobalSettingCalls
 from wolfscale.app.proxies.intent_calls import IntentCalls
+from wolfscale.app.proxies.lock_calls import LockCalls
 from wolfscale.app.proxies.node_queries import NodeQueries
 from wolfscale.app.proxies.session_calls import SessionCalls
-from wolfscale.app.proxies.snapshot_comparison import SnapshotComparison
+from wolfscale.app.proxies.table_watch import TableWatch
 from wolfscale.app.proxies.tls_settings import tls_options
 from wolfscale.app.proxies.views import ViewPublisher
 from wolfscale.app.proxies.worker_options import WorkerOptions, encoded
 from wolfscale.changes import Changes
 from wolfscale.config import Config, parse_address
 from wolfscale.errors import WolfScaleError
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.proxy.cluster.control_stream import serve_control
 from wolfscale.proxy.cluster.error_reports import ErrorReport
 from wolfscale.proxy.cluster.kill_calls import KillCall
 from wolfscale.proxy.cluster.limits import DRAIN_SECONDS
-from wolfscale.proxy.cluster.snapshot_calls import SnapshotCall
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.session.ids import WORKERS
 from wolfscale.replication.log.interface import ReplicatedLog
@@ -95,7 +96,8 @@ class Workers:
         settings: the RPCs that replicate SET GLOBAL.
         sessions: the RPCs for KILL and the process list, which query the workers.
         statements: the source of the cluster's statistics by digest.
-        snapshots: the handler of calls about the two snapshots of a transaction.
+        tables: the publisher of the changes of tables; `run` runs it.
+        locks: the RPCs about the locks that split transactions owe.
         ids: the generator of unique ids.
         questions: the handler of queries for the commit position and the member list.
         log: the replicated log, which shows what a former leader committed.
@@ -119,7 +121,8 @@ class Workers:
         settings: GlobalSettingCalls,
         sessions: SessionCalls,
         statements: StatementSource,
-        snapshots: SnapshotComparison,
+        tables: TableWatch,
+        locks: LockCalls,
         ids: NodeIds,
         questions: NodeQueries,
         log: ReplicatedLog,
@@ -137,7 +140,8 @@ class Workers:
         self._sessions = sessions
         self._statements = statements
         self._places: set[int] = set()
-        self._snapshots = snapshots
+        self._tables = tables
+        self._locks = locks
         self._ids = ids
         self._queries = questions
         self._log = log
@@ -157,6 +161,7 @@ class Workers:
         """Keep the proxy workers running until cancelled, then stop them all."""
         try:
             async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._tables.run)
                 for number in range(self._config.proxy.workers):
                     nursery.start_soon(self._keep_running, number)
         finally:
@@ -303,8 +308,16 @@ class Workers:
         match name:
             case "accounts":
                 return await self._accounts.accounts(str(arguments["user"]))
-            case "compare_snapshots":
-                return await self._snapshots.compare(msgspec.convert(arguments["call"], SnapshotCall))
+            case "table_changes":
+                return await self._tables.changes(arguments["after"], int(arguments["through"]))
+            case "table_sources":
+                return await self._tables.sources(msgspec.convert(arguments["tables"], list[TableName]))
+            case "lock_tables":
+                await self._locks.lock_tables(term=int(arguments["term"]), begins=bool(arguments["begins"]))
+            case "is_overtaken":
+                return await self._locks.is_overtaken(
+                    term=int(arguments["term"]), tables=arguments["tables"], after=int(arguments["after"])
+                )
             case "ids":
                 return await self._ids.take(int(arguments["count"]))
             case "follow_server":

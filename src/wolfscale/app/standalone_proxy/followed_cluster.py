@@ -53,7 +53,7 @@ _REPEATED = frozenset(
     {"accounts", "groups_written", "groups_written_by_unknown", "ids", "is_written", "read_position"}
 )
 """Any node can handle these requests, and repeating one on a second node is harmless."""
-_OF_ONE_TERM = frozenset({"intent_begin", "intent_end", "spread_settings", "change_settings"})
+_OF_ONE_TERM = frozenset({"intent_begin", "intent_end", "lock_tables", "spread_settings", "change_settings"})
 """Only the leader of the term that these requests name can execute them."""
 
 

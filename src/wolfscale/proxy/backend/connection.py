@@ -25,7 +25,7 @@ from wolfscale.proxy.backend.tracked_variables import (
     misreported_variables,
     setup_statement,
 )
-from wolfscale.proxy.cluster.confirmed_socket import heads_of
+from wolfscale.proxy.cluster.confirmed_socket import Heads, heads_of
 from wolfscale.proxy.rules.refusals import WATCHED_VARIABLES
 
 Rows = list[tuple[bytes | None, ...]]
@@ -67,6 +67,7 @@ class BackendConnection:
         types_sent: the parameter types that the server knows, by the client's statement id.
         deferred: commands that the client already has an OK for; they are sent before any other command.
         closed: the connection broke or was closed.
+        is_lent: a task other than the session's is using the connection.
         variables: the tracked session variables, as the server last reported them.
         timeouts: the idle timeouts among those variables.
         last_gtid: the newest GTID that the server reported.
@@ -109,7 +110,7 @@ class BackendConnection:
         self.statement_ids: dict[int, int] = {}
         self.types_sent: dict[int, bytes] = {}
         self.deferred: tuple[bytes, ...] = ()
-        self.closed = False
+        self.closed = self.is_lent = False
         self.variables: dict[bytes, bytes] = {}
         self.timeouts = Timeouts()
         self.last_gtid = ""
@@ -132,6 +133,17 @@ class BackendConnection:
         return self._heads.committed_sequence if self._heads is not None else 0
 
     @property
+    def redefined_sequence(self) -> int | None:
+        """Return `Progress.redefined` as the leader last sent it; None if it sends none."""
+        return self._heads.redefined_sequence if self._heads is not None else None
+
+    def note_positions(self, heads: Heads) -> None:
+        """Store the positions that the same leader has sent on another channel."""
+        if (own := self._heads) is not None:
+            own.committed_sequence = max(own.committed_sequence, heads.committed_sequence)
+            own.redefined_sequence = max(own.redefined_sequence or 0, heads.redefined_sequence or 0)
+
+    @property
     def needs_markers(self) -> bool:
         """Return whether the server logs this connection's transactions without its id."""
         return self.leader and self.version < LOGS_CONNECTION_ID.since
@@ -151,6 +163,7 @@ class BackendConnection:
         return (
             not self.closed
             and not self.sandboxed
+            and not self.is_lent
             and self.applied_settings == applied_settings
             and isinstance(self.packets.stream, NonblockingStream)
             and not self.packets.buffered_bytes

@@ -2,12 +2,16 @@
 
 So a response need not wait until this node learns from the log that a majority holds its transaction. The
 leader puts a header before everything that its MariaDB sends. Bytes towards the leader are unchanged.
+
+A header without data tells each new value of `Progress.redefined`. An older proxy takes it for a commit
+position, which the next header replaces before any data has arrived.
 """
 
 import struct
 
 from wolfscale.net.channels import Carrier, Channel
 from wolfscale.net.streams import NonblockingStream
+from wolfscale.proxy.cluster.progress import Progress
 
 _HEAD = struct.Struct(">QI")
 _HEAD_BYTES = _HEAD.size
@@ -23,17 +27,38 @@ def confirmed(data: bytes, committed_sequence: int) -> bytes:
     return _HEAD.pack(committed_sequence, len(data)) + data
 
 
+class Confirmer:
+    """A confirmer puts the headers before the bytes of one stream, on the leader of a term."""
+
+    __slots__ = ("_progress", "_redefined", "_term")
+
+    def __init__(self, progress: Progress, term: int) -> None:
+        self._progress, self._term = progress, term
+        self._redefined = -1
+
+    def confirm(self, data: bytes) -> bytes:
+        """Return some bytes, which must not be empty, behind the positions of this moment."""
+        progress = self._progress
+        data = confirmed(data, progress.committed_in(self._term))
+        if progress.redefined == self._redefined:
+            return data
+        self._redefined = progress.redefined
+        return confirmed(b"", self._redefined) + data
+
+
 class Heads:
     """This parser removes the leader's commit-position headers from a stream. It does no I/O.
 
     Attributes:
         committed_sequence: the GTID sequence in the newest header.
+        redefined_sequence: the newest value of `Progress.redefined`; None if the leader tells none.
     """
 
-    __slots__ = ("_beginning", "_left", "committed_sequence")
+    __slots__ = ("_beginning", "_left", "committed_sequence", "redefined_sequence")
 
     def __init__(self) -> None:
         self.committed_sequence = 0
+        self.redefined_sequence: int | None = None
         self._beginning = b""
         """These bytes are the beginning of a header that is still incomplete."""
         self._left = 0
@@ -53,7 +78,11 @@ class Heads:
                 if len(data) < _HEAD_BYTES:
                     self._beginning = data
                     break
-                self.committed_sequence, self._left = _HEAD.unpack_from(data)
+                number, self._left = _HEAD.unpack_from(data)
+                if self._left:
+                    self.committed_sequence = number
+                else:
+                    self.redefined_sequence = number
                 data = data[_HEAD_BYTES:]
             parts.append(data[: self._left])
             data = data[self._left :]

@@ -26,8 +26,9 @@ from wolfscale.proxy.cluster.id_requests import IdRequests
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.processes import SPARE, Processes
 from wolfscale.proxy.cluster.progress import Progress
-from wolfscale.proxy.cluster.snapshot_calls import SnapshotCalls
+from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
 from wolfscale.proxy.cluster.standing_marks import StandingMarks
+from wolfscale.proxy.cluster.table_changes import TableChanges
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.statement_report import StatementOrder, StatementReport
@@ -47,6 +48,8 @@ _NEED_A_LEADER = frozenset(
         "change_settings",
         "intent_begin",
         "intent_end",
+        "lock_tables",
+        "is_overtaken",
     }
 )
 """A node that is cut off from the leader fails these requests instead of letting them wait."""
@@ -108,10 +111,15 @@ Handler = Callable[[str, dict[str, Any]], Awaitable[Any]]
 
 
 class Caller(PendingCalls[ControlReply]):
-    """A caller sends requests to the other end of a control stream, any number at a time."""
+    """A caller sends requests to the other end of a control stream, any number at a time.
 
-    def __init__(self, frames: _Frames, other: str) -> None:
+    Attributes:
+        is_local: whether the other end is a worker that shares its node's memory.
+    """
+
+    def __init__(self, frames: _Frames, other: str, *, is_local: bool = False) -> None:
         super().__init__()
+        self.is_local = is_local
         self._frames = frames
         self._other = other
 
@@ -151,19 +159,20 @@ class ControlClient:
     Attributes:
         views: the views that the node pushes.
         handler: the function that executes the node's requests.
-        snapshots: see `NodeLink.snapshots`.
+        tables: see `NodeLink.tables`.
     """
 
-    def __init__(self, stream: trio.abc.Stream, progress: Progress | None = None) -> None:
+    def __init__(self, stream: trio.abc.Stream, numbers: SharedNumbers | None = None, place: int = 0) -> None:
         """Create the client; nothing is read until `run`.
 
         Args:
             stream: the stream to the node.
-            progress: the positions in memory shared with the node; None if the views carry them.
+            numbers: the memory shared with the node; None if the views carry the positions.
+            place: this process's slot in that memory.
         """
-        self.views = Views(progress=progress)
+        self.views = Views(progress=Progress(numbers, place) if numbers else None)
         self.handler: Handler | None = None
-        self.snapshots = SnapshotCalls(self.request)
+        self.tables = TableChanges(self.request, numbers)
         self._frames = _Frames(stream)
         self._caller = Caller(self._frames, "node")
         self._id_requests = IdRequests(self._ask_for_ids)
@@ -182,6 +191,7 @@ class ControlClient:
             nursery.start_soon(self._frames.run)
             nursery.start_soon(self._follow_requests.run)
             nursery.start_soon(self._marks.run)
+            nursery.start_soon(self.tables.requests.run)
             try:
                 await self._read(nursery, task_status)
             except ControlLost as error:
@@ -241,6 +251,14 @@ class ControlClient:
             finished: the leader's MariaDB has responded; otherwise the statement may still be running.
         """
         await self._marks.end(connection_id, term, finished=finished)
+
+    async def lock_tables(self, *, term: int, begins: bool) -> None:
+        """Have the leader demand all owed locks for a session's table locks; see `NodeLink.lock_tables`."""
+        await self.request("lock_tables", term=term, begins=begins)
+
+    async def is_overtaken(self, *, term: int, tables: Sequence[TableName], after: int) -> bool:
+        """Return whether a statement after a GTID sequence may have needed one of these tables' locks."""
+        return bool(await self.request("is_overtaken", term=term, tables=tables, after=after))
 
     async def members(self) -> list[dict[str, str]]:
         """Return one row for each member of the cluster, as strings by column name."""
@@ -363,7 +381,7 @@ async def serve_control(
     """
     frames = _Frames(stream)
     limit = trio.CapacityLimiter(MAX_REQUESTS)
-    caller = Caller(frames, "proxy worker")
+    caller = Caller(frames, "proxy worker", is_local=process is not None)
 
     async def push() -> None:
         sent: View | None = None

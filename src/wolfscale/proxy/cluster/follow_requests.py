@@ -1,7 +1,7 @@
 """A worker asks its node to poll the local MariaDB closely while sessions wait for it to catch up.
 
 The node then queries the server's position after each transaction, which costs both of them as much as
-applying a small transaction.
+applying a small transaction. Publishing the changes of tables is asked for in the same way.
 """
 
 import contextlib
@@ -30,8 +30,9 @@ class FollowRequests:
 
     def want(self) -> None:
         """Note that a session is waiting for the local MariaDB."""
-        self._wanted = True
-        self._changes.notify()
+        if not self._wanted:
+            self._wanted = True
+            self._changes.notify()
 
     async def run(self) -> None:
         """Send the request whenever sessions are waiting, until cancelled."""

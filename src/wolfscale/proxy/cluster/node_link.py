@@ -13,7 +13,7 @@ from wolfscale.proxy.cluster.accounts import Account
 from wolfscale.proxy.cluster.error_reports import ErrorReport
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.processes import Processes
-from wolfscale.proxy.cluster.snapshot_calls import SnapshotCalls
+from wolfscale.proxy.cluster.table_changes import TableChanges
 from wolfscale.statement_report import StatementSource
 
 
@@ -21,8 +21,8 @@ class NodeLink(StatementSource, Protocol):
     """A node link sends the proxy's RPCs to a node."""
 
     @property
-    def snapshots(self) -> SnapshotCalls:
-        """Return the calls that compare a snapshot of this node's MariaDB with one of the leader's."""
+    def tables(self) -> TableChanges:
+        """Return what this node publishes of the changes of tables."""
         ...
 
     async def accounts(self, user: str) -> Sequence[Account]:
@@ -41,6 +41,26 @@ class NodeLink(StatementSource, Protocol):
 
     async def intent_end(self, connection_id: int, *, term: int, finished: bool) -> None:
         """Report that the marked statement has ended; `finished` is false if its end was not seen."""
+        ...
+
+    async def lock_tables(self, *, term: int, begins: bool) -> None:
+        """Have the leader demand the locks that transactions owe, for `lock_demand.HOLD_SECONDS`.
+
+        Args:
+            term: the leader's term.
+            begins: a session is about to lock tables; otherwise it still has them locked.
+
+        Raises:
+            ControlLost: transactions may still owe locks.
+        """
+        ...
+
+    async def is_overtaken(self, *, term: int, tables: Sequence[TableName], after: int) -> bool:
+        """Return whether a statement after a GTID sequence may have needed one of these tables' locks.
+
+        Raises:
+            ControlLost: the leader of that term has not responded.
+        """
         ...
 
     async def members(self) -> Sequence[Mapping[str, str]]:

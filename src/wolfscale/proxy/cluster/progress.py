@@ -19,6 +19,7 @@ class Progress:
         "_committed_by_term",
         "_newest_term",
         "_place",
+        "_redefined",
         "_waiting",
     )
 
@@ -32,6 +33,7 @@ class Progress:
         numbers = numbers or SharedNumbers()
         self._applied, self._committed = numbers.applied, numbers.committed
         self._committed_by_term = numbers.committed_by_term
+        self._redefined = numbers.redefined
         self._newest_term = -1
         self._clients, self._acknowledged = numbers.clients, numbers.acknowledged
         self._waiting, self._place = numbers.waiting, place
@@ -47,6 +49,19 @@ class Progress:
     def committed_sequence(self) -> int:
         """Return the newest GTID sequence that the node knows to be committed."""
         return self._committed[0]
+
+    @property
+    def redefined(self) -> int:
+        """Return a GTID sequence after which no DDL is committed, and no LOCK TABLES has passed a debt.
+
+        It is published before the commit position, and before the replica gets the DDL.
+        """
+        return self._redefined[0]
+
+    def note_redefined(self, sequence: int) -> None:
+        """Publish a newer value of `redefined`."""
+        if sequence > self._redefined[0]:
+            self._redefined[0] = sequence
 
     @property
     def known_sequence(self) -> int:

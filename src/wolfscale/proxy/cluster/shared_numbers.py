@@ -3,7 +3,7 @@
 Each number has 8 bytes in native order, so that it is read and written atomically, and has one writer, so
 that no lock is needed. First come three numbers per process: its acknowledged GTID sequence, its clients, and
 its tasks that wait for progress. Then come the applied position of the node's MariaDB, the log's commit
-position, and the commit position of each recent term.
+position and its newest DDL, the numbers of `table_changes`, and the commit position of each recent term.
 """
 
 import mmap
@@ -12,8 +12,10 @@ import os
 NUMBER_BYTES = 8
 TERMS = 1 << 16
 """Commit positions are kept for this many terms. Pages that were never written use no memory."""
+TABLE_SLOTS = 1 << 16
 _FOR_PROCESS = 3
-_OTHERS = 2 + TERMS
+_SINGLES = 6
+_OTHERS = _SINGLES + TABLE_SLOTS + TERMS
 
 
 def shared_memory(processes: int) -> int:
@@ -42,10 +44,15 @@ class SharedNumbers:
         waiting: for each process, how many tasks wait for the node's positions to advance.
         applied: one number, the newest GTID sequence that the node's MariaDB has applied.
         committed: one number, the newest GTID sequence that the node knows to be committed.
+        redefined: one number, see `Progress.redefined`.
+        examined, barrier, visible, tables: see `table_changes.PublishedChanges`.
         committed_by_term: the commit position seen in each term, indexed by the term modulo `TERMS`.
     """
 
-    __slots__ = ("acknowledged", "applied", "clients", "committed", "committed_by_term", "waiting")
+    __slots__ = (
+        *("acknowledged", "applied", "barrier", "clients", "committed", "committed_by_term", "examined"),
+        *("redefined", "tables", "visible", "waiting"),
+    )
 
     def __init__(self, descriptor: int | None = None) -> None:
         """Map the shared memory.
@@ -64,4 +71,7 @@ class SharedNumbers:
         self.clients = numbers[processes : 2 * processes]
         self.waiting = numbers[2 * processes : 3 * processes]
         rest = numbers[3 * processes :]
-        self.applied, self.committed, self.committed_by_term = rest[:1], rest[1:2], rest[2:]
+        self.applied, self.committed, self.redefined = rest[:1], rest[1:2], rest[2:3]
+        self.examined, self.barrier, self.visible = rest[3:4], rest[4:5], rest[5:6]
+        self.tables = rest[_SINGLES : _SINGLES + TABLE_SLOTS]
+        self.committed_by_term = rest[_SINGLES + TABLE_SLOTS :]

@@ -7,6 +7,7 @@ Unless another server must run the statement, they call `accept`, do that I/O, a
 from time import monotonic
 
 from wolfscale.mysql.constants import Capability, Command, Status
+from wolfscale.mysql.errors import RemoteProtocolError
 from wolfscale.mysql.result_rows import ResultHead
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.response import Rewriter, without_tracking
@@ -21,6 +22,7 @@ from wolfscale.proxy.sql.set_statement import Scope
 from wolfscale.proxy.state.prepared_statement import Prepared
 from wolfscale.proxy.state.reuse import is_reusable_after
 from wolfscale.proxy.state.tracking import SettingsTracker
+from wolfscale.proxy.state.transaction.local_part import LocalPart
 from wolfscale.proxy.state.transaction.response import Response, proves_change
 from wolfscale.proxy.state.transaction.states import IDLE, Open, Split
 from wolfscale.proxy.statistics import Statistics
@@ -53,6 +55,7 @@ class Exchange:
     __slots__ = (
         *("_backends", "_capabilities", "_connections", "_consistency", "_deprecates_eof", "_earlier"),
         *("_facts", "_head_start", "_meter", "_records", "_rewriter", "_rewrites", "_settings"),
+        "_unlocked",
         *("_statistics", "_transaction", "command", "connection", "runs_again", "sql", "statement"),
     )
 
@@ -76,6 +79,8 @@ class Exchange:
         self._rewrites = not client_capabilities & Capability.SESSION_TRACK
         self._deprecates_eof = bool(client_capabilities & Capability.DEPRECATE_EOF)
         self._rewriter: Rewriter | None = None
+        self._unlocked: LocalPart | None = None
+        """The current read is this split's first of a table whose lock it owes, and has no response yet."""
         self._connections = connections
         self._backends = connections.backends
         self._settings = settings
@@ -126,7 +131,10 @@ class Exchange:
         """Expect the response to a command; `head` and `opens_cursor` are as in `ResponseTracker.begin`."""
         self.connection, self.statement, self.command, self.sql = connection, statement, command, sql
         connection.tracker.begin(command, head, opens_cursor=opens_cursor)
-        self._rewriter = None
+        self._rewriter = self._unlocked = None
+        state = self._transaction.state
+        if state.on_replica and isinstance(state, Split) and state.local.fresh:
+            self._unlocked = state.local
         if (
             self._rewrites
             and (self._deprecates_eof or not statement.one_result or connection.tracks_characteristics)
@@ -143,8 +151,10 @@ class Exchange:
         """Follow the next bytes of the response, and return what the client gets for them.
 
         Raises:
-            RemoteProtocolError: the server has broken the protocol.
+            RemoteProtocolError: the server has broken the protocol, or its response must not be used.
         """
+        if self._unlocked is not None:
+            self._check_definitions(self._unlocked)
         connection = self.connection
         tracker = connection.tracker
         end = tracker.feed(data)
@@ -167,6 +177,12 @@ class Exchange:
         ):
             return without_tracking(connection, data, self._capabilities)
         return data
+
+    def _check_definitions(self, split: LocalPart) -> None:
+        """Reject a response if DDL may have given a table's name to another before the replica opened it."""
+        self._unlocked = None
+        if self._backends.views.progress.redefined > split.ceiling and not split.owed.isdisjoint(split.fresh):
+            raise RemoteProtocolError("a definition has changed during the read")
 
     def consequences(self) -> Consequences:
         """Decide what the complete response means for the session."""
@@ -202,7 +218,6 @@ class Exchange:
             self._note_write(response, end)
         elif isinstance(state, Split) and statement.kind is _READ and not connection.leader:
             self._statistics.local_transaction_reads += 1
-            state.local.gain += 1
         return response
 
     def response_of(self, connection: BackendConnection, statement: Statement, sql: bytes) -> Response:

@@ -107,14 +107,14 @@ class Executor:
         replay: the object that restores the open transaction on a new leader.
     """
 
-    def __init__(self, runner: Runner) -> None:
+    def __init__(self, runner: Runner, splits: SplitTransactions) -> None:
         self.replay = TransactionReplay(runner)
         self._runner = runner
         self._connections = runner.connections
         self._facts = runner.facts
         self._consistency = runner.consistency
         self._local_transactions = LocalTransactions(runner)
-        self._splits = SplitTransactions(runner)
+        self._splits = splits
 
     async def execute(self, statement: Statement, request: Request, sql: bytes = b"") -> None:
         """Run a statement and respond to the client, after a replay if its transaction is lost.

@@ -1,7 +1,7 @@
 """The leader's node writes an intent mark (DDL-in-progress marker) before it runs DDL or unknown SQL."""
 
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
 import trio
@@ -55,7 +55,9 @@ class IntentMark:
         """
         number, waits = writer.connection_id, self._connections.waits
         waits.check()
-        await self._begin(number, writer.term, None if request.once else self._tables(writer, payload))
+        term, tables = writer.term, None if request.once else self._tables(writer, payload)
+        with waits.named("Writing the intent mark"):
+            await self._ask(lambda: self._backends.node.intent_begin(number, term=term, tables=tables), term)
         finished = True
         try:
             # If the session was killed meanwhile, the statement is not sent and the mark is removed.
@@ -74,6 +76,14 @@ class IntentMark:
                 ended = finished or request.cut_short
                 await self._backends.node.intent_end(number, term=writer.term, finished=ended)
 
+    async def demand_locks(self, writer: BackendConnection) -> None:
+        """Have split transactions take their owed locks before LOCK TABLES. It raises as `around` does."""
+        with self._connections.waits.named("Waiting for table metadata lock"):
+            await self._ask(
+                lambda: self._backends.node.lock_tables(term=writer.term, begins=True), writer.term
+            )
+        self._connections.waits.check()
+
     def _tables(self, writer: BackendConnection, payload: bytes) -> frozenset[TableName] | None:
         """Return the tables that a command's only statement names, or None for any other command."""
         if payload[0] != Command.QUERY or len(payload) > MAX_CHARACTERS:
@@ -89,11 +99,11 @@ class IntentMark:
             server_version=settings.mode.server_version,
         )
 
-    async def _begin(self, number: int, term: int, tables: frozenset[TableName] | None) -> None:
+    async def _ask(self, request: Callable[[], Awaitable[None]], term: int) -> None:
         try:
             # A KILL has to wait, because a half-written mark could not be removed.
-            with self._connections.waits.named("Writing the intent mark"), trio.CancelScope(shield=True):
-                await self._backends.node.intent_begin(number, term=term, tables=tables)
+            with trio.CancelScope(shield=True):
+                await request()
         except ControlLost as error:
             pinned = self._settings.facts.transaction.state.is_pinned
             if not (pinned or self._settings.journal.lost_with_leader()):

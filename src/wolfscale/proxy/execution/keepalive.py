@@ -9,6 +9,7 @@ they add no cost to a client's command.
 """
 
 from collections.abc import Awaitable, Iterator
+from contextlib import contextmanager
 from typing import TypeVar
 
 import trio
@@ -31,7 +32,7 @@ class Keepalive:
         self._away = False
         self._in_use: BackendConnection | None = None
         self._ended: trio.Event | None = None
-        """This event is set when the keepalives in progress have been sent."""
+        """This event is set when the keepalives in progress have been sent, or a loan has ended."""
 
     async def while_away(
         self, waiting: Awaitable[_Result], in_use: BackendConnection | None = None
@@ -44,6 +45,21 @@ class Keepalive:
             self._away, self._in_use = False, None
             if self._ended is not None:
                 await self._ended.wait()
+
+    def can_lend(self, connection: BackendConnection) -> bool:
+        """Return whether the session's task leaves a connection alone for now."""
+        return self._away and self._ended is None and connection is not self._in_use
+
+    @contextmanager
+    def lent(self, connection: BackendConnection) -> Iterator[None]:
+        """Let another task run commands on a connection that `can_lend`; the session's task waits for it."""
+        ended = self._ended = trio.Event()
+        connection.is_lent = True
+        try:
+            yield
+        finally:
+            connection.is_lent, self._ended = False, None
+            ended.set()
 
     def due(self, now: float) -> float:
         """Return the time at which the next keepalive is due, on the monotonic clock."""

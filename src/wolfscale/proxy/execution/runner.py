@@ -26,6 +26,7 @@ from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.consistency import SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
+from wolfscale.proxy.cluster.lock_demand import LockDemand
 from wolfscale.proxy.cluster.statement_totals import StatementTable
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy.errors import NoLeader, OutcomeUnknown, ProxyError, RefusedStatement
@@ -74,6 +75,7 @@ class Runner:
         outcomes: the object that applies the leader's responses to the session.
         exchange: the books of the current command, which the relay keeps too.
         head_start: the head start of replayed transactions, which delays writes after a failover.
+        lock_demand: the leader's demand for the locks of split transactions.
         meter: the meter that counts the statements by digest.
         consistency: the writes that the session's reads must see.
         limits: the session's timeouts, and the maximum staleness of its reads.
@@ -93,6 +95,7 @@ class Runner:
         acknowledged: Acknowledged | None = None,
         head_start: HeadStart | None = None,
         statements: StatementTable | None = None,
+        lock_demand: LockDemand | None = None,
     ) -> None:
         self.connections = connections
         self.journal = journal
@@ -106,6 +109,7 @@ class Runner:
         first = connections.writer or connections.reader
         assert first is not None
         self.head_start = head_start or HeadStart()
+        self.lock_demand = lock_demand or LockDemand()
         self.meter = StatementMeter(statements or StatementTable(), connections, backends)
         self.settings = SettingsTracker(journal, facts, first)
         self.earlier = Diagnostics(first, connections, facts)
@@ -316,6 +320,9 @@ class Runner:
                 writer.closed = True
                 continue
             try:
+                if statement.effects & Effect.TABLE_LOCKS:
+                    await self._intent_mark.demand_locks(writer)
+                    self.lock_demand.on_lock_tables()
                 around = (
                     self._intent_mark.around(writer, request, payload) if statement.intent else nullcontext()
                 )

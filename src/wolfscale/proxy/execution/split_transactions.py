@@ -1,74 +1,63 @@
 """The reads before a transaction's first write run on the local MariaDB, with the leader's results.
 
-The transaction itself is open on the leader, where the proxy's own query takes the snapshot and the metadata
-locks that the client's reads would have taken. So the split can end at any statement: the leader continues as
-if it had run every read, and nothing is replayed.
+The transaction itself is the leader's, so the split can end at any statement, and nothing is replayed. A read
+is local if the node's log shows no change of its tables between a *floor*, which both servers show it, and a
+*ceiling*, after which neither shows it anything (`cluster.table_changes`).
 
-In REPEATABLE READ a local snapshot is taken just before the leader's, and the node's log says which tables
-are the same in both (`cluster.snapshot_calls`). In READ COMMITTED each read waits until the replica has what
-the leader had committed when the read arrived.
+In REPEATABLE READ the local snapshot is taken just before a round trip to the leader, whose response has the
+ceiling. In READ COMMITTED each read asks for the commit position. The metadata locks of further tables are
+owed until the leader runs a statement of the transaction, or demands them (`leader_locks`).
 
-MariaDB takes no snapshot for a query that it rejects, or whose condition can never hold. So a first read that
-fails or returns no row is undone with all that the proxy did for it, and runs on the leader.
+MariaDB takes no snapshot for a query that it rejects, or whose condition can never hold. So a first local
+read that fails or returns no row is undone with all that the proxy did for it. After a first read on the
+leader, none is local until a row has shown that the snapshot is taken.
+
+The relay and the task both take these steps; see `steps`.
 """
 
-from collections.abc import Sequence, Set
-from time import monotonic
-
-import trio
+from collections.abc import Set
+from functools import partial
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
-from wolfscale.mysql.literals import identifier
-from wolfscale.mysql.own_queries import select
-from wolfscale.proxy.backend.connection import ROLLBACK, Rows
+from wolfscale.proxy.backend.connection import ROLLBACK, BackendConnection
+from wolfscale.proxy.backend.position_requests import PositionRequests
 from wolfscale.proxy.backend.requests import Request
-from wolfscale.proxy.cluster.confirmed_socket import heads_of
-from wolfscale.proxy.cluster.consistency import sequence_of
-from wolfscale.proxy.cluster.snapshot_calls import SnapshotCall, SnapshotCalls, SnapshotPair
-from wolfscale.proxy.errors import ControlLost, ProxyError
+from wolfscale.proxy.cluster.table_changes import TableChanges
+from wolfscale.proxy.errors import ProxyError
+from wolfscale.proxy.execution.leader_locks import Overtaken, lock_query, pay_debts, snapshot_query
 from wolfscale.proxy.execution.runner import Runner
-from wolfscale.proxy.routing import Route, Target, Wait
-from wolfscale.proxy.rules.statement import Kind, Statement
+from wolfscale.proxy.execution.steps import FAILURES, AskPosition, Await, Run, Steps, take_steps
+from wolfscale.proxy.routing import BEFORE_WRITE, LEADER, LOCAL, Route, Wait, why_snapshot_stays
+from wolfscale.proxy.rules.statement import Kind, Statement, Trait
+from wolfscale.proxy.state.transaction.local_part import LocalPart
 from wolfscale.proxy.state.transaction.machine import REPEATABLE_READ
-from wolfscale.proxy.state.transaction.states import LocalPart, Split
-
-APPLY_SECONDS = 0.05
-"""In READ COMMITTED a read waits this long for the replica, since the leader can run it at once."""
-BEGIN_COST, LOCK_COST = 3, 1
-"""Beginning a split, and each query that locks tables, cost about as much as this many short reads."""
-CHANGED_COST = 6
-"""A changed table costs this much: a replica that is read cannot apply the table's changes in batches."""
-READ_SECONDS = 0.005
-"""A read counts as one more for each such time that it takes; on a busy machine that time is longer."""
+from wolfscale.proxy.state.transaction.states import Split
 
 _QUERY = bytes((Command.QUERY,))
-_AS_WRITER = _QUERY + b"SET TRANSACTION READ WRITE"
-"""Without this, the status of each local response would tell the client that its transaction is read-only."""
 _BEGIN = _QUERY + b"START TRANSACTION"
 _BEGIN_SNAPSHOT = _BEGIN + b" WITH CONSISTENT SNAPSHOT"
-_APPLIED = _QUERY + select("@@GLOBAL.gtid_slave_pos")
-_POSITION = _QUERY + b"SHOW STATUS LIKE 'binlog_snapshot%'"
-"""Outside a consistent snapshot this reports the end of the newest group that InnoDB has committed."""
-_AT_ONCE = _QUERY + b"SET STATEMENT lock_wait_timeout=0,max_statement_time=0.1,sql_big_selects=1 FOR "
-"""The proxy's query fails instead of waiting, and the client's own read then waits on the leader."""
+_LOCALLY = Route(LOCAL, BEFORE_WRITE)
+_CHANGED = Route(LEADER, "one of its tables has just changed")
+_NOT_YET = Route(LEADER, "no read of the transaction was local yet")
 
 
 class _InDoubt(Exception):
-    """The leader must run the rest of the transaction."""
+    """The leader must run the rest of the transaction, for the reason that the argument gives."""
 
 
 class SplitTransactions:
     """This class begins, extends and ends the split transactions of one session."""
 
-    def __init__(self, runner: Runner) -> None:
+    def __init__(self, runner: Runner, positions: PositionRequests) -> None:
         self._runner = runner
+        self._positions = positions
+        self._demand = runner.lock_demand
         self._facts = runner.facts
         self._transaction = runner.facts.transaction
         self._connections = runner.connections
-        self._statistics = runner.statistics
 
     async def run(self, statement: Statement, request: Request, sql: bytes, chosen: Route) -> bool:
         """Run a read that may be local, and respond; return False if the caller must run the statement.
@@ -81,194 +70,278 @@ class SplitTransactions:
 
         Raises: see `Executor.execute`.
         """
-        if chosen.target is not Target.LOCAL:
-            is_neutral = request.command == Command.STMT_PREPARE or statement.kind is Kind.DIAGNOSTICS
-            if chosen.wait is Wait.SPLIT and not is_neutral:
-                await self._end()
+        runner = self._runner
+        if chosen.wait is Wait.SPLIT_END:
+            await take_steps(self.before_leader(statement, request.command))
             return False
-        if not await self._run_locally(statement, request, sql):
-            await self._runner.run_on_leader(statement, request, sql)
-        return True
-
-    async def _run_locally(self, statement: Statement, request: Request, sql: bytes) -> bool:
-        """Run a read on the local server and respond; return False if the leader must run it."""
-        state, arrived = self._transaction.state, monotonic()
         try:
-            split = state.local if isinstance(state, Split) else await self._begin(statement)
-            if split.reader.closed:
-                raise _InDoubt
-            if not await self._admit(split, statement.reads or frozenset()):
-                if not isinstance(state, Split):
-                    raise _InDoubt
-                return False
-            await self._read(split, statement, request, sql)
-        except ProxyError:
-            await self._end()
-            raise
-        except (_InDoubt, ConnectionLost, RemoteProtocolError, ServerError, ControlLost) as error:
-            if not isinstance(self._transaction.state, Split):
-                statement.profile.note_gain(-BEGIN_COST, monotonic())
-            await self._end()
+            runner.meter.route = await take_steps(self.before_read(statement))
             self._connections.waits.check()
-            if isinstance(error, ServerError) and error.errno == Errno.LOCK_DEADLOCK:
-                raise ProxyError(error.errno, error.sqlstate, error.message) from error  # rolls back
-            return False
-        sent = split.reader.used
-        split.gain += int((monotonic() - sent) / max(READ_SECONDS, 2 * (sent - arrived)))
+            is_done = runner.meter.route.target is LOCAL and await self._read(statement, request, sql)
+        except ProxyError:
+            await take_steps(self._end())
+            raise
+        if not is_done:
+            await runner.run_on_leader(statement, request, sql)
         return True
 
-    async def _begin(self, read: Statement) -> LocalPart:
-        """Open both connections for a transaction's first read."""
-        connections = self._connections
-        writer = await connections.leader()
+    def before_read(self, read: Statement) -> Steps[Route]:
+        """Prepare the server that must run a plain read whose tables are known, and return its route."""
+        try:
+            state = self._transaction.state
+            split = state.local if isinstance(state, Split) else (yield from self._new_part())
+            split.on_unread()
+            chosen = yield from self._admit(split, read)
+        except _InDoubt as doubt:
+            yield from self._end()
+            return Route(LEADER, str(doubt))
+        except FAILURES as error:
+            if isinstance(error, ServerError) and error.errno == Errno.LOCK_DEADLOCK:
+                split.is_overtaken = True  # The leader has rolled the transaction back.
+            yield from self._end()
+            return Route(LEADER, "a server or the node was not ready for a local read")
+        if chosen is not _LOCALLY:
+            state = self._transaction.state
+            if isinstance(state, Split) and state.before is None:
+                yield from self._settle(split)
+            else:
+                yield from self._end()
+                if not split.is_open and not split.ceiling:
+                    self._transaction.on_first_read(read, split)
+        return chosen
+
+    def before_prepare(self) -> Steps[Route]:
+        """Return the route for preparing such a read, which leaves no lock and takes no snapshot."""
+        state = self._transaction.state
+        if isinstance(state, Split) and state.before is None:
+            split = state.local
+            redefined = max(split.writer.redefined_sequence or 0, self._runner.views.progress.redefined)
+            if split.is_open and redefined <= split.floor:
+                return _LOCALLY
+            yield from self._settle(split)
+        else:
+            yield from self._end()
+        return _NOT_YET
+
+    def before_leader(self, statement: Statement, command: int) -> Steps[None]:
+        """Prepare the leader for any other statement of a split transaction."""
+        state = self._transaction.state
+        assert isinstance(state, Split)
+        if state.before is None and (command == Command.STMT_PREPARE or _is_neutral(statement)):
+            yield from self._settle(state.local)
+        elif state.before is None and (statement.commit or statement.rollback):
+            # The debts end with the transaction, and stay if this statement fails.
+            yield from self._close(state.local)
+        else:
+            yield from self._end()
+
+    def _new_part(self) -> Steps[LocalPart]:
+        """Return the local part for a transaction's first read, with both connections open."""
+        connections, runner = self._connections, self._runner
+        view, reader, writer = runner.views.current, connections.reader, connections.writer
+        if view.crowded or reader is None or reader.closed or not self._is_ready(writer):
+            yield Await(self._connect)
+            reader, writer = connections.reader, connections.writer
+        assert reader is not None
+        assert writer is not None
         shortest, longest = writer.timeouts.limits(in_transaction=True)
-        # An older leader sends no commit position, and `Keepalive` leaves an ambiguous timeout to the server.
-        if heads_of(writer.packets.stream) is None or shortest != longest:
-            raise _InDoubt
-        reader = await connections.local()
-        if reader is None or writer.forbidden_changes or not self._runner.views.current.database_ready:
-            raise _InDoubt
-        for connection in (writer, reader):
-            if connection.applied_settings != self._runner.journal.last_number:
-                await connections.bring_up_to_date(connection)
-        self._statistics.split_transactions += 1
-        split = LocalPart(reader=reader, writer=writer, profile=read.profile, gain=-BEGIN_COST)
-        self._transaction.on_split(split)
-        return split
+        if writer.redefined_sequence is None:
+            raise _InDoubt("the leader is of an older release")
+        # `Keepalive` leaves an ambiguous timeout to the server.
+        if shortest != longest or writer.forbidden_changes or not runner.views.current.database_ready:
+            raise _InDoubt("the session's timeouts or the local server allow no local reads")
+        changes = self._changes
+        changes.requests.want()
+        if not changes.is_watched:
+            yield Await(changes.catch_up)
+        return LocalPart(
+            reader=reader,
+            writer=writer,
+            schema=runner.journal.schema.decode(errors="replace"),
+            is_repeatable=self._transaction.isolation(self._facts.isolation) == REPEATABLE_READ,
+            floor=changes.visible,
+        )
 
-    async def _admit(self, split: LocalPart, tables: Set[TableName]) -> bool:
-        """Lock a read's tables on the leader, and return whether the local server has the same rows."""
-        new = sorted(tables - split.locked)
-        split.gain -= LOCK_COST if new else 0
-        if self._facts.isolation != REPEATABLE_READ:
-            if not split.locked:
-                await split.reader.run((*self._access_mode, _BEGIN))
-            await self._ask_leader(split, _lock_query(new))
-            split.locked.update(new)
-            await self._wait_applied(split.writer.committed_sequence)
+    def _is_ready(self, writer: BackendConnection | None) -> bool:
+        return (
+            writer is not None
+            and not writer.closed
+            and writer.term == self._runner.views.current.term
+            and writer.applied_settings == self._runner.journal.last_number
+        )
+
+    async def _connect(self) -> None:
+        connections = self._connections
+        await connections.bring_up_to_date(await connections.leader())
+        if await connections.local() is None:
+            raise ConnectionLost("the local server cannot be reached")
+
+    def _admit(self, split: LocalPart, read: Statement) -> Steps[Route]:
+        """Decide whether the local server has the leader's rows for a read, and prepare it if so."""
+        tables, reader, views = read.reads or frozenset(), split.reader, self._runner.views
+        if reader.closed or reader is not self._connections.reader or not self._is_ready(split.writer):
+            raise _InDoubt("one of the transaction's connections is lost")
+        state = self._transaction.state
+        is_first = not isinstance(state, Split) or state.before is not None
+        if not tables:
+            return _LOCALLY if split.is_open and not is_first else _NOT_YET
+        if not split.is_repeatable:
+            self._changes.requests.want()
+        unproven = tables - split.same
+        if not (yield from self._are_same(split, unproven)):
+            return _CHANGED
+        if split.is_repeatable and (reason := why_snapshot_stays(read, state)):
+            return Route(LEADER, reason)
+        if not (split.is_repeatable and split.is_open):
+            yield from self._open(split)
+            yield from self._find_ceiling(split, tables)
+        if (changes := self._changes).examined < split.ceiling:
+            yield Await(partial(changes.catch_up, split.ceiling))
+        if not (yield from self._are_same(split, unproven)):
+            return _CHANGED
+        if new := tables - split.locked - split.owed:
+            # A standalone proxy hears of DDL too late for the check in `Exchange.feed`.
+            if views.current.elsewhere or not self._demand.allows_debts(split.demand):
+                yield Run(split.writer, (lock_query(new),))
+                split.locked |= new
+            else:
+                split.on_owed(new)
+        if unproven and max(split.writer.redefined_sequence or 0, views.progress.redefined) > split.ceiling:
+            split.on_unread()
+            raise _InDoubt("a definition has changed since the transaction's snapshot")
+        if split.is_repeatable:
+            split.same |= tables
+        return _LOCALLY
+
+    def _are_same(self, split: LocalPart, tables: Set[TableName]) -> Steps[bool]:
+        """Return whether the published changes show none of these tables after the floor."""
+        changes, floor = self._changes, self._floor(split)
+        if not tables:
             return True
-        if split.snapshots is None:
-            split.snapshots = await self._take_snapshots(split, new)
-        elif new:
-            await self._ask_leader(split, _lock_query(new))
-        if new:
-            await self._compare(split, split.snapshots, new)
-        return tables <= split.same
+        if changes.barrier > floor:
+            raise _InDoubt("a definition has just changed, or an XA transaction has ended")
+        names = [split.qualified(table) for table in tables]
+        found = [changes.slots_of(name) for name in names]
+        if None in found:
+            yield Await(partial(changes.learn, names))
+            found = [changes.slots_of(name) for name in names]
+        # A view may call a function that writes.
+        if not all(found):
+            raise _InDoubt("it reads a view, or a table that is not a plain InnoDB table")
+        return not changes.changed_after([slot for slots in found for slot in slots or ()], floor)
 
-    async def _take_snapshots(self, split: LocalPart, tables: Sequence[TableName]) -> SnapshotPair:
-        """Take the local snapshot and then the leader's, whose response so bounds both from above."""
-        progress = self._runner.views.progress
-        applied, visible, position = progress.applied_sequence, self._calls.visible, None
-        if applied >= progress.committed_sequence:
-            await split.reader.run((*self._access_mode, _BEGIN_SNAPSHOT))
+    def _floor(self, split: LocalPart) -> int:
+        applied = self._runner.views.progress.applied_sequence
+        if not split.is_repeatable:
+            return applied
+        return split.floor if split.is_open else min(split.floor, applied)
+
+    def _open(self, split: LocalPart) -> Steps[None]:
+        """Begin the local transaction, unless it has begun."""
+        reader, transaction = split.reader, self._transaction
+        if split.is_open:
+            return
+        if split.ceiling:
+            raise _InDoubt("the local transaction has ended")
+        if reader.applied_settings != self._runner.journal.last_number:
+            yield Await(partial(self._connections.bring_up_to_date, reader))
+        if not isinstance(transaction.state, Split):
+            transaction.on_split(split)
+        self._runner.statistics.split_transactions += 1
+        split.floor, split.is_open = self._floor(split), True
+        level = b"REPEATABLE READ" if split.is_repeatable else b"READ COMMITTED"
+        # The status of each local response tells the client whether its transaction is read-only.
+        mode = b"READ ONLY" if transaction.forbids_writes else b"READ WRITE"
+        characteristics = b"%bSET TRANSACTION ISOLATION LEVEL %b, %b" % (_QUERY, level, mode)
+        yield Run(reader, (characteristics, _BEGIN_SNAPSHOT if split.is_repeatable else _BEGIN))
+
+    def _find_ceiling(self, split: LocalPart, tables: frozenset[TableName]) -> Steps[None]:
+        """Have the leader tell its commit position, and take its snapshot if it has none."""
+        writer, views = split.writer, self._runner.views
+        split.demand, applied = self._demand.number, views.progress.applied_sequence
+        if split.is_repeatable:
+            yield Run(writer, (lock_query(tables) if split.has_snapshot else snapshot_query(tables),))
+            split.locked |= tables
+            split.has_snapshot = True
         else:
-            # The node knows the position only roughly, and following it closely would slow the writers down.
-            [[gtid]], *_ = await split.reader.run_all((_APPLIED, *self._access_mode, _BEGIN_SNAPSHOT))
-            applied = max(applied, sequence_of((gtid or b"").decode()))
-        if visible >= applied:
-            await self._ask_leader(split, _snapshot_query(tables))
-        else:
-            # The leader commits in InnoDB only after the ACK, so a replica can be ahead of it.
-            status, _ = await self._ask_leader(split, _POSITION, _snapshot_query(tables))
-            position = _position_in(status)
-        committed = split.writer.committed_sequence
-        if committed < applied:
-            raise _InDoubt  # this leader has been deposed
-        return SnapshotPair(applied=applied, visible=visible, position=position, committed=committed)
+            yield AskPosition(writer, self._positions)
+        if writer.term != views.current.term or writer.committed_sequence < max(applied, 1):
+            raise _InDoubt("the leader has changed")
+        split.ceiling = writer.committed_sequence
+        self._runner.consistency.on_position(split.ceiling)
 
-    async def _ask_leader(self, split: LocalPart, *commands: bytes) -> list[Rows]:
-        """Run the proxy's queries in the leader's transaction, in one round trip."""
-        writer = split.writer
-        # The server reports the values of SET STATEMENT, but not that it restores the old ones.
-        variables = writer.variables.copy()
+    async def _read(self, read: Statement, request: Request, sql: bytes) -> bool:
+        """Run an admitted read locally and respond; return False after ending the split instead."""
+        state = self._transaction.state
+        assert isinstance(state, Split)
+        reader = state.local.reader
         try:
-            results = await writer.run_all(commands)
-        finally:
-            writer.variables = variables
-        if not writer.in_transaction or writer.term != self._runner.views.current.term:
-            raise _InDoubt
-        self._runner.consistency.on_position(writer.committed_sequence)
-        return results
-
-    async def _compare(self, split: LocalPart, snapshots: SnapshotPair, tables: Sequence[TableName]) -> None:
-        """Ask the node which of the newly locked tables are the same in both snapshots."""
-        schema = self._runner.journal.schema.decode(errors="replace")
-        names = {table: TableName(table.schema or schema, table.name) for table in tables}
-        locked = split.writer.committed_sequence
-        call = SnapshotCall(snapshots=snapshots, tables=tuple(names.values()), locked=locked)
-        verdict = await self._calls.compare(call)
-        if not (verdict.same | verdict.changed).issuperset(call.tables):
-            raise _InDoubt
-        split.gain -= CHANGED_COST * len(verdict.changed)
-        split.locked.update(tables)
-        split.same.update(table for table in tables if names[table] in verdict.same)
-
-    async def _wait_applied(self, sequence: int) -> None:
-        views = self._runner.views
-        if views.progress.applied_sequence < sequence:
-            with trio.move_on_after(APPLY_SECONDS):
-                await views.wait_applied(lambda: views.progress.applied_sequence >= sequence)
-        if views.progress.applied_sequence < sequence or not views.current.database_ready:
-            raise _InDoubt
-
-    async def _read(self, split: LocalPart, read: Statement, request: Request, sql: bytes) -> None:
-        reader = split.reader
-        self._connections.waits.check()
-        try:
-            if not await self._runner.run_on(reader, read, request, sql, may_decline=True):
-                raise _InDoubt
+            if await self._runner.run_on(reader, read, request, sql, may_decline=True):
+                return True
+            if state.before is not None and reader.tracker.error is None:
+                read.profile.note_first_read(found_rows=False)
         except (ConnectionLost, RemoteProtocolError):
-            self._statistics.local_failures += 1
-            await self._connections.drop(reader)
-            raise
+            self._runner.statistics.local_failures += 1
+            reader.closed = True
+        except ServerError:
+            pass  # The statement cannot be prepared on the replica.
+        await take_steps(self._end())
+        self._connections.waits.check()
+        return False
 
-    async def _end(self) -> None:
-        """End the local transaction, if one is open, and learn from it."""
+    def _settle(self, split: LocalPart) -> Steps[None]:
+        """Take the owed locks, so that the leader can run a statement as if it had run all earlier ones.
+
+        Raises:
+            Overtaken: it cannot.
+        """
+        split.on_unread()
+        yield from pay_debts(split, self._connections.backends)
+        if split.is_overtaken:
+            yield Await(_refuse)
+
+    def _close(self, split: LocalPart) -> Steps[None]:
+        """End the local transaction, if it is open."""
+        if not split.is_open:
+            return
+        try:
+            if not split.reader.closed:
+                yield Run(split.reader, (ROLLBACK,))
+        except FAILURES:
+            split.reader.closed = True
+        if split.reader.closed:
+            yield Await(partial(self._connections.drop, split.reader))
+        split.on_closed()
+
+    def _end(self) -> Steps[None]:
+        """Leave the rest of the transaction to the leader, or undo a split in which nothing was read."""
         state = self._transaction.state
         if not isinstance(state, Split):
             return
-        state.local.profile.note_gain(state.local.gain, monotonic())
+        split = state.local
+        yield from self._close(split)
+        if state.before is None:
+            yield from self._settle(split)
         self._transaction.on_split_ended()
-        if state.before is not None and not state.local.writer.closed:
+        if state.before is not None and not split.writer.closed:
             try:
-                await state.local.writer.run((ROLLBACK, *self._transaction.opening))
-            except (ConnectionLost, ServerError):
+                yield Run(split.writer, (ROLLBACK, *self._transaction.opening))
+            except FAILURES:
                 self._connections.mark_broken()
-        await self._connections.end_local_part()
 
     @property
-    def _access_mode(self) -> tuple[bytes, ...]:
-        return () if self._transaction.access_flag else (_AS_WRITER,)
-
-    @property
-    def _calls(self) -> SnapshotCalls:
+    def _changes(self) -> TableChanges:
         node = self._connections.backends.reading_node
         if node is None:
-            raise _InDoubt
-        return node.snapshots
+            raise _InDoubt("the node that serves the session's reads is lost")
+        return node.tables
 
 
-def _query_of(table: TableName) -> str:
-    """Return a query that fails for a view, which takes no index hint and might run a function."""
-    return f"SELECT 1 FROM {'.'.join(identifier(part) for part in table if part)} USE INDEX ()"
+def _is_neutral(statement: Statement) -> bool:
+    """Return whether a statement changes neither rows nor settings and reads no table, like GET_LOCK()."""
+    is_query = statement.evaluates and not (statement.may_write or statement.assignments)
+    return statement.kind is Kind.DIAGNOSTICS or (is_query and Trait.USES_TABLES not in statement.traits)
 
 
-def _lock_query(tables: Sequence[TableName]) -> bytes:
-    """Build a command that takes the metadata locks of base tables. It reads no row, which DO would lock."""
-    if not tables:
-        return bytes((Command.PING,))
-    return _AT_ONCE + ("DO " + ",".join(f"({_query_of(table)} WHERE 0)" for table in tables)).encode()
-
-
-def _snapshot_query(tables: Sequence[TableName]) -> bytes:
-    """Build a query that takes the metadata locks of base tables, and the snapshot by reading one row."""
-    others = "".join(f" OR EXISTS ({_query_of(table)} WHERE 0)" for table in tables[1:])
-    return _AT_ONCE + f"{_query_of(tables[0])} WHERE 1{others} LIMIT 1".encode()
-
-
-def _position_in(status: Rows) -> tuple[str, int] | None:
-    """Return the binlog position in the result of `_POSITION`; None if a session variable has changed it."""
-    match status:
-        case [(b"Binlog_snapshot_file", bytes(file)), (b"Binlog_snapshot_position", bytes(offset))]:
-            return file.decode("latin-1"), int(offset)
-    return None
+async def _refuse() -> None:
+    raise Overtaken

@@ -21,7 +21,9 @@ from wolfscale.proxy.state.transaction.machine import Transaction
 MAX_SET_BYTES = 48
 """A longer statement does more than set autocommit, or was typed by a person, and is not deferred."""
 
-_begins = re.compile(rb"\s*+(?:BEGIN(?:\s++WORK)?+|START\s++TRANSACTION)\s*+", re.IGNORECASE).fullmatch
+_begins = re.compile(
+    rb"\s*+(?:BEGIN(?:\s++WORK)?+|START\s++TRANSACTION)\s*+(?:/\* [^*]*+\*/\s*+)?+", re.IGNORECASE
+).fullmatch
 _sets_autocommit = re.compile(
     rb"\s*+SET\s++(?:SESSION\s++|@@(?:SESSION\.)?+)?+AUTOCOMMIT\s*+=\s*+(?:(1|ON|TRUE)|0|OFF|FALSE)\s*+",
     re.IGNORECASE,

@@ -1,10 +1,13 @@
 """The fast path decides which commands the relay forwards without the session's task. It does no I/O.
 
 It takes a statement whose digest is known, whose route has nothing to wait for, and whose connection is open
-and up to date. For everything else it falls back to the task, and has changed nothing in the session by then.
+and up to date. It also takes the steps of a split transaction that need no task (`execution.steps`). For
+everything else it falls back to the task, which can then run the command from its start.
 """
 
 import struct
+from collections.abc import Callable
+from functools import partial
 from time import monotonic
 
 from wolfscale.mysql.constants import Command
@@ -14,12 +17,15 @@ from wolfscale.proxy.execution.connections import Phase
 from wolfscale.proxy.execution.prepared import PreparedStatements, preparing
 from wolfscale.proxy.execution.prepared_requests import executed_in_place
 from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.execution.split_transactions import SplitTransactions
+from wolfscale.proxy.execution.steps import AskPosition, Await, Run, Steps
 from wolfscale.proxy.relay.deferred import MAX_SET_BYTES, Deferral, DeferredResponses, ok_packet
-from wolfscale.proxy.relay.response_path import DONE, FALL_BACK, SEND, ResponsePath, Verdict
-from wolfscale.proxy.routing import LOCAL, NO_WAIT, route
+from wolfscale.proxy.relay.response_path import DONE, FALL_BACK, SEND, STEP, ResponsePath, Verdict
+from wolfscale.proxy.routing import LOCAL, NO_WAIT, Route, Wait, route, wait_for_leader
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.sql.digest_text import DigestText
+from wolfscale.proxy.state.prepared_statement import Prepared
 from wolfscale.proxy.statistics import Statistics
 
 _QUERY = int(Command.QUERY)
@@ -32,12 +38,14 @@ _READ, _TRANSACTION = Kind.READ, Kind.TRANSACTION
 _A_SETTING = Statement(kind=Kind.SETTINGS, reason="")
 _WITH_ID = struct.Struct("<5xI")
 """This layout covers a prepared-statement command from its packet header to the statement id."""
+_SPLIT, _SPLIT_END = Wait.SPLIT, Wait.SPLIT_END
+_Sender = Callable[[BackendConnection], Verdict]
 
 
 class FastPath(ResponsePath):
     """A fast path decides which of one session's commands the relay handles without the task."""
 
-    __slots__ = ("_classifier", "_deferral")
+    __slots__ = ("_classifier", "_deferral", "_pending", "_splits", "step")
 
     def __init__(
         self,
@@ -45,6 +53,7 @@ class FastPath(ResponsePath):
         client_capabilities: int,
         runner: Runner,
         prepared: PreparedStatements,
+        splits: SplitTransactions,
         classifier: Classifier,
         statistics: Statistics,
     ) -> None:
@@ -53,6 +62,10 @@ class FastPath(ResponsePath):
         )
         self._classifier = classifier
         self._deferral = Deferral(runner, client_capabilities)
+        self._splits = splits
+        self._pending: tuple[Steps[Route | None], Statement, _Sender] | None = None
+        """These steps precede this statement, which this function then sends."""
+        self.step: Run | AskPosition | None = None
 
     def request(self, data: bytes) -> Verdict:
         """Decide what the relay does with a client's command.
@@ -61,7 +74,8 @@ class FastPath(ResponsePath):
             data: one whole packet with its header, shorter than `MAX_PACKET_PAYLOAD`.
 
         Returns:
-            SEND if `self.data` goes to `self.connection`, DONE if `self.data` is the response, or FALL_BACK.
+            SEND if `self.data` goes to `self.connection`, DONE if `self.data` is the response, STEP, or
+            FALL_BACK.
         """
         # A command's sequence number is 0; the session's task deals with any other.
         if len(data) < 5 or data[3] or self._runner.connections.phase is not _OPEN:
@@ -76,6 +90,22 @@ class FastPath(ResponsePath):
             return DONE if self._prepared.close_at_once(_WITH_ID.unpack(data)[0]) else FALL_BACK
         return self._ping() if code == _PING and len(data) == 5 else FALL_BACK
 
+    def advance(self, failure: Exception | None = None) -> Verdict:
+        """Continue after a step with its failure, if any; return STEP, SEND or FALL_BACK."""
+        assert self._pending is not None
+        steps, statement, send = self._pending
+        try:
+            step = next(steps) if failure is None else steps.throw(failure)
+        except StopIteration as end:
+            self._pending = self.step = self.connection = None
+            connection = self._connection_after(statement, end.value)
+            return FALL_BACK if connection is None else send(connection)
+        if isinstance(step, Await):
+            self._pending = self.step = self.connection = None
+            return FALL_BACK
+        self.step, self.connection = step, step.connection if isinstance(step, Run) else step.writer
+        return STEP
+
     def _text(self, code: int, data: bytes) -> Verdict:
         """Decide what the relay does with a COM_QUERY or COM_STMT_PREPARE."""
         settings, sql = self._runner.settings, data[5:]
@@ -86,30 +116,42 @@ class FastPath(ResponsePath):
             return self._set_autocommit(sql) if code == _QUERY else FALL_BACK
         connection = self._connection_for(statement)
         if connection is None:
-            return FALL_BACK
+            return self._begin_steps(code, statement, partial(self._send_text, code, statement, sql, data))
+        if statement.kind is _TRANSACTION and code == _QUERY and self._defers(connection, statement, sql):
+            return DONE
+        return self._send_text(code, statement, sql, data, connection)
+
+    def _send_text(
+        self, code: int, statement: Statement, sql: bytes, data: bytes, connection: BackendConnection
+    ) -> Verdict:
         if code == _STMT_PREPARE:
             if not self._begin_preparing(statement, sql):
                 return FALL_BACK
             statement = preparing(statement)
-        elif statement.kind is _TRANSACTION and self._defers(connection, statement, sql):
-            return DONE
         return self._send(code, statement, connection, sql, data, self._runner.journal.schema)
 
     def _execute(self, data: bytes) -> Verdict:
         """Decide what the relay does with a COM_STMT_EXECUTE."""
         prepared = self._prepared.passable.get(data[5:9])
-        if prepared is None or (connection := self._connection_for(prepared.routed)) is None:
+        if prepared is None or prepared.long_data or prepared.failure:
             return FALL_BACK
-        statement = prepared.statement
-        if statement.kind is _TRANSACTION and self._defers(connection, statement, prepared.sql):
+        connection = self._connection_for(routed := prepared.routed)
+        if connection is None:
+            return self._begin_steps(_STMT_EXECUTE, routed, partial(self._send_execution, prepared, data))
+        if routed.kind is _TRANSACTION and self._defers(connection, routed, prepared.sql):
             return DONE
+        return self._send_execution(prepared, data, connection)
+
+    def _send_execution(self, prepared: Prepared, data: bytes, connection: BackendConnection) -> Verdict:
         executed = executed_in_place(data, prepared, connection)
         if executed is None:
             return FALL_BACK
-        return self._send(_STMT_EXECUTE, statement, connection, prepared.sql, executed, prepared.schema)
+        return self._send(
+            _STMT_EXECUTE, prepared.statement, connection, prepared.sql, executed, prepared.schema
+        )
 
     def _connection_for(self, statement: Statement) -> BackendConnection | None:
-        """Return the connection that can take a statement at once, or None if the task has work first."""
+        """Return the connection that can take a statement at once, or None if there is work first."""
         runner = self._runner
         reads = runner.user_variable_reads
         if reads.is_active and (
@@ -120,25 +162,63 @@ class FastPath(ResponsePath):
         chosen = self._meter.route = route(statement, facts, runner.consistency, views, runner.limits)
         if chosen.wait is not NO_WAIT or chosen.confirms:
             return None
-        if chosen.target is LOCAL:
-            moves = (
-                views.current.crowded
-                and connections.credentials.reopens
-                and not facts.transaction.is_read_only
-            )
-            connection = connections.reader if statement.kind is _READ and not moves else None
-        else:
-            connection = connections.writer
-            if (
-                connection is None
-                or not (statement.relayable or statement is _A_SETTING)
-                or (facts.transaction.state.on_replica and facts.transaction.is_read_only)
-                or connection.term != views.current.term
-                or connection.variables.get(b"completion_type") == b"RELEASE"
-                or runner.head_start.delays(statement, facts)
-            ):
-                return None
+        if chosen.target is not LOCAL:
+            return self._writer_for(statement)
+        moves = (
+            views.current.crowded
+            and connections.credentials.reopens
+            and not facts.transaction.state.on_replica
+        )
+        connection = connections.reader if statement.kind is _READ and not moves else None
         return connection if connection and connection.is_passable(runner.journal.last_number) else None
+
+    def _writer_for(self, statement: Statement) -> BackendConnection | None:
+        """Return the leader's connection if it can take a statement at once."""
+        runner = self._runner
+        facts, connection = runner.facts, runner.connections.writer
+        if (
+            connection is None
+            or not (statement.relayable or statement is _A_SETTING)
+            or (facts.transaction.state.on_replica and facts.transaction.is_read_only)
+            or connection.term != runner.views.current.term
+            or connection.variables.get(b"completion_type") == b"RELEASE"
+            or runner.head_start.delays(statement, facts)
+        ):
+            return None
+        return connection if connection.is_passable(runner.journal.last_number) else None
+
+    def _begin_steps(self, code: int, statement: Statement, send: _Sender) -> Verdict:
+        """Begin the steps of a split transaction, if they are all that a statement waits for."""
+        wait, reader = self._meter.route.wait, self._runner.connections.reader
+        if (
+            (wait is not _SPLIT and wait is not _SPLIT_END)
+            or self._writer_for(statement) is None
+            or reader is None
+            or not reader.is_passable(reader.applied_settings)
+        ):
+            return FALL_BACK
+        steps: Steps[Route | None]
+        if wait is _SPLIT_END:
+            steps = self._splits.before_leader(statement, code)
+        elif code == _STMT_PREPARE:
+            steps = self._splits.before_prepare()
+        else:
+            steps = self._splits.before_read(statement)
+        self._pending, self.since = (steps, statement, send), monotonic()
+        return self.advance()
+
+    def _connection_after(self, statement: Statement, chosen: Route | None) -> BackendConnection | None:
+        """Return the connection that takes a statement after its steps, which may have chosen its route."""
+        runner = self._runner
+        if chosen is not None:
+            self._meter.route = chosen
+        if runner.connections.phase is not _OPEN:
+            return None
+        if chosen is not None and chosen.target is LOCAL:
+            reader = runner.connections.reader
+            return reader if reader and reader.is_passable(runner.journal.last_number) else None
+        waits = wait_for_leader(statement, runner.facts, runner.views.current) is not NO_WAIT
+        return None if waits else self._writer_for(statement)
 
     def _send(
         self,

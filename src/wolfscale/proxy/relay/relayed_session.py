@@ -1,6 +1,7 @@
 """A relayed session forwards one session's bytes in the relay, and is always in one `State`.
 
 TASK -> COMMAND -> RESPONSE -> COMMAND           a command and its response are forwarded
+        COMMAND -> STEP -> RESPONSE              the proxy's own commands come first
                    RESPONSE -> HELD -> COMMAND   the end of the response waits for its commit
                    RESPONSE <-> BLOCKED          the client cannot take a part of the response yet
 COMMAND, RESPONSE, HELD -> ENDING -> COMMAND     the client cannot take the end of the response yet
@@ -8,18 +9,32 @@ any state -> TASK                                the session's task is needed
 """
 
 from collections.abc import Callable
+from contextlib import suppress
 from enum import Enum, auto
 from select import EPOLLIN, EPOLLOUT
 
 import trio
 
+from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError
 from wolfscale.mysql.framing import read_header
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.net.streams import NOT_NOW, NonblockingStream
 from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.execution.steps import AskPosition, no_position
 from wolfscale.proxy.relay.fast_path import FastPath
+from wolfscale.proxy.relay.own_steps import OwnCommands
 from wolfscale.proxy.relay.relay import CHUNK_BYTES, MAX_COMMAND_BYTES, Arrival, BackendSocket, Relay
-from wolfscale.proxy.relay.response_path import BROKEN, DONE, FALL_BACK, HOLD, REPLAY, SEND, UNKNOWN, Verdict
+from wolfscale.proxy.relay.response_path import (
+    BROKEN,
+    DONE,
+    FALL_BACK,
+    HOLD,
+    REPLAY,
+    SEND,
+    STEP,
+    UNKNOWN,
+    Verdict,
+)
 
 
 class State(Enum):
@@ -29,6 +44,8 @@ class State(Enum):
     """The session's task is in control, and the relay watches none of the session's sockets."""
     COMMAND = auto()
     """The relay is waiting for the client's next command."""
+    STEP = auto()
+    """The command is kept until a step of a split transaction has ended."""
     RESPONSE = auto()
     """A server has the command, and the relay is waiting for its response."""
     HELD = auto()
@@ -39,7 +56,7 @@ class State(Enum):
     """The client's socket cannot take the end of the response yet."""
 
 
-_TASK, _COMMAND, _RESPONSE, _HELD, _BLOCKED, _ENDING = State
+_TASK, _COMMAND, _STEP, _RESPONSE, _HELD, _BLOCKED, _ENDING = State
 
 
 class RelayedSession:
@@ -58,6 +75,7 @@ class RelayedSession:
         "_inbound",
         "_listening",
         "_outbound",
+        "_own",
         "_receive",
         "_relay",
         "_request",
@@ -83,6 +101,7 @@ class RelayedSession:
         self._command = b""
         """The current command is kept in case the session's task has to run it after all."""
         self._resumed = b""
+        self._own: OwnCommands | None = None
         self._inbound = b""
         """The client has sent these bytes after the current command."""
         self._ended = False
@@ -106,7 +125,7 @@ class RelayedSession:
     @property
     def has_input(self) -> bool:
         """Return whether the relay holds bytes of the client that no server has yet."""
-        return bool(self._inbound or self._request)
+        return bool(self._inbound or self._request) or self._state is _STEP
 
     async def relay_until_needed(self) -> Arrival:
         """Leave the session to the relay until its task is needed, and return the reason.
@@ -152,7 +171,7 @@ class RelayedSession:
                 relay.forget(end.descriptor)
             end.stream.on_closing = None
         self._ends.clear()
-        self._end = None
+        self._end = self._own = None
         self._state = _TASK
         self._command = self._request = self._outbound = b""
         if self._inbound:
@@ -172,6 +191,19 @@ class RelayedSession:
         """Wake the session's task if no command is in progress or buffered."""
         if self._state is _COMMAND and not self._inbound:
             self._arrive(Arrival.IDLE)
+
+    def give_up(self, connection: BackendConnection) -> bool:
+        """Stop watching a connection so that a task can use it; return False if a command needs it."""
+        if self._state is _TASK:
+            return self._arrival is None
+        end = self._ends.get(connection)
+        if self._state is _STEP or (end is not None and end is self._end):
+            return False
+        if end is not None:
+            self._relay.forget(end.descriptor)
+            end.stream.on_closing = None
+            del self._ends[connection]
+        return True
 
     def _fail(self, error: Exception) -> None:
         """Pass an unexpected exception, which is a bug in the proxy, to the session's task to raise."""
@@ -244,19 +276,26 @@ class RelayedSession:
         if verdict is DONE:
             return self._deliver(done=True)
         self._command = command
+        self._start(verdict)
+        return False
+
+    def _start(self, verdict: Verdict) -> None:
+        """Send the current command, take a step before it, or leave it to the task."""
+        fast_path = self._fast_path
         if verdict is not SEND:
-            self._answer(REPLAY)
-            return False
+            if verdict is STEP:
+                self._take_step()
+            else:
+                self._answer(REPLAY)
+            return
         connection = fast_path.connection
         assert connection is not None
-        end = self._ends.get(connection)
+        end = self._ends.get(connection) or self._new_end(connection)
         if end is None:
-            if not connection.is_alive():
-                # The connection closed before the command was sent, so the task runs it from the start.
-                self._answer(REPLAY)
-                return False
-            end = self._ends[connection] = BackendSocket(connection, self.on_closing)
-        fast_path.record(command)
+            # The connection closed before the command was sent, so the task runs it from the start.
+            self._answer(REPLAY)
+            return
+        fast_path.record(self._command)
         self._state, self._end = _RESPONSE, end
         data, send = fast_path.data, end.send
         try:
@@ -265,11 +304,60 @@ class RelayedSession:
             sent = 0
         except OSError:
             self._answer(fast_path.lost())
-            return False
+            return
         if sent < len(data) or not end.watched:
             self._request = bytes(data[sent:])
             self._watch(end)
-        return False
+
+    def _new_end(self, connection: BackendConnection) -> BackendSocket | None:
+        if not connection.is_alive():
+            return None
+        end = self._ends[connection] = BackendSocket(connection, self.on_closing)
+        return end
+
+    # A step precedes the command.
+
+    def _take_step(self) -> None:
+        step, self._state = self._fast_path.step, _STEP
+        assert step is not None
+        if isinstance(step, AskPosition):
+            if not step.start(lambda failure: self._guarded(lambda: self._after_step(failure))):
+                self._after_step(no_position())
+            return
+        connection = step.connection
+        end = self._end = self._ends.get(connection) or self._new_end(connection)
+        is_sent = False
+        if end is not None and not connection.closed:
+            self._own = OwnCommands(step)
+            # An idle connection has room for a few short commands.
+            with suppress(OSError):
+                is_sent = end.send(self._own.data) == len(self._own.data)
+        if end is None or not is_sent:
+            connection.closed = True
+            self._after_step(ConnectionLost("the connection is closed"))
+        elif not end.watched:
+            self._watch(end)
+
+    def _on_own_response(self, end: BackendSocket) -> None:
+        own = self._own
+        assert own is not None
+        try:
+            if not (data := end.receive(CHUNK_BYTES)):
+                raise ConnectionLost("the server has closed the connection")
+            is_done = own.feed(data)
+        except NOT_NOW:
+            return
+        except (OSError, ConnectionLost, RemoteProtocolError) as error:
+            self._part_with(end)
+            self._after_step(ConnectionLost(str(error)))
+            return
+        if is_done:
+            self._after_step(own.failure)
+
+    def _after_step(self, failure: Exception | None) -> None:
+        if self._state is _STEP:  # A position may arrive after the session has ended.
+            self._own = self._end = None
+            self._start(self._fast_path.advance(failure))
 
     # A backend has sent something, or has buffer space again.
 
@@ -282,8 +370,11 @@ class RelayedSession:
     def on_backend(self, end: BackendSocket) -> None:
         """Handle a backend socket that is readable, or writable while a part of the command is unsent."""
         if end is not self._end or self._state is not _RESPONSE:
-            # No request is pending, so the server is closing the connection. Its next use handles that.
-            self._part_with(end)
+            if end is self._end and self._own is not None:
+                self._guarded(lambda: self._on_own_response(end))
+            else:
+                # No request is pending, so the server is closing the connection. Its next use handles that.
+                self._part_with(end)
             return
         if self._request and not self._send_request(end):
             return
@@ -322,7 +413,9 @@ class RelayedSession:
     def on_closing(self, end: BackendSocket) -> None:
         """Handle a backend connection that another task is closing."""
         self._part_with(end)
-        if end is self._end and self._state is not _HELD:
+        if end is self._end and self._own is not None:
+            self._guarded(lambda: self._after_step(ConnectionLost("the connection was closed")))
+        elif end is self._end and self._state is not _HELD:
             self._guarded(lambda: self._answer(self._fast_path.lost()))
 
     def on_view(self) -> None:

@@ -38,9 +38,11 @@ class Verdict(Enum):
     """The leader's connection broke before it responded, and the task finds out what happened."""
     BROKEN = auto()
     """The connection broke in the middle of a response, which ends the session."""
+    STEP = auto()
+    """The relay first takes `FastPath.step`, and then calls `FastPath.advance`."""
 
 
-FALL_BACK, SEND, DONE, HOLD, REPLAY, UNKNOWN, BROKEN = Verdict
+FALL_BACK, SEND, DONE, HOLD, REPLAY, UNKNOWN, BROKEN, STEP = Verdict
 
 
 class ResponsePath:

@@ -31,7 +31,7 @@ from wolfscale.proxy.rules.statement import (
 from wolfscale.proxy.rules.table_definitions import LoggedTables, logged_tables, what_changes
 from wolfscale.proxy.rules.traits import with_traits
 from wolfscale.proxy.sql.scanner import QUERY_WORDS
-from wolfscale.proxy.sql.set_statement import parse_assignments
+from wolfscale.proxy.sql.set_statement import Assignment, parse_assignments
 from wolfscale.proxy.sql.splitting import is_compound, split_statements
 
 _ACCOUNT_WORDS = frozenset({"GRANT", "REVOKE"})
@@ -283,6 +283,8 @@ def _judge_set(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_acco
             return UNKNOWN
         inner = _classify_one(tokens[position + 1 :], text, mode, node_account)
         settings = parse_assignments(tokens[2:position]) or ()
+        if inner.reads is not None and settings and all(map(_only_limits, settings)):
+            return replace(inner, passing=reported_names(settings))
         outer = Statement(
             kind=Kind.WRITE if inner.kind is Kind.WRITE else Kind.OTHER,
             reason="runs under settings of its own",
@@ -298,6 +300,12 @@ def _judge_set(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_acco
     if assignments is None:
         return UNKNOWN
     return classify_assignments(tuple(assignments))
+
+
+def _only_limits(setting: Assignment) -> bool:
+    """Return whether a setting is one by which JDBC limits a query's time or rows."""
+    is_number = [token.kind for token in setting.tokens] == [TokenKind.NUMBER]
+    return is_number and setting.name in ("MAX_STATEMENT_TIME", "SQL_SELECT_LIMIT")
 
 
 def _using(tokens: Sequence[Token]) -> int:

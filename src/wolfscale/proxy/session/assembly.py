@@ -6,9 +6,11 @@ from wolfscale.mysql.transport import PacketStream
 from wolfscale.net.hangups import Hangups
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.pool import ConnectionPool
+from wolfscale.proxy.backend.position_requests import PositionRequests
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.limits import SessionLimits
+from wolfscale.proxy.cluster.lock_demand import LockDemand
 from wolfscale.proxy.cluster.statement_totals import StatementTable
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.executor import Executor
@@ -16,6 +18,7 @@ from wolfscale.proxy.execution.head_start import HeadStart
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.sequences import Sequences
+from wolfscale.proxy.execution.split_transactions import SplitTransactions
 from wolfscale.proxy.execution.transaction_replay import TransactionReplay
 from wolfscale.proxy.login.login import LoggedIn
 from wolfscale.proxy.relay.fast_path import FastPath
@@ -48,6 +51,8 @@ class Worker(msgspec.Struct, frozen=True, kw_only=True):
         relay: the relay, which forwards commands without a task if the client's stream allows that.
         hangups: the watcher for clients that leave.
         head_start: the head start of replayed transactions.
+        lock_demand: the leader's demand for the locks of split transactions.
+        positions: the requests for the leader's commit position.
         idle_sessions: the timer that ends sessions that were idle for too long.
         held_connections: the limit on the backend connections that idle sessions hold.
         pool: the connections that ended sessions have left.
@@ -62,6 +67,8 @@ class Worker(msgspec.Struct, frozen=True, kw_only=True):
     relay: Relay
     hangups: Hangups
     head_start: HeadStart
+    lock_demand: LockDemand
+    positions: PositionRequests
     idle_sessions: IdleSessions
     held_connections: HeldConnections
     pool: ConnectionPool
@@ -124,14 +131,17 @@ def assemble(
         acknowledged=worker.acknowledged,
         head_start=worker.head_start,
         statements=worker.statements,
+        lock_demand=worker.lock_demand,
     )
     runner.settings.on_schema(logged_in.connection, logged_in.database)
-    executor = Executor(runner)
+    splits = SplitTransactions(runner, worker.positions)
+    executor = Executor(runner, splits)
     prepared = PreparedStatements(executor, runner)
     fast_path = FastPath(
         client_capabilities=credentials.client_capabilities,
         runner=runner,
         prepared=prepared,
+        splits=splits,
         classifier=classifier,
         statistics=statistics,
     )

@@ -25,15 +25,19 @@ from wolfscale.proxy.errors import (
     TransactionLost,
 )
 from wolfscale.proxy.execution.connections import Phase
+from wolfscale.proxy.execution.leader_locks import pay_debts
 from wolfscale.proxy.execution.release import ConnectionRelease
+from wolfscale.proxy.execution.steps import take_steps
 from wolfscale.proxy.login.login import LoggedIn
 from wolfscale.proxy.relay.relay import Arrival
 from wolfscale.proxy.routing import why_reads_stay
+from wolfscale.proxy.rules.statement import Effect
 from wolfscale.proxy.session.admin.session_list import STANDALONE
 from wolfscale.proxy.session.assembly import Worker, assemble
 from wolfscale.proxy.session.client import Client
 from wolfscale.proxy.session.departure import Departure
 from wolfscale.proxy.session.idle import Lifetime
+from wolfscale.proxy.state.transaction.states import Split
 
 LEAVE_SECONDS = 0.5
 """A draining proxy ends a session that has been idle this long, since no command is likely to follow."""
@@ -189,6 +193,29 @@ class Session:
     def in_local_transaction(self) -> bool:
         """Return whether the session has a transaction open on the local MariaDB."""
         return self._facts.transaction.state.on_replica
+
+    @property
+    def locks_tables(self) -> bool:
+        """Return whether the session holds table locks on the leader, or runs a statement that takes some."""
+        running = self._runner.exchange.statement.effects if self._activity.is_busy else Effect.NONE
+        return bool((self._facts.effects | running) & Effect.TABLE_LOCKS) and self._leader_id is not None
+
+    @property
+    def owes_locks(self) -> bool:
+        """Return whether the session's transaction has read tables that it has not locked on the leader."""
+        state = self._facts.transaction.state
+        return isinstance(state, Split) and bool(state.local.owed) and not self.interruption.ended.is_set()
+
+    async def take_owed_locks(self) -> bool:
+        """Take those locks from outside the session's task; return False if its connection is in use."""
+        state, keepalive = self._facts.transaction.state, self._runner.keepalive
+        assert isinstance(state, Split)
+        writer = state.local.writer
+        if not keepalive.can_lend(writer) or (self._relayed and not self._relayed.give_up(writer)):
+            return False
+        with keepalive.lent(writer):
+            await take_steps(pay_debts(state.local, self._backends))
+        return True
 
     @property
     def held_connections(self) -> int:

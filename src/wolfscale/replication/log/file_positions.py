@@ -12,6 +12,9 @@ import msgspec
 from wolfscale.replication.log.file_names import file_number, number_for_readers
 from wolfscale.replication.log.fragments import decode_fragment
 from wolfscale.replication.log.interface import EVENTS, ReplicatedLog
+from wolfscale.replication.log.positions import newest_group
+
+RECENT_GROUPS = 256
 
 
 class FilePosition(NamedTuple):
@@ -66,6 +69,21 @@ def newest_position(log: ReplicatedLog, index: int) -> FilePosition:
     """Return the binlog position that the log has reached at a committed index, or (0, 0) if it has none."""
     boundary = newest_boundary(log, index)
     return boundary.position if boundary is not None else FilePosition(0, 0)
+
+
+def sequence_ending_at(log: ReplicatedLog, position: FilePosition) -> int:
+    """Return the GTID sequence of the recent group that ends at a binlog position, or 0 if none does.
+
+    Any other position that the primary shows may lie beyond a commit that still waits (MARIADB.md, 39.1).
+    """
+    index = log.commit_index
+    for _ in range(RECENT_GROUPS):
+        if (group := newest_group(log, index)) is None:
+            break
+        if (end := newest_position(log, group[1])) <= position:
+            return group[0].sequence if end == position else 0
+        index = group[1] - 1
+    return 0
 
 
 def first_index_at(log: ReplicatedLog, position: FilePosition) -> int:

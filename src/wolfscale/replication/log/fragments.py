@@ -32,6 +32,7 @@ from enum import IntFlag
 
 import msgspec
 
+from wolfscale.mysql.binlog.events import GroupFlag
 from wolfscale.mysql.binlog.format import POST_HEADER_LENGTHS, BinlogFormat
 from wolfscale.mysql.binlog.groups import SLICE_BYTES, GroupSlice
 from wolfscale.mysql.binlog.gtid import Gtid
@@ -56,6 +57,7 @@ class _Flag(IntFlag):
 
 _LAST = int(_Flag.LAST)
 _PLAIN = int(_Flag.PLAIN)
+_STATEMENT = int(GroupFlag.STANDALONE | GroupFlag.DDL)
 
 
 class Fragment(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -214,6 +216,11 @@ def _decode_format(raw: bytes) -> BinlogFormat:
         server_version=raw[1:version_end].decode(errors="surrogateescape"),
         post_header_lengths=raw[version_end + 1 :] or POST_HEADER_LENGTHS,
     )
+
+
+def sequence_of_statement(data: bytes) -> int:
+    """Return what `sequence_of` does if the group is DDL or another single statement, or else 0."""
+    return sequence_of(data) if len(data) > 2 and data[2] & _STATEMENT else 0
 
 
 def sequence_of(data: bytes) -> int:

@@ -1,108 +1,85 @@
-"""This module remembers which tables the newest event groups changed. It reads the log only on demand."""
+"""This module follows what the newest committed groups change: definitions always, tables on demand."""
 
 from collections import deque
-from typing import NamedTuple
-
-import trio
+from collections.abc import Iterator
 
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.replication.log.file_names import number_for_readers
-from wolfscale.replication.log.file_positions import FilePosition, newest_position
-from wolfscale.replication.log.group_reader import GroupReader, LoggedGroup
-from wolfscale.replication.log.group_tables import GroupsDropped, group_tables
-from wolfscale.replication.log.interface import ReplicatedLog
+from wolfscale.replication.log.fragments import decode_fragment, sequence_of_statement
+from wolfscale.replication.log.group_reader import GroupReader
+from wolfscale.replication.log.group_tables import group_tables
+from wolfscale.replication.log.interface import EVENTS, ReplicatedLog
+from wolfscale.replication.log.positions import newest_group
 
-MAX_GROUPS = 4096
-"""The tables of this many groups are remembered."""
-MAX_SKIPPED = 256
-"""Up to this many groups that nobody asks about are read, only to learn that none of them is DDL."""
-
-
-class _Change(NamedTuple):
-    sequence: int
-    end: FilePosition
-    tables: frozenset[TableName]
+MAX_ENTRIES, MAX_BYTES = 4096, 64 << 20
+"""A reader that is further behind skips to the end of the log, which counts as a change of everything."""
+MAX_STATEMENTS = 1024
+"""The places of this many statements are remembered."""
 
 
-def folded(table: TableName) -> TableName:
-    """Return a table's name in lower case, so that comparisons hold for any `lower_case_table_names`."""
-    return TableName(table.schema.lower(), table.name.lower())
-
-
-class RecentChanges:
-    """This index of the newest committed groups may be used by any number of tasks.
-
-    Attributes:
-        barrier: the GTID sequence of the newest group that may have changed anything, definitions included:
-            DDL, the end of an XA transaction, or a group that was not examined.
-    """
+class RecentTables:
+    """This reader names the tables of the groups that were committed since it was last used."""
 
     def __init__(self, log: ReplicatedLog) -> None:
-        self.barrier = 0
         self._log = log
-        self._reader = GroupReader(log, 0)
-        self._changes: deque[_Change] = deque(maxlen=MAX_GROUPS)
+        self._reader: GroupReader | None = None
 
-    async def read(self, after: int, through: int) -> None:
-        """Read the log to its end, and wait until that includes the GTID sequence `through`.
+    @property
+    def has_more(self) -> bool:
+        """Return whether `read` may find more groups."""
+        return self._reader is not None and self._reader.has_more
 
-        Args:
-            after: an applied GTID sequence; the groups up to it may be skipped.
-            through: a GTID sequence that the leader has committed.
+    def read(self) -> Iterator[tuple[int, frozenset[TableName] | None]]:
+        """Yield the next groups' GTID sequences with their tables, or with None if anything may differ."""
+        log, reader = self._log, self._reader
+        if reader is None or reader.next_index < max(log.first_index, log.commit_index - MAX_ENTRIES):
+            if (newest := newest_group(log, log.commit_index)) is not None:
+                self._reader = GroupReader(log, newest[1] + 1)
+                yield newest[0].sequence, None
+            return
+        for group in reader.read():
+            found = None if group.bodies is None else group_tables(group.gtid, group.bodies)
+            is_known = found is not None and not (found.is_statement or found.is_xa)
+            yield group.gtid.sequence, found.tables if found and is_known else None
 
-        Raises:
-            GroupsDropped: the log does not hold the group `after`.
-        """
-        changes = self._changes
-        while True:
-            if (
-                not changes
-                or after - changes[-1].sequence > MAX_SKIPPED
-                or self._reader.next_index < self._log.first_index
-            ):
-                self._skip_to(after)
-            for group in self._reader.read():
-                self._add(group)
-            if self._reader.has_more:
-                await trio.lowlevel.checkpoint()
-            elif changes[-1].sequence < through:
-                await self._log.changes.wait()
-            else:
-                return
 
-    def sequence_at(self, position: FilePosition) -> int:
-        """Return the GTID sequence of the group that ends at a binlog position, or 0 if none is known.
+class RecentStatements:
+    """This index finds DDL and other statements among the committed groups, by their flags alone."""
 
-        Any other position that the primary shows may lie beyond a commit that still waits (MARIADB.md, 39.1).
-        """
-        found = next((change for change in reversed(self._changes) if change.end <= position), None)
-        return found.sequence if found is not None and found.end == position else 0
+    def __init__(self, log: ReplicatedLog) -> None:
+        self._log = log
+        self._seen_index = 0
+        self._known_after = 0
+        """All statements after this GTID sequence are in the index."""
+        self._statements: deque[tuple[int, int]] = deque()
 
-    def changed(self, after: int, through: int) -> set[TableName] | None:
-        """Return the `folded` tables that the groups in a range name, or None if any table may differ."""
-        if after < max(self.barrier, self._changes[0].sequence):
+    def newest(self) -> int:
+        """Return a GTID sequence after which no statement is committed."""
+        log, first = self._log, self._seen_index + 1
+        self._seen_index = last = log.commit_index
+        if first <= last:
+            is_near = first >= max(log.first_index, last - MAX_ENTRIES)
+            entries = log.read(first, last, MAX_BYTES) if is_near else ()
+            for entry in entries:
+                if entry.kind == EVENTS and (sequence := sequence_of_statement(entry.data)):
+                    self._statements.append((sequence, entry.index))
+            if len(entries) <= last - first and (group := newest_group(log, last)) is not None:
+                self._statements.clear()
+                self._known_after = group[0].sequence
+            while len(self._statements) > MAX_STATEMENTS:
+                self._known_after = self._statements.popleft()[0]
+        return self._statements[-1][0] if self._statements else self._known_after
+
+    def named_after(self, sequence: int) -> set[TableName] | None:
+        """Return the tables that the statements after a GTID sequence name, or None if any may be changed."""
+        self.newest()
+        indexes = [index for logged, index in self._statements if logged > sequence]
+        if sequence < self._known_after or (indexes and indexes[0] < self._log.first_index):
             return None
-        tables: set[TableName] = set()
-        for change in reversed(self._changes):
-            if change.sequence <= after:
-                break
-            if change.sequence <= through:
-                tables |= change.tables
-        return tables
-
-    def _skip_to(self, sequence: int) -> None:
-        index = self._log.find_sequence(sequence)
-        if index is None or not self._log.first_index <= index <= self._log.commit_index:
-            raise GroupsDropped(f"the log does not hold the transaction with sequence {sequence}")
-        self._reader = GroupReader(self._log, index + 1)
-        self._changes.clear()
-        self._changes.append(_Change(sequence, newest_position(self._log, index), frozenset()))
-        self.barrier = max(self.barrier, sequence)
-
-    def _add(self, group: LoggedGroup) -> None:
-        found = None if group.bodies is None else group_tables(group.gtid, group.bodies)
-        tables = None if found is None or found.is_statement or found.is_xa else found.tables
-        if tables is None:
-            self.barrier = group.gtid.sequence
-        end = FilePosition(number_for_readers(group.file, group.gtid.server_id), group.end_position)
-        self._changes.append(_Change(group.gtid.sequence, end, frozenset(map(folded, tables or ()))))
+        named: set[TableName] = set()
+        for index in indexes:
+            fragment = decode_fragment(self._log.read(index, index, 1)[0].data)
+            tables = None if fragment.number else group_tables(fragment.gtid, [fragment.body]).tables
+            if tables is None:
+                return None
+            named |= tables
+        return named

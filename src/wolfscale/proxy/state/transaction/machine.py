@@ -12,6 +12,7 @@ from wolfscale.proxy.rules.statement import Kind, Statement, Trait
 from wolfscale.proxy.sql.set_statement import CHARACTERISTICS, Scope
 from wolfscale.proxy.state.prepared_statement import Prepared
 from wolfscale.proxy.state.settings_journal import SettingsJournal
+from wolfscale.proxy.state.transaction.local_part import NO_TABLES, LocalPart
 from wolfscale.proxy.state.transaction.record import Record
 from wolfscale.proxy.state.transaction.response import MAY_ROLL_BACK, Response, rows_prove_snapshot
 from wolfscale.proxy.state.transaction.states import (
@@ -19,7 +20,6 @@ from wolfscale.proxy.state.transaction.states import (
     Begun,
     Committing,
     Idle,
-    LocalPart,
     Lost,
     Open,
     ReadOnly,
@@ -39,6 +39,8 @@ READ_UNCOMMITTED = b"READ-UNCOMMITTED"
 
 _QUERY = bytes((Command.QUERY,))
 _CHAINED = Begun(command=_QUERY + b"START TRANSACTION")
+_SETS_LEVEL = _QUERY + b"SET TRANSACTION ISOLATION LEVEL "
+_SETS_READ_ONLY = _QUERY + b"SET TRANSACTION READ ONLY"
 _AUTOCOMMIT, _READ_ONLY = int(Status.AUTOCOMMIT), int(Status.IN_TRANS_READONLY)
 _ON_ROWS = (Kind.READ, Kind.WRITE)
 
@@ -53,13 +55,14 @@ class Transaction:
         record: what a replay needs; None if the transaction cannot be replayed.
     """
 
-    __slots__ = ("access_flag", "characteristics", "record", "state")
+    __slots__ = ("_first_read", "access_flag", "characteristics", "record", "state")
 
     def __init__(self, state: State = IDLE, characteristics: tuple[bytes, ...] = ()) -> None:
         self.state = state
         self.characteristics = characteristics
         self.access_flag = 0
         self.record: Record | None = None
+        self._first_read: tuple[Statement, LocalPart] | None = None
 
     @property
     def is_clean(self) -> bool:
@@ -85,9 +88,22 @@ class Transaction:
         return state.before or state if isinstance(state, Split) else state
 
     def awaits_first_read(self, *, autocommit: bool) -> bool:
-        """Return whether a read would be the first statement of a transaction at the session's isolation."""
-        is_new = isinstance(self.state, Begun) or (self.state is IDLE and not autocommit)
-        return is_new and not self.characteristics
+        """Return whether a read would be the first statement of a transaction whose `isolation` is known."""
+        return isinstance(self.state, Begun) or (self.state is IDLE and not autocommit)
+
+    def isolation(self, of_session: bytes) -> bytes:
+        """Return the isolation level of a transaction that awaits its first read, as MariaDB spells it."""
+        for command in self.characteristics:
+            if command.startswith(_SETS_LEVEL):
+                return command.removeprefix(_SETS_LEVEL).replace(b" ", b"-")
+        return of_session
+
+    @property
+    def forbids_writes(self) -> bool:
+        """Return whether the transaction is known to have the access mode READ ONLY."""
+        if self.access_flag or self._before_split.in_trans:
+            return bool(self.access_flag)
+        return _SETS_READ_ONLY in self.characteristics
 
     def on_sent(
         self,
@@ -129,13 +145,15 @@ class Transaction:
         state = self.state
         if response.connection.leader:
             state = _after_leader(state, response, has_characteristics=bool(self.characteristics))
+            if self._first_read is not None:
+                state = _after_first_read(state, response, *self._first_read)
             if not state.in_trans and response.characteristics is not None:
                 self.characteristics = _commands_in(response.characteristics)
             elif state is IDLE and self.characteristics and _ends(response):
                 self.characteristics = ()
         else:
             state = _after_replica(state, response)
-        self.state = state
+        self.state, self._first_read = state, None
         if not state.in_trans:
             self.access_flag = 0
         elif response.in_trans:
@@ -150,7 +168,12 @@ class Transaction:
     def on_split(self, local: LocalPart) -> None:
         """Note that the first read is about to run locally."""
         state = self.state
-        self.state = Split(local=local, before=state, is_default=_is_default(state))
+        is_default = _is_default(state) and not self.characteristics
+        self.state = Split(local=local, before=state, is_default=is_default)
+
+    def on_first_read(self, read: Statement, local: LocalPart) -> None:
+        """Note that the first read is about to run on the leader, and that later ones may be local."""
+        self._first_read = read, local
 
     def on_split_ended(self) -> None:
         """Note that the leader runs the rest of a split transaction."""
@@ -201,6 +224,7 @@ class Transaction:
     def reset(self) -> None:
         """Note that the transaction has ended without a server's response to the client."""
         self.state, self.characteristics, self.access_flag, self.record = IDLE, (), 0, None
+        self._first_read = None
 
 
 def _after_leader(state: State, response: Response, *, has_characteristics: bool) -> State:
@@ -211,7 +235,10 @@ def _after_leader(state: State, response: Response, *, has_characteristics: bool
         return _outside_transaction(state, response)
     if type(state) is Open and statement.kind in _ON_ROWS and error is None and not response.changes_rows:
         return state
-    if isinstance(state, ReadOnly | Split):
+    if isinstance(state, Split) and not _ends(response):
+        _note_leader_read(state.local, response)
+        return state
+    if isinstance(state, ReadOnly):
         return state
     if error is None and statement.prepares:
         return XaPrepared()
@@ -231,6 +258,23 @@ def _after_leader(state: State, response: Response, *, has_characteristics: bool
     if error is not None and (statement.may_commit or error.errno in MAY_ROLL_BACK):
         has_changed = False
     return Open(is_default=is_default, has_changed_rows=has_changed)
+
+
+def _after_first_read(state: State, response: Response, read: Statement, local: LocalPart) -> State:
+    """Return the state after a first read on the leader, given the one that it would be without a split."""
+    is_that_read = response.statement is read and response.connection is local.writer
+    if not is_that_read or response.error is not None or type(state) is not Open:
+        return state
+    read.profile.note_first_read(found_rows=response.rows > 0)
+    _note_leader_read(local, response)
+    return Split(local=local, before=None, is_default=state.is_default)
+
+
+def _note_leader_read(local: LocalPart, response: Response) -> None:
+    read = response.statement
+    if read.reads and response.error is None:
+        local.locked |= read.reads
+        local.has_snapshot |= response.rows > 0 and rows_prove_snapshot(read)
 
 
 def _outside_transaction(state: State, response: Response) -> State:
@@ -262,6 +306,7 @@ def _after_replica(state: State, response: Response) -> State:
     """Return the state after a response of the local server."""
     statement = response.statement
     if isinstance(state, Split):
+        state.local.fresh = NO_TABLES
         return state if state.before is None else replace(state, before=None)
     if not (isinstance(state, ReadOnly) or (statement.read_only_start and response.in_trans)):
         return state

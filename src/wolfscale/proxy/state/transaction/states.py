@@ -8,16 +8,12 @@ Split, Unreported, Open, Committing, XaActive -> Lost   the leader's connection 
 Lost -> Replaying -> Open, or Lost again                without a record, Lost -> Idle gives error 1213
 """
 
-from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import ClassVar
 
 import msgspec
 
-from wolfscale.mysql.changed_tables import TableName
-from wolfscale.proxy.backend.connection import BackendConnection
-from wolfscale.proxy.cluster.snapshot_calls import SnapshotPair
-from wolfscale.proxy.rules.transaction_profile import TransactionProfile
+from wolfscale.proxy.state.transaction.local_part import LocalPart
 
 
 class State(msgspec.Struct, frozen=True):
@@ -92,31 +88,8 @@ class Committing(Open, frozen=True, kw_only=True):
     is_marked: bool
 
 
-@dataclass(slots=True, kw_only=True)
-class LocalPart:
-    """The local part of a split transaction knows its tables, which are named as in its statements.
-
-    Attributes:
-        reader: the connection that has the local transaction.
-        writer: the connection that has the leader's transaction.
-        profile: the profile of the first read's digest.
-        snapshots: the bounds of the two snapshots; None in READ COMMITTED.
-        locked: the base tables whose metadata locks the leader's transaction holds.
-        same: those of the locked tables that are the same in both snapshots.
-        gain: the reads that the leader did not have to run, less the cost of the split.
-    """
-
-    reader: BackendConnection
-    writer: BackendConnection
-    profile: TransactionProfile
-    snapshots: SnapshotPair | None = None
-    locked: set[TableName] = field(default_factory=set)
-    same: set[TableName] = field(default_factory=set)
-    gain: int = 0
-
-
 class Split(Open, frozen=True, kw_only=True):
-    """A transaction is open on the leader, and reads from a second transaction on the local MariaDB.
+    """A transaction of the leader has only read, and may read from a second one on the local MariaDB.
 
     Attributes:
         local: the second transaction.

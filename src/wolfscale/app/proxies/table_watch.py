@@ -1,0 +1,198 @@
+"""A node publishes from its log which tables change, for the split transactions of its proxies."""
+
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from time import monotonic
+
+import trio
+
+from wolfscale.changes import Changes
+from wolfscale.errors import WolfScaleError
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.literals import literal
+from wolfscale.proxy.cluster.acknowledged import Acknowledged
+from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
+from wolfscale.proxy.cluster.table_changes import (
+    MAX_TABLES,
+    WATCH_SECONDS,
+    News,
+    PublishedChanges,
+    Sources,
+    slot_of,
+)
+from wolfscale.proxy.cluster.view import Views
+from wolfscale.replication.log.interface import ReplicatedLog
+from wolfscale.replication.log.recent_changes import MAX_ENTRIES, RecentTables
+from wolfscale.replication.mariadb.lock_waits import Query
+
+TIMEOUT_SECONDS = 0.25
+"""A client waits for each response, so the leader runs its read if one takes longer than this."""
+ASK_SECONDS = 0.04
+"""The leader is asked at most this often what its MariaDB shows."""
+
+
+class TableWatch:
+    """This class publishes the changes of tables while proxies ask for them, and responds to their calls.
+
+    Args:
+        log: the node's log.
+        query: runs a statement on the node's MariaDB, with the node's account.
+        ask_visible: returns a GTID sequence that the leader's MariaDB shows.
+        views: the views with the applied position of the node's MariaDB.
+        numbers: the memory that the node shares with its workers.
+    """
+
+    def __init__(
+        self,
+        log: ReplicatedLog,
+        query: Query,
+        ask_visible: Callable[[], Awaitable[int]],
+        views: Views,
+        numbers: SharedNumbers,
+    ) -> None:
+        self._log = log
+        self._query = query
+        self._ask_visible = ask_visible
+        self._views = views
+        self._published = PublishedChanges(numbers)
+        self._acknowledged = Acknowledged(numbers)
+        self._tables = RecentTables(log)
+        self._recent: deque[tuple[int, list[int]]] = deque(maxlen=MAX_ENTRIES)
+        """These are the newest groups' sequences and slots, for proxies that share no memory."""
+        self._until = 0.0
+        self._work = Changes()
+        self._one_query = trio.Lock()
+        self._parents: dict[TableName, list[TableName] | None] = {}
+        self._parents_at = 0
+
+    async def run(self) -> None:
+        """Publish what a commit changes before the replica gets it, until cancelled."""
+        with self._log.changes.calling(self._on_commit):
+            while True:
+                await self._work.wait_until(lambda: monotonic() < self._until)
+                await self._examine_all()
+                with suppress(WolfScaleError):
+                    await self._update_visible()
+                await trio.sleep(ASK_SECONDS)
+
+    async def changes(self, after: int | None, through: int) -> News | None:
+        """Publish for a while, and wait until the GTID sequence `through` is examined.
+
+        Returns:
+            The changes after the sequence `after`; None for a worker, which gives none.
+
+        Raises:
+            WolfScaleError: the log does not reach that sequence in time.
+        """
+        published, was_idle = self._published, monotonic() >= self._until
+        self._until = monotonic() + 2 * WATCH_SECONDS
+        self._views.on_waits_for_server()
+        self._work.notify()
+        with _in_time():
+            await self._examine_all()
+            while published.examined < through:
+                await self._log.changes.wait()
+                await self._examine_all()
+            if was_idle:
+                await self._update_visible()
+        if after is None:
+            return None
+        changed = {slot: sequence for sequence, slots in self._recent if sequence > after for slot in slots}
+        oldest = self._recent[0][0] if self._recent else 0
+        return News(
+            examined=published.examined,
+            barrier=published.barrier,
+            visible=published.visible,
+            changed=list(changed.items()),
+            forgotten=oldest if oldest > after else 0,
+        )
+
+    async def sources(self, tables: Sequence[TableName]) -> Sources:
+        """Return the slots of some tables.
+
+        Raises:
+            WolfScaleError: the node's MariaDB lacks the newest definitions, or does not respond in time.
+        """
+        with _in_time():
+            await self._examine_all()
+            barrier = self._published.barrier
+            if self._views.progress.applied_sequence < barrier:
+                raise WolfScaleError("this node's MariaDB may lack a definition")
+            if barrier != self._parents_at or len(self._parents) > MAX_TABLES:
+                self._parents, self._parents_at = {}, barrier
+            known = self._parents
+            slots = [tuple(map(slot_of, await self._sources(table, known))) for table in tables]
+            # The server may have applied DDL while it was asked.
+            await self._examine_all()
+        if self._published.barrier != barrier:
+            raise WolfScaleError("a definition has just changed")
+        return Sources(barrier=barrier, slots=slots)
+
+    def _on_commit(self) -> None:
+        if monotonic() < self._until:
+            self._examine()
+
+    def _examine(self) -> None:
+        published = self._published
+        for sequence, tables in self._tables.read():
+            slots = [slot_of(table) for table in tables or ()]
+            for slot in slots:
+                published.note_change(slot, sequence)
+            self._recent.append((sequence, slots))
+            published.note(examined=sequence, barrier=sequence if tables is None else 0)
+        # MariaDB commits in the order of its binlog, and sends an OK afterwards.
+        published.note(visible=self._acknowledged.newest())
+
+    async def _examine_all(self) -> None:
+        self._examine()
+        while self._tables.has_more:
+            await trio.lowlevel.checkpoint()
+            self._examine()
+
+    async def _update_visible(self) -> None:
+        if self._published.visible < self._published.examined:
+            self._published.note(visible=await self._ask_visible())
+
+    async def _sources(
+        self, table: TableName, known: dict[TableName, list[TableName] | None]
+    ) -> list[TableName]:
+        """Return an InnoDB table and all tables whose changes cascade to it; nothing for any other table.
+
+        MariaDB logs no rows for a cascade, and need not name the tables that it reaches.
+        """
+        sources = [table]
+        for source in sources:
+            if source not in known:
+                async with self._one_query:
+                    if source not in known:
+                        known[source] = await self._read_parents(source)
+            parents = known[source]
+            if parents is None:
+                return []
+            sources.extend(set(parents).difference(sources))
+        return sources
+
+    async def _read_parents(self, table: TableName) -> list[TableName] | None:
+        schema, name = literal(table.schema), literal(table.name)
+        kind = await self._query(
+            "SELECT engine = 'InnoDB' AND table_type = 'BASE TABLE' FROM information_schema.tables "
+            f"WHERE table_schema = {schema} AND table_name = {name}"
+        )
+        if kind.value != "1":
+            return None
+        keys = await self._query(
+            "SELECT unique_constraint_schema, referenced_table_name "
+            "FROM information_schema.referential_constraints "
+            f"WHERE constraint_schema = {schema} AND table_name = {name} "
+            "AND (update_rule IN ('CASCADE', 'SET NULL') OR delete_rule IN ('CASCADE', 'SET NULL'))"
+        )
+        return [TableName(row[0] or "", row[1] or "") for row in keys.rows]
+
+
+@contextmanager
+def _in_time() -> Iterator[None]:
+    with trio.move_on_after(TIMEOUT_SECONDS) as scope:
+        yield
+    if scope.cancelled_caught:
+        raise WolfScaleError("this node is too far behind the leader")

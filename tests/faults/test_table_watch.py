@@ -1,0 +1,86 @@
+"""A node publishes from its log which tables change, to workers and to standalone proxies alike."""
+
+import msgspec
+import pytest
+
+from tests.faults.fault_rig import running_rig
+from wolfscale.app.proxies import table_watch
+from wolfscale.app.proxies.table_watch import TableWatch
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
+from wolfscale.proxy.cluster.table_changes import TableChanges
+from wolfscale.proxy.cluster.view import View, Views
+from wolfscale.replication.log import recent_changes
+from wolfscale.replication.log.recent_changes import RecentStatements
+
+pytestmark = pytest.mark.faults
+
+SCHEMA = (
+    "CREATE DATABASE app",
+    "CREATE TABLE app.top (id INT PRIMARY KEY)",
+    "CREATE TABLE app.mid (id INT PRIMARY KEY REFERENCES top (id) ON DELETE CASCADE)",
+    "CREATE TABLE app.low (id INT REFERENCES mid (id) ON DELETE SET NULL)",
+    "CREATE TABLE app.strict (id INT REFERENCES top (id))",
+    "CREATE TABLE app.Tree (id INT PRIMARY KEY, up INT REFERENCES Tree (id) ON DELETE CASCADE)",
+    "CREATE TRIGGER app.t AFTER INSERT ON app.strict FOR EACH ROW INSERT INTO Tree VALUES (1, NULL)",
+    "CREATE TABLE app.aria (id INT) ENGINE=Aria",
+    "CREATE VIEW app.viewed AS SELECT 1",
+)
+INNODB = {"top", "mid", "low", "strict", "Tree"}
+TABLES = tuple(TableName("app", name) for name in (*INNODB, "aria", "viewed", "missing"))
+
+
+async def test_table_is_unchanged_unless_a_commit_reaches_it(monkeypatch):
+    monkeypatch.setattr(table_watch, "TIMEOUT_SECONDS", 60)
+    async with running_rig(2) as rig:
+        member, numbers, views = rig.members[2], SharedNumbers(), Views()
+
+        async def ask_visible():
+            return 0
+
+        async def ask(name, **arguments):
+            response = await (watch.changes if name == "table_changes" else watch.sources)(**arguments)
+            return msgspec.to_builtins(response)
+
+        watch = TableWatch(member.log, member.database.query, ask_visible, views, numbers)
+        proxies = TableChanges(ask, numbers), TableChanges(ask)
+
+        async def unchanged(*between):
+            before = rig.log.newest_sequence()
+            await rig.on_leader(*between)
+            await rig.level()
+            after = rig.log.newest_sequence()
+            views.update(View(applied_sequence=after))
+            found = []
+            for changes in proxies:
+                await changes.catch_up(after)
+                await changes.learn(list(TABLES))
+                slots = {table.name: changes.slots_of(table) for table in TABLES}
+                found.append(
+                    {name for name, each in slots.items() if each and not changes.changed_after(each, before)}
+                )
+            assert found[0] == found[1]
+            return found[0]
+
+        assert await unchanged(*SCHEMA) == set()
+        assert await unchanged() == INNODB
+        assert await unchanged("INSERT INTO app.top VALUES (1)") == {"strict", "Tree"}
+        assert await unchanged("INSERT INTO app.low VALUES (NULL)") == INNODB - {"low"}
+        triggering = ("BEGIN", "INSERT INTO app.strict VALUES (1)", "SAVEPOINT s", "COMMIT")
+        assert await unchanged(*triggering) == {"top", "mid", "low"}
+        assert await unchanged("INSERT INTO app.aria VALUES (1)") == INNODB
+        xa = ("XA START 'x'", "DELETE FROM app.low", "XA END 'x'", "XA PREPARE 'x'", "XA COMMIT 'x'")
+        assert await unchanged(*xa) == set()
+
+        statements, before = RecentStatements(member.log), rig.log.newest_sequence()
+        assert await unchanged("ALTER TABLE app.aria ENGINE=InnoDB", "DELETE FROM app.aria") == set()
+        assert await unchanged() == INNODB | {"aria"}
+        assert statements.newest() == before + 1
+        assert statements.named_after(before) == {TableName("app", "aria")}
+        assert statements.named_after(before + 1) == set()
+
+        monkeypatch.setattr(recent_changes, "MAX_ENTRIES", 0)
+        skipped = ("ALTER TABLE app.aria ENGINE=Aria", "INSERT INTO app.aria VALUES (1)")
+        assert await unchanged(*skipped) == set()
+        assert await unchanged() == INNODB
+        assert statements.named_after(before + 1) is None
