@@ -32,3 +32,9 @@ def test_node_imports_neither_parser_nor_mimic() -> None:
     program = f"import wolfscale.app.member, sys; print([name for name in {names!r} if name in sys.modules])"
     answer = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
     assert answer.stdout.strip() == "[]"
+
+
+def test_worker_starts_without_mimic() -> None:
+    program = "import wolfscale.app.proxies.worker, sys; print('mysql_mimic' in sys.modules)"
+    answer = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
+    assert answer.stdout.strip() == "False"

@@ -10,7 +10,8 @@ from wolfscale.mysql.constants import Capability, Status
 from wolfscale.mysql.errors import ConnectionLost, LocalProtocolError, RemoteProtocolError, ServerError
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.handshake import Greeting, build_auth_switch, build_greeting
-from wolfscale.mysql.results import Column, Ok, build_error, build_ok, build_text_result
+from wolfscale.mysql.mimic import build_text_result
+from wolfscale.mysql.results import Column, Ok, build_error, build_ok
 from wolfscale.mysql.session_track import SessionChanges, build_session_changes
 
 CAPABILITIES = int(DEFAULT_CAPABILITIES)

@@ -1,21 +1,20 @@
 """mysql-mimic as an independent implementation of the same numbers and packets, and our adapter to it."""
 
-import decimal
-
 import pytest
 from mysql_mimic import packets, types
 from mysql_mimic.charset import CharacterSet
 
-from wolfscale.mysql import mimic
 from wolfscale.mysql.constants import Capability, ColumnType, Command, Status
 from wolfscale.mysql.handshake import Greeting, HandshakeResponse, build_greeting, build_handshake_response
+from wolfscale.mysql.mimic import build_text_result
 from wolfscale.mysql.results import (
+    Column,
     Eof,
     Ok,
     build_eof,
     build_ok,
     parse_column,
-    parse_eof,
+    parse_result_end,
     parse_text_row,
 )
 
@@ -114,35 +113,30 @@ def test_response_is_read_by_the_other_implementation() -> None:
     assert read.connect_attrs == {"k": "v"}
 
 
-def test_typed_result_is_read_by_our_parsers() -> None:
-    payloads = mimic.build_typed_result(
-        [mimic.TypedColumn("n", ColumnType.LONGLONG), mimic.TypedColumn("s")], [(5, "five"), (None, "x")], 0
+@pytest.mark.parametrize("eof", [0, Capability.DEPRECATE_EOF])
+def test_result_ends_with_the_status_and_warnings_but_announces_no_session_state(eof: int) -> None:
+    status = Status.IN_TRANS | Status.ANSI_QUOTES
+    # With this flag mysql-mimic would put a byte of MySQL's before the number of columns.
+    capabilities = eof | Capability.OPTIONAL_RESULTSET_METADATA | Capability.SESSION_TRACK
+    payloads = build_text_result(
+        [Column(name=b"n", type=ColumnType.TINY), Column(name=b"s")],
+        [(b"05", b"\xfcnf"), (None, b"")],
+        capabilities,
+        status=status | (Status.SESSION_STATE_CHANGED if eof else 0),
+        warnings=1,
     )
-    assert payloads[0] == b"\x02"
-    column = parse_column(payloads[1], 0)
-    assert (column.name, column.type) == (b"n", ColumnType.LONGLONG)
-    assert parse_eof(payloads[3]).status == Status.AUTOCOMMIT
-    assert [parse_text_row(row, 2) for row in payloads[4:6]] == [(b"5", b"five"), (None, b"x")]
-    assert len(payloads) == 7
+    assert (payloads[0], len(payloads)) == (b"\x02", 6 if eof else 7)
+    assert [parse_text_row(row, 2) for row in payloads[-3:-1]] == [(b"05", b"\xfcnf"), (None, b"")]
+    end = parse_result_end(payloads[-1], capabilities)
+    assert (end.status, end.warnings) == (status, 1)
 
 
-def test_typed_result_for_mariadb_clients_has_their_extra_fields() -> None:
+def test_result_for_mariadb_clients_has_their_extra_fields() -> None:
     capabilities = int(
         Capability.MARIADB_EXTENDED_METADATA | Capability.MARIADB_CACHE_METADATA | Capability.DEPRECATE_EOF
     )
-    payloads = mimic.build_typed_result([mimic.TypedColumn("n", ColumnType.DOUBLE)], [], capabilities)
+    payloads = build_text_result([Column(name=b"n", type=ColumnType.DOUBLE)], [], capabilities)
     assert payloads[0] == b"\x01\x01"
     column = parse_column(payloads[1], capabilities)
     assert (column.name, column.extended, column.type) == (b"n", b"", ColumnType.DOUBLE)
     assert payloads[2][0] == 0xFE
-
-
-def test_typed_result_in_binary_starts_each_row_with_its_nulls() -> None:
-    payloads = mimic.build_typed_result(
-        [mimic.TypedColumn("n", ColumnType.LONGLONG), mimic.TypedColumn("d", ColumnType.NEWDECIMAL)],
-        [(7, None), (None, decimal.Decimal("1.50"))],
-        int(Capability.DEPRECATE_EOF),
-        binary=True,
-    )
-    assert payloads[3] == b"\0\x08\x07\0\0\0\0\0\0\0"
-    assert payloads[4] == b"\0\x04\x041.50"

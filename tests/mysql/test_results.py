@@ -5,21 +5,18 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from wolfscale.mysql.constants import Capability, Command, Status
+from wolfscale.mysql.constants import Capability, ColumnType, Command, Status
 from wolfscale.mysql.errors import RemoteProtocolError, ServerError
 from wolfscale.mysql.framing import HEADER_BYTES, packet
+from wolfscale.mysql.mimic import build_text_result
 from wolfscale.mysql.results import (
     OK_HEADER,
     Column,
     Eof,
     Ok,
-    build_column,
     build_eof,
     build_error,
     build_ok,
-    build_result_end,
-    build_text_result,
-    build_text_row,
     parse_column,
     parse_eof,
     parse_error,
@@ -214,11 +211,10 @@ def test_error_names_number_and_state_in_its_text() -> None:
 def test_eof_round_trips(warnings: int, status: int) -> None:
     eof = Eof(warnings=warnings, status=status)
     assert parse_eof(build_eof(eof)) == eof
-    assert build_result_end(eof, 0) == build_eof(eof)
 
 
 def test_end_of_rows_where_eof_is_deprecated_is_an_ok() -> None:
-    end = build_result_end(Eof(warnings=3, status=2), int(Capability.DEPRECATE_EOF))
+    *_, end = build_text_result([Column(name=b"n")], [], int(Capability.DEPRECATE_EOF), warnings=3, status=2)
     assert end == b"\xfe\0\0\x02\0\x03\0"
 
 
@@ -229,8 +225,8 @@ def test_end_of_rows_where_eof_is_deprecated_is_an_ok() -> None:
         original_name=texts,
         schema=texts,
         table=texts,
-        original_table=texts,
-        type=st.integers(0, 255),
+        original_table=texts.filter(bool),
+        type=st.sampled_from(ColumnType),
         collation=shorts,
         length=st.integers(0, 2**32 - 1),
         flags=shorts,
@@ -240,12 +236,13 @@ def test_end_of_rows_where_eof_is_deprecated_is_an_ok() -> None:
 )
 def test_column_round_trips(column: Column) -> None:
     capabilities = int(Capability.MARIADB_EXTENDED_METADATA) if column.extended is not None else 0
-    assert parse_column(build_column(column), capabilities) == column
+    assert parse_column(build_text_result([column], [], capabilities)[1], capabilities) == column
 
 
 @given(st.lists(st.none() | st.binary(max_size=300), max_size=6))
 def test_text_row_round_trips(values: list[bytes | None]) -> None:
-    assert parse_text_row(build_text_row(values), len(values)) == tuple(values)
+    *_, row, _ = build_text_result([Column(name=b"v")] * len(values), [values], 0)
+    assert parse_text_row(row, len(values)) == tuple(values)
 
 
 @pytest.mark.parametrize("payload", [b"", b"\x01a\x01b\x01c", b"\x05a"])

@@ -12,7 +12,7 @@ import trio
 import trio.testing
 
 from tests.mysql.test_transport import make_contexts
-from wolfscale.mysql import mimic
+from tests.support.login_server import SERVER_CAPABILITIES, LoggedIn, accept_login
 from wolfscale.mysql.auth import double_sha1, sha1_of_password
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.commands import Query, Simple, parse_command
@@ -20,8 +20,8 @@ from wolfscale.mysql.constants import Capability, ColumnType, Command
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.handshake import HandshakeResponse, build_handshake_response, parse_greeting
-from wolfscale.mysql.results import Column, Ok, build_error, build_ok, build_text_result
-from wolfscale.mysql.server import SERVER_CAPABILITIES, LoggedIn, accept_login
+from wolfscale.mysql.mimic import build_text_result
+from wolfscale.mysql.results import Column, Ok, build_error, build_ok
 from wolfscale.mysql.transport import PacketStream
 
 HASHES = {b"app": [double_sha1(sha1_of_password("secret"))], b"open": [b""]}
@@ -39,8 +39,10 @@ def answer(sql: bytes, capabilities: int) -> list[bytes]:
             [Column(name=b"v", type=ColumnType.BLOB)], [[b"x" * 20_000_000]], capabilities
         )
     if sql == b"SELECT typed":
-        return mimic.build_typed_result(
-            [mimic.TypedColumn("n", ColumnType.LONGLONG), mimic.TypedColumn("s")], [(5, "fünf")], capabilities
+        return build_text_result(
+            [Column(name=b"n", type=ColumnType.LONGLONG), Column(name=b"s")],
+            [(b"5", "fünf".encode())],
+            capabilities,
         )
     if sql.startswith(b"SELECT LENGTH"):
         return build_text_result([Column(name=b"l")], [[str(len(sql)).encode()]], capabilities)

@@ -13,17 +13,16 @@ from wolfscale.mysql import response_status
 from wolfscale.mysql.constants import MAX_PACKET_PAYLOAD, Capability, Command, Status
 from wolfscale.mysql.errors import LocalProtocolError, RemoteProtocolError
 from wolfscale.mysql.framing import PacketReader, packet, pieces
+from wolfscale.mysql.mimic import build_text_result
 from wolfscale.mysql.prepared_commands import opens_cursor
 from wolfscale.mysql.result_rows import ResultHead
 from wolfscale.mysql.results import (
     Column,
     Eof,
     Ok,
-    build_column,
     build_eof,
     build_error,
     build_ok,
-    build_text_result,
 )
 from wolfscale.mysql.session_track import SessionChanges, build_session_changes
 from wolfscale.mysql.tracker import ResponseTracker
@@ -151,7 +150,8 @@ def test_row_of_several_packets_is_one_row(deprecates_eof: bool, cut: int) -> No
 
 def test_row_that_ends_with_an_empty_continuation_is_followed() -> None:
     row = b"\xfe" + (MAX_PACKET_PAYLOAD - 9).to_bytes(8, "little") + bytes(MAX_PACKET_PAYLOAD - 9)
-    data = packet(b"\1", 1) + packet(build_column(Column(name=b"a")), 2) + packet(build_eof(Eof()), 3)
+    count, column, eof, _ = build_text_result([Column(name=b"a")], [], 0)
+    data = packet(count, 1) + packet(column, 2) + packet(eof, 3)
     data += b"".join(pieces(row, 4))
     assert data.endswith(b"\0\0\0\5")
     data += packet(build_eof(Eof(status=3)), 6)

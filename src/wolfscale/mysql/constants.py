@@ -2,7 +2,7 @@
 
 Sources: MariaDB include/mysql_com.h of 10.11, and the "Client/Server Protocol" pages of the MariaDB
 documentation. mysql-mimic has enums of the same numbers, without MariaDB's own. Importing it costs a process
-40 MiB, so only `wolfscale.mysql.mimic` uses it. A test checks that the two sets agree.
+up to 40 MiB, so only `wolfscale.mysql.mimic` uses it. A test checks that the two sets agree.
 """
 
 from enum import IntEnum

@@ -1,86 +1,73 @@
-"""This module adapts mysql-mimic, and is the only module that imports it.
+"""This module builds result sets with mysql-mimic, and is the only module that imports it.
 
-WolfScale uses mysql-mimic for typed result sets: it turns Python values into text or binary rows with their
-column definitions. Importing it takes 0.1 s and 40 MiB (it pulls in sqlglot), so only processes that respond
-to statements themselves, or parse SQL anyway, import this module.
+The import takes 70 ms and 6 MiB in a process that has sqlglot, and 40 MiB in any other. So a proxy imports
+this module when it first needs it (`proxy/session/own_results.py`), and the node's process never does.
 
-Its parsers and its server are not used. They loop for ever on a string without a NUL, silently read past the
-end of a packet, paste prepared parameters unescaped, do not split rows of 16 MiB, and report error 1062 with
-SQLSTATE HY000.
+mysql-mimic's parsers and its server are not used. They loop for ever on a string without a NUL, silently read
+past the end of a packet, paste prepared parameters unescaped, do not split rows of 16 MiB, and report error
+1062 with SQLSTATE HY000.
 """
 
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
-from typing import Any
+from collections.abc import Sequence
 
 from mysql_mimic import packets
 from mysql_mimic.charset import CharacterSet
 from mysql_mimic.results import ResultColumn
-from mysql_mimic.types import Capabilities, ServerStatus
-from mysql_mimic.types import ColumnType as MimicColumnType
+from mysql_mimic.types import Capabilities, ColumnDefinition, ColumnType, ServerStatus
 
-from wolfscale.mysql.buffer import lenenc_int
-from wolfscale.mysql.constants import Capability, ColumnType, Status
+from wolfscale.mysql.buffer import lenenc_bytes
+from wolfscale.mysql.constants import Capability, Status
+from wolfscale.mysql.results import Column
 
-
-@dataclass(frozen=True, slots=True)
-class TypedColumn:
-    """A typed column describes one column of a result set that WolfScale builds itself."""
-
-    name: str
-    type: ColumnType = ColumnType.VAR_STRING
+_PROTOCOL = Capabilities.CLIENT_PROTOCOL_41
+"""Of the client's capabilities mysql-mimic needs only this one, without which a login is refused."""
+_FIXED_FIELDS_BYTES = 13
+"""A column definition ends with fields of this size: their own length, the collation, and the rest."""
 
 
-def build_typed_result(
-    columns: Sequence[TypedColumn],
-    rows: Iterable[Sequence[Any]],
+def build_text_result(
+    columns: Sequence[Column],
+    rows: Sequence[Sequence[bytes | None]],
     capabilities: int,
     *,
     status: int = int(Status.AUTOCOMMIT),
-    binary: bool = False,
+    warnings: int = 0,
 ) -> list[bytes]:
-    """Build the payloads of a whole result set from Python values, in wire order.
-
-    Args:
-        columns: the names and types of the columns.
-        rows: the rows, whose values are int, float, Decimal, str, bytes, date, datetime, timedelta, bool or
-            None.
-        capabilities: the capability flags negotiated with the client.
-        status: the server status flags that end the result set.
-        binary: whether to build binary rows, for a prepared statement, rather than text rows.
-    """
-    theirs = _capabilities(capabilities)
-    made = [ResultColumn(column.name, MimicColumnType(column.type)) for column in columns]
-    count = lenenc_int(len(made))
-    if not capabilities & Capability.MYSQL and capabilities & Capability.MARIADB_CACHE_METADATA:
+    """Build the payloads of a whole text-protocol result set, in wire order; a row may exceed one packet."""
+    of_mariadb = 0 if capabilities & Capability.MYSQL else capabilities
+    count = packets.make_column_count(_PROTOCOL, len(columns))
+    if of_mariadb & Capability.MARIADB_CACHE_METADATA:
         count += b"\x01"  # the column definitions follow
-    payloads = [count]
-    extended = not capabilities & Capability.MYSQL and capabilities & Capability.MARIADB_EXTENDED_METADATA
-    for column in made:
-        definition: bytes = packets.make_column_definition_41(
-            server_charset=CharacterSet.utf8mb4,
-            name=column.name,
-            character_set=column.character_set,
-            column_type=column.type,
-        )
-        if extended:
-            definition = definition[:-13] + b"\0" + definition[-13:]
-        payloads.append(definition)
-    flags = ServerStatus(status)
-    if not capabilities & Capability.DEPRECATE_EOF:
-        payloads.append(packets.make_eof(theirs, flags))
-    for row in rows:
-        if binary:
-            payloads.append(packets.make_binary_resultrow(row, made))
-        else:
-            payloads.append(packets.make_text_resultset_row(row, made))
+    extended = bool(of_mariadb & Capability.MARIADB_EXTENDED_METADATA)
+    head = [count, *(_definition(column, extended=extended) for column in columns)]
+    # The values are text already, whatever the types of their columns.
+    as_text = [ResultColumn("", ColumnType.VAR_STRING)] * len(columns)
+    body = [packets.make_text_resultset_row(row, as_text) for row in rows]
     if capabilities & Capability.DEPRECATE_EOF:
-        payloads.append(packets.make_ok(theirs, flags, eof=True))
-    else:
-        payloads.append(packets.make_eof(theirs, flags))
-    return payloads
+        # The OK packet carries no session state, so it must not announce any.
+        flags = ServerStatus(status & ~Status.SESSION_STATE_CHANGED)
+        return [*head, *body, packets.make_ok(_PROTOCOL, flags, eof=True, warnings=warnings)]
+    eof = packets.make_eof(_PROTOCOL, ServerStatus(status), warnings=warnings)
+    return [*head, eof, *body, eof]
 
 
-def _capabilities(capabilities: int) -> Capabilities:
-    # A client without PROTOCOL_41 is refused at login; without the flag, EOF packets would have no status.
-    return Capabilities(capabilities & 0xFFFFFFFF | Capability.PROTOCOL_41)
+def _definition(column: Column, *, extended: bool) -> bytes:
+    """Build a column definition, and fill in the fields that mysql-mimic cannot write as MariaDB does."""
+    # Python's latin-1 maps each byte to itself, so names keep their encoding.
+    made: bytes = packets.make_column_definition_41(
+        server_charset=CharacterSet.latin1,
+        schema=column.schema.decode("latin-1"),
+        table=column.table.decode("latin-1"),
+        org_table=column.original_table.decode("latin-1"),
+        name=column.name.decode("latin-1"),
+        column_length=column.length,
+        column_type=ColumnType(column.type),
+        flags=ColumnDefinition(column.flags),
+        decimals=column.decimals,
+    )
+    names, fixed = made[:-_FIXED_FIELDS_BYTES], made[-_FIXED_FIELDS_BYTES:]
+    # mysql-mimic repeats the name as the original name, by which Connector/J would take a column as writable.
+    names = names.removesuffix(lenenc_bytes(column.name)) + lenenc_bytes(column.original_name)
+    metadata = lenenc_bytes(column.extended or b"") if extended else b""
+    # mysql-mimic takes only MySQL's default collations: for utf8mb4 that is 255, where MariaDB sends 45.
+    return names + metadata + fixed[:1] + column.collation.to_bytes(2, "little") + fixed[3:]

@@ -1,4 +1,4 @@
-"""This module builds and parses a server's responses: OK, ERR, EOF, column definitions and text rows.
+"""This module parses a server's responses, and builds OK, ERR and EOF packets; `mimic` builds result sets.
 
 With CLIENT_DEPRECATE_EOF a result set ends in an OK packet whose first byte is 0xFE, and no EOF follows the
 column definitions. The info string of an OK packet has a length prefix even without CLIENT_SESSION_TRACK,
@@ -22,7 +22,6 @@ from wolfscale.mysql.session_track import SessionChanges, parse_session_changes
 _SESSION_STATE_CHANGED = int(Status.SESSION_STATE_CHANGED)
 _SESSION_TRACK = int(Capability.SESSION_TRACK)
 STATUS_WARNINGS = struct.Struct("<HH")
-_COLUMN_TAIL = struct.Struct("<BHIBHBH")
 
 OK_HEADER = 0x00
 EOF_HEADER = 0xFE
@@ -176,13 +175,6 @@ def build_eof(eof: Eof) -> bytes:
     return b"\xfe" + STATUS_WARNINGS.pack(eof.warnings, eof.status)
 
 
-def build_result_end(eof: Eof, capabilities: int) -> bytes:
-    """Build the packet that ends a result set: an EOF packet, or an OK packet with CLIENT_DEPRECATE_EOF."""
-    if capabilities & Capability.DEPRECATE_EOF:
-        return build_ok(Ok(status=eof.status, warnings=eof.warnings, header=EOF_HEADER), capabilities)
-    return build_eof(eof)
-
-
 def parse_result_end(payload: bytes, capabilities: int) -> Ok:
     """Parse the EOF or OK packet that ends a result set, and return it as an OK packet.
 
@@ -253,24 +245,6 @@ def parse_column(payload: bytes, capabilities: int) -> Column:
     )
 
 
-def build_column(column: Column) -> bytes:
-    """Build a column definition's payload, with extended metadata only if the column has it, even empty."""
-    return b"".join(
-        (
-            b"\x03def",
-            lenenc_bytes(column.schema),
-            lenenc_bytes(column.table),
-            lenenc_bytes(column.original_table),
-            lenenc_bytes(column.name),
-            lenenc_bytes(column.original_name),
-            lenenc_bytes(column.extended) if column.extended is not None else b"",
-            _COLUMN_TAIL.pack(
-                12, column.collation, column.length, column.type, column.flags, column.decimals, 0
-            ),
-        )
-    )
-
-
 def parse_text_row(payload: bytes, columns: int) -> tuple[bytes | None, ...]:
     """Parse a row of the text protocol, with None for NULL.
 
@@ -282,11 +256,6 @@ def parse_text_row(payload: bytes, columns: int) -> tuple[bytes | None, ...]:
     if buffer.remaining:
         raise RemoteProtocolError(f"{buffer.remaining} bytes behind the last value of a row")
     return row
-
-
-def build_text_row(values: Sequence[bytes | None]) -> bytes:
-    """Build a text row's payload, which may be longer than one packet (the framing splits it)."""
-    return b"".join(b"\xfb" if value is None else lenenc_bytes(value) for value in values)
 
 
 def in_character_set(
@@ -305,27 +274,3 @@ def in_character_set(
         [None if value is None else value.decode(errors="replace").encode(codec, "replace") for value in row]
         for row in rows
     ]
-
-
-def build_text_result(
-    columns: Sequence[Column],
-    rows: Sequence[Sequence[bytes | None]],
-    capabilities: int,
-    *,
-    status: int = int(Status.AUTOCOMMIT),
-    warnings: int = 0,
-) -> list[bytes]:
-    """Build the payloads of a whole text-protocol result set, in wire order."""
-    count = lenenc_int(len(columns))
-    if not capabilities & Capability.MYSQL and capabilities & Capability.MARIADB_CACHE_METADATA:
-        count += b"\x01"  # the column definitions follow
-    extended = not capabilities & Capability.MYSQL and capabilities & Capability.MARIADB_EXTENDED_METADATA
-    payloads = [count]
-    for column in columns:
-        metadata = column.extended or b"" if extended else None
-        payloads.append(build_column(replace(column, extended=metadata)))
-    if not capabilities & Capability.DEPRECATE_EOF:
-        payloads.append(build_eof(Eof(status=status, warnings=warnings)))
-    payloads.extend(build_text_row(row) for row in rows)
-    payloads.append(build_result_end(Eof(status=status, warnings=warnings), capabilities))
-    return payloads

@@ -29,6 +29,9 @@ async def test_session_chooses_its_level_and_goes_back_to_the_default(servers: P
                 assert rows(connection, "SELECT @@wolfscale_consistency") == [("node",)]
                 rows(connection, "SET SESSION wolfscale_consistency = 'leader'")
                 assert rows(connection, "SELECT @@wolfscale_consistency AS level") == [("leader",)]
+                with connection.cursor() as cursor:
+                    cursor.execute("SELECT @@wolfscale_consistency AS `größe`")
+                    assert cursor.description[0][0] == "größe"
                 before = local_reads(proxy)
                 for _ in range(3):
                     assert rows(connection, COUNT) == [(3,)]

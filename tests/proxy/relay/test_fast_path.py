@@ -19,8 +19,9 @@ from tests.support.proxy.fast_path_session import (
 from wolfscale.mysql.client import DEFAULT_CAPABILITIES
 from wolfscale.mysql.constants import Capability, Command, Status
 from wolfscale.mysql.framing import PacketReader, packet
+from wolfscale.mysql.mimic import build_text_result
 from wolfscale.mysql.prepared_commands import opens_cursor
-from wolfscale.mysql.results import Column, Ok, build_error, build_ok, build_text_result, parse_ok
+from wolfscale.mysql.results import Column, Ok, build_error, build_ok, parse_ok
 from wolfscale.mysql.session_track import SessionChanges, build_session_changes
 from wolfscale.mysql.tracker import ResponseTracker
 from wolfscale.proxy.backend.response import Rewriter

@@ -18,7 +18,8 @@ from tests.support.proxy.fast_path_session import READ, WRITE, Following, follow
 from wolfscale.mysql.client import DEFAULT_CAPABILITIES
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.framing import packet
-from wolfscale.mysql.results import Column, Ok, build_ok, build_text_result
+from wolfscale.mysql.mimic import build_text_result
+from wolfscale.mysql.results import Column, Ok, build_ok
 from wolfscale.mysql.session_track import SessionChanges, build_session_changes
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.net.channels import Handler

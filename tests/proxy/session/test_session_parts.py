@@ -7,7 +7,8 @@ from hypothesis import strategies as st
 from wolfscale.mysql.constants import Capability, Status
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.lexer import LexerMode, TokenKind, string_value, tokenize, version_number
-from wolfscale.mysql.results import Column, Ok, build_ok, build_text_result
+from wolfscale.mysql.mimic import build_text_result
+from wolfscale.mysql.results import Column, Ok, build_ok
 from wolfscale.mysql.session_track import SessionChanges, build_session_changes
 from wolfscale.proxy.backend.response import Rewriter
 from wolfscale.proxy.cluster.consistency import SessionConsistency, sequence_of

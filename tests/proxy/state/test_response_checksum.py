@@ -4,7 +4,8 @@ import pytest
 
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT
 from wolfscale.mysql.framing import packet
-from wolfscale.mysql.results import Column, build_text_result
+from wolfscale.mysql.mimic import build_text_result
+from wolfscale.mysql.results import Column
 from wolfscale.proxy.state.response_checksum import ResponseChecksum, Summary
 
 

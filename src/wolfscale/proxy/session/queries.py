@@ -11,7 +11,7 @@ from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.lexer import tokenize
-from wolfscale.mysql.results import Column, Ok, build_ok, build_text_result, in_character_set
+from wolfscale.mysql.results import Column, Ok, build_ok
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.requests import TextRequest
 from wolfscale.proxy.backend.upload import LongRequest, Upload
@@ -63,6 +63,7 @@ from wolfscale.proxy.session.admin.statement_list import (
 )
 from wolfscale.proxy.session.ids import with_session_id
 from wolfscale.proxy.session.one_by_one import can_run_one_by_one, run_one_by_one
+from wolfscale.proxy.session.own_results import own_result
 from wolfscale.proxy.session.stream_status import asked_stream_status, stream_status
 from wolfscale.proxy.sql.digest_text import DigestText
 from wolfscale.proxy.sql.kill_statement import first_kill
@@ -305,7 +306,8 @@ class QueryHandler:
 
     async def _send_strings(self, columns: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
         await self._send_rows(
-            [Column(name=name.encode()) for name in columns],
+            # An alias was decoded as latin-1, and goes back as the client's own bytes.
+            [Column(name=name.encode("latin-1")) for name in columns],
             [[value.encode() for value in row] for row in rows],
             warnings=bool(self._process_lists.missing),
         )
@@ -316,9 +318,13 @@ class QueryHandler:
         settings = self._runner.last.variables
         # The server reports `character_set_results` only if it was set by itself.
         character_set = settings.get(b"character_set_results", settings.get(b"character_set_client", b""))
-        columns, rows = in_character_set(columns, rows, character_set.decode("latin-1"))
-        payloads = build_text_result(
-            columns, rows, self._capabilities, status=self._runner.settings.status, warnings=warnings
+        payloads = await own_result(
+            columns,
+            rows,
+            self._capabilities,
+            character_set=character_set.decode("latin-1"),
+            status=self._runner.settings.status,
+            warnings=warnings,
         )
         for payload in payloads:
             self._client.queue(payload)

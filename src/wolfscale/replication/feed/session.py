@@ -6,14 +6,16 @@ its position. mariadb-binlog asks for VERSION() and for events without checksums
 """
 
 import re
+import struct
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 import trio
 
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.auth import new_salt, proof_from_answer
-from wolfscale.mysql.constants import NATIVE_PASSWORD, Capability, Command
+from wolfscale.mysql.buffer import lenenc_bytes, lenenc_int
+from wolfscale.mysql.constants import NATIVE_PASSWORD, UTF8MB3_GENERAL_CI, Capability, ColumnType, Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.handshake import (
@@ -22,7 +24,7 @@ from wolfscale.mysql.handshake import (
     build_greeting,
     parse_handshake_response,
 )
-from wolfscale.mysql.results import Column, Ok, build_error, build_ok, build_text_result
+from wolfscale.mysql.results import Eof, Ok, build_eof, build_error, build_ok
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.replication.capture.dump_commands import DumpRequest, parse_dump_request
 
@@ -47,6 +49,9 @@ _CAPABILITIES = (
 )
 UNKNOWN_STATEMENT_ERRNO = Errno.PARSE_ERROR
 
+_STRING_COLUMN = struct.pack("<BHIBHBH", 12, UTF8MB3_GENERAL_CI, 1024, ColumnType.VAR_STRING, 0, 0, 0)
+"""A column's definition ends with the size of these fields, its collation, length, type, flags and scale."""
+
 _SET = re.compile(r"\s*SET\s+@(?P<name>\w+)\s*=\s*(?P<value>.*?)\s*;?\s*", re.IGNORECASE | re.DOTALL)
 _SET_OTHER = re.compile(r"\s*SET\s", re.IGNORECASE)
 
@@ -66,7 +71,7 @@ class ReplicaQueries:
         self.takes_checksums = True
         self._server_id = server_id
         self._version = version
-        self._selects: dict[str, Callable[[], str | None]] = {
+        self._selects: dict[str, Callable[[], str]] = {
             "UNIX_TIMESTAMP()": lambda: str(int(time.time())),
             "@@GLOBAL.SERVER_ID": lambda: str(self._server_id),
             "@@SERVER_ID": lambda: str(self._server_id),
@@ -95,12 +100,12 @@ class ReplicaQueries:
         if upper.startswith("SELECT "):
             value = self._selects.get(upper.removeprefix("SELECT ").strip())
             if value is not None:
-                return _result(text.removeprefix(text[:7]), value(), capabilities)
+                return _result([text.removeprefix(text[:7])], [value()])
         if upper == "SHOW VARIABLES LIKE 'SERVER_ID'":
-            return _variable("server_id", str(self._server_id), capabilities)
+            return _result(("Variable_name", "Value"), ("server_id", str(self._server_id)))
         if upper == "SHOW VARIABLES LIKE 'RPL_SEMI_SYNC_MASTER_ENABLED'":
             # Any row at all, even OFF, makes a replica expect semi-synchronous headers (error 1593).
-            return _variable("rpl_semi_sync_master_enabled", None, capabilities)
+            return _result(("Variable_name", "Value"))
         raise ServerError(
             UNKNOWN_STATEMENT_ERRNO,
             "42000",
@@ -117,15 +122,15 @@ class ReplicaQueries:
             self.heartbeat_seconds = nanoseconds / 1e9 or None
 
 
-def _result(name: str, value: str | None, capabilities: int) -> list[bytes]:
-    row = (None if value is None else value.encode(),)
-    return build_text_result((Column(name=name.encode()),), (row,), capabilities)
+def _result(names: Sequence[str], *rows: Sequence[str]) -> list[bytes]:
+    """Build a result set of strings for `_CAPABILITIES`; mysql-mimic would cost the node's process 40 MiB."""
+    columns = [_strings("def", "", "", "", name, "") + _STRING_COLUMN for name in names]
+    eof = build_eof(Eof())
+    return [lenenc_int(len(names)), *columns, eof, *(_strings(*row) for row in rows), eof]
 
 
-def _variable(name: str, value: str | None, capabilities: int) -> list[bytes]:
-    columns = (Column(name=b"Variable_name"), Column(name=b"Value"))
-    rows = () if value is None else ((name.encode(), value.encode()),)
-    return build_text_result(columns, rows, capabilities)
+def _strings(*texts: str) -> bytes:
+    return b"".join(lenenc_bytes(text.encode()) for text in texts)
 
 
 class ReplicaGone(WolfScaleError):

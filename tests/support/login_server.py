@@ -1,4 +1,4 @@
-"""This module implements the server's side of a login, for code that responds to clients itself."""
+"""This module implements the server's side of a login, for tests that respond to clients themselves."""
 
 import ssl
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -39,7 +39,7 @@ SERVER_CAPABILITIES = int(
     | Capability.PLUGIN_AUTH_LENENC_CLIENT_DATA
     | Capability.DEPRECATE_EOF
 )
-"""A server can announce these capabilities if `wolfscale.mysql.results` builds all its responses."""
+"""A server can announce these capabilities if `wolfscale.mysql` builds all its responses."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
