@@ -30,8 +30,10 @@ storage:
 
 # Further variables of the image, as in docs/containers.md. A change restarts the nodes one by one.
 settings:
-  WOLFSCALE_DATABASE_BUFFER_POOL_MB: 512
+  WOLFSCALE_DATABASE_BUFFER_POOL_MB: auto
+  WOLFSCALE_PROXY_WORKERS: auto
 
+# "auto" counts on what is requested here.
 resources:
   requests:
     cpu: 500m

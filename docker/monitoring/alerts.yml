@@ -59,6 +59,11 @@ groups:
         for: 10m
         annotations:
           summary: 'Each commit waits for the disks of a majority.'
+      - alert: WolfScaleProcessSaturated
+        expr: wolfscale_process_busy_ratio >= 0.9
+        for: 10m
+        annotations:
+          summary: 'A proxy worker or a node''s process has no time to spare: wolfscale status says what helps.'
       - alert: WolfScaleDiskNearlyFull
         expr: wolfscale_disk_free_bytes / wolfscale_disk_total_bytes < 0.1
         for: 10m

@@ -9,6 +9,7 @@ import pytest
 
 from tests.support.single_server import fresh_node
 from wolfscale.app.node.database import build_server
+from wolfscale.app.node.sizes import sizes_of
 from wolfscale.config import load
 from wolfscale.replication.mariadb.managed import ManagedServer
 from wolfscale.replication.mariadb.process import Account
@@ -32,7 +33,8 @@ def test_managed_server_takes_the_clients_of_all_nodes(others: int, expected: in
     peers = ", ".join(f'"10.0.0.{number}:7400"' for number in range(2, 2 + others))
     path = tmp_path / "wolfscale.toml"
     path.write_text(CONFIG.format(peers=peers))
-    server = build_server(load(path), Account(password="x"), b"a secret of sixteen")
+    config = load(path)
+    server = build_server(config, sizes_of(config), Account(password="x"), b"a secret of sixteen")
     assert isinstance(server, ManagedServer)
     assert server.options.max_connections == expected
 

@@ -26,7 +26,7 @@ from wolfscale.histogram import Histogram
 from wolfscale.proxy.statistics import Statistics
 from wolfscale.replication.capture.groups import CaptureStatistics
 from wolfscale.replication.lifecycle.statistics import LifecycleStatistics
-from wolfscale.replication.members.notice import HostNotice, MemberNotice
+from wolfscale.replication.members.notice import HostNotice, Load, MemberNotice
 from wolfscale.replication.members.steps import DatabaseState
 
 DOCUMENT = ROOT / "docs" / "metrics.md"
@@ -130,10 +130,12 @@ def test_requests_are_counted_by_route_and_nothing_that_a_caller_makes_up() -> N
 
 def test_process_shows_its_own_cost() -> None:
     status = node()
-    host = HostNotice(disk_total_bytes=100, disk_free_bytes=10)
+    host = HostNotice(disk_total_bytes=100, disk_free_bytes=10, worker_loads=(Load(busy=0.9),))
     found = families(*process.process_samples(status.name, status.id, status.process, host))
     assert found["wolfscale_process_open_fds"].samples[0].value > 2
     assert found["wolfscale_disk_free_bytes"].samples[0].value == 10
+    busy = {s.labels["process"]: s.value for s in _of(found, "process_busy_ratio")}
+    assert busy == {"node": 0, "worker-0": 0.9}
 
 
 @pytest.mark.parametrize("metric", METRICS, ids=lambda metric: metric.name)

@@ -69,6 +69,7 @@ async def recording(directory: Path) -> AsyncIterator[Recorded]:
         storage=storage,
         lifecycle=None,
         proxy=lambda: ProxyStatus(sessions=2, counters=counters),
+        worker_ids=list,
         announcement=announced,
     )
     try:

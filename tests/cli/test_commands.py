@@ -74,7 +74,9 @@ def test_version_is_printed(capsys: pytest.CaptureFixture[str]) -> None:
 
 def test_validate_of_a_valid_file_says_so(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert run("validate", "--config", str(config)) == 0
-    assert "is valid: node node-1, managed MariaDB" in capsys.readouterr().out
+    output = capsys.readouterr().out
+    assert "is valid: node node-1, managed MariaDB" in output
+    assert "workers = 1, buffer_pool_mb = 128" in output
 
 
 @pytest.mark.parametrize(("data", "looks"), [(DataState.UNFINISHED, True), (DataState.PRESENT, False)])

@@ -76,11 +76,29 @@ def test_any_text_comes_back_as_it_was_written(text: str) -> None:
     assert parse(document, path=Path("x"), environment={}).database.database == text
 
 
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ("", ("auto", "auto")),
+        ("--set proxy.workers=3", (3, "auto")),
+        ("--set database.buffer_pool_mb=64", ("auto", 64)),
+        ("--set database.host=127.0.0.1 --set database.password=x", ("auto", 128)),
+        ("--witness", (1, 128)),
+        ("--proxy", (1, 128)),
+    ],
+)
+def test_init_writes_auto_where_the_node_has_a_use_for_it(path: Path, options: str, expected: object) -> None:
+    assert run("--yes", *options.split()) == 0
+    config = load(path)
+    assert (config.proxy.workers, config.database.buffer_pool_mb) == expected
+
+
 def test_init_with_yes_writes_what_validate_accepts(path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert run("--yes") == 0
     assert f"wrote {path.name}" in capsys.readouterr().out
     config = load(path)
-    assert config == Config(node=config.node)
+    automatic = {"database": {"buffer_pool_mb": "auto"}, "proxy": {"workers": "auto"}}
+    assert config == Config.model_validate({"node": config.node, **automatic})
     assert stat.S_IMODE(path.stat().st_mode) == 0o644
 
 

@@ -66,6 +66,9 @@ def test_configuration_made_from_variables_is_at_hand_for_every_command(containe
     container.environment["WOLFSCALE_PROXY_WORKERS"] = "2"
     assert container.start("--log-level", "debug")[:3] == ["start", "--log-level", "debug"]
     assert load(container.configuration, container.environment).proxy.workers == 2
+    container.environment["WOLFSCALE_PROXY_WORKERS"] = "auto"
+    container.start()
+    assert load(container.configuration, container.environment).proxy.workers == "auto"
 
 
 def test_mounted_configuration_is_used_and_not_written(container: Container) -> None:

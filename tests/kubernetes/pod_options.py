@@ -1,6 +1,7 @@
 """This module translates a pod of the API server into options of `podman run`, and prepares its volumes."""
 
 import base64
+import math
 import os
 import re
 from pathlib import Path
@@ -59,12 +60,20 @@ def _variables(api: ControlPlane, pod: Object) -> dict[str, str]:
     for source in container.get("envFrom", ()):
         variables |= api.get(f"{CORE}/configmaps/{source['configMapRef']['name']}")["data"]
     for variable in container["env"]:
-        if "valueFrom" in variable:
+        if field := variable.get("valueFrom", {}).get("resourceFieldRef"):
+            requested = container["resources"].get("requests", {}).get(field["resource"].split(".")[1], "0")
+            variables[variable["name"]] = str(math.ceil(_quantity(requested) / _quantity(field["divisor"])))
+        elif "valueFrom" in variable:
             section, field = variable["valueFrom"]["fieldRef"]["fieldPath"].split(".")
             variables[variable["name"]] = pod[section][field]
         else:
             variables[variable["name"]] = expanded(variable["value"], variables)
     return variables
+
+
+def _quantity(text: str) -> float:
+    number = text.rstrip("mMGi")
+    return int(number) * {"": 1, "m": 0.001, "Mi": 1 << 20, "Gi": 1 << 30}[text.removeprefix(number)]
 
 
 def expanded(text: str, variables: dict[str, str]) -> str:

@@ -67,6 +67,7 @@ def test_names_and_settings_stay_text(api: ControlPlane, text: str) -> None:
     ("values", "message"),
     [
         ({"image": ""}, "set image"),
+        ({"resources": None}, "set resources.requests.memory"),
         ({"replicas": 1}, "replicas"),
         ({"replica": 5}, "replica"),
         ({"name": "a.b"}, "cannot name a Service"),

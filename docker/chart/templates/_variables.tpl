@@ -25,6 +25,17 @@
 {{- if not (hasKey $variables "WOLFSCALE_PROXY_TLS_CERT" | or (eq (get $variables "WOLFSCALE_PROXY_TLS") "false")) }}
 {{- $_ := set $defaults "WOLFSCALE_PROXY_TLS_NAMES" (printf "%s %s %s.svc %s.svc.%s" $name $service $service $service .Values.clusterDomain) }}
 {{- end }}
+{{- /* A pod without limits sees the whole machine, but only its requests are its own. */}}
+{{- range $variable, $request := dict "WOLFSCALE_NODE_CORES" (list "cpu" "1") "WOLFSCALE_NODE_MEMORY_MB" (list "memory" "1Mi") }}
+{{- if not (hasKey $variables $variable) }}
+- { name: {{ $variable }}, valueFrom: { resourceFieldRef: { resource: requests.{{ first $request }}, divisor: {{ last $request | quote }} } } }
+{{- end }}
+{{- end }}
+{{- $resources := .Values.resources | default dict }}
+{{- $memory := or (get (default dict $resources.requests) "memory") (get (default dict $resources.limits) "memory") (get $variables "WOLFSCALE_NODE_MEMORY_MB") }}
+{{- if and (eq (get $variables "WOLFSCALE_DATABASE_BUFFER_POOL_MB") "auto") (not $memory) }}
+{{- fail "the buffer pool would take most of the machine: set resources.requests.memory, or WOLFSCALE_DATABASE_BUFFER_POOL_MB in settings" }}
+{{- end }}
 {{- /* Kubernetes would expand $(NAME), and reads $$ as one $. */}}
 {{- range $variable, $value := merge $variables $defaults }}
 - { name: {{ quote $variable }}, value: {{ replace "$" "$$" $value | quote }} }

@@ -174,6 +174,18 @@ class LeaderStatus(Shown):
     address: str
 
 
+class LoadStatus(Shown):
+    """This status shows how the main thread of a process has spent the last 30 seconds; 0 when unknown.
+
+    Attributes:
+        busy: the share of the time in which it ran or waited for a core, from 0 to 1.
+        waiting: the share of the time in which it waited for a core.
+    """
+
+    busy: float = 0.0
+    waiting: float = 0.0
+
+
 class HostStatus(Shown):
     """A member reports these facts about its machine and its process.
 
@@ -192,6 +204,8 @@ class HostStatus(Shown):
         certificate_file: the path of that certificate.
         clock_offset_seconds: the time by which the member's clock is ahead of the responding node's, to a
             fraction of a second.
+        process_load: the load of the member's own process.
+        worker_loads: the load of each of its proxy workers; empty when unknown.
     """
 
     version: str = ""
@@ -204,6 +218,8 @@ class HostStatus(Shown):
     certificate_due: float = 0.0
     certificate_file: str = ""
     clock_offset_seconds: float = 0.0
+    process_load: LoadStatus = LoadStatus()
+    worker_loads: tuple[LoadStatus, ...] = ()
 
 
 class MemberStatus(Shown):

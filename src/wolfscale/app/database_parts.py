@@ -9,6 +9,7 @@ from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.node.bootstrap import creates_first_data
 from wolfscale.app.node.cluster import NodeCluster
 from wolfscale.app.node.database import build_server
+from wolfscale.app.node.sizes import Sizes
 from wolfscale.config import Config
 from wolfscale.mariadb_versions import is_newer
 from wolfscale.mysql.binlog.gtid import Gtid
@@ -35,12 +36,13 @@ class DatabaseParts:
 
 
 def build_database_parts(
-    config: Config, node: Node, account: Account, announcement: Announcement, secret: bytes
+    config: Config, sizes: Sizes, node: Node, account: Account, announcement: Announcement, secret: bytes
 ) -> DatabaseParts | None:
     """Build a node's database parts without starting them; return None for a witness.
 
     Args:
         config: the node's configuration.
+        sizes: the node's sizes, with that of the buffer pool.
         node: the Raft node, which has the log and the peers.
         account: the account with which the node logs in to its MariaDB.
         announcement: the object that adds the node's own status to the database's notice.
@@ -50,7 +52,7 @@ def build_database_parts(
         ServerUnsupported: MariaDB is not installed, or cannot be run as required.
         RecordDamaged, OSError: the node's record of its database cannot be read.
     """
-    server = build_server(config, account, secret)
+    server = build_server(config, sizes, account, secret)
     if server is None:
         return None
     announcement.directories.append(server.data_directory)

@@ -33,6 +33,7 @@ from wolfscale.app.node.partitions import Partitions
 from wolfscale.app.node.preferred_leader import keep_preferred_leader
 from wolfscale.app.node.removal import Removals, RemovedFromCluster
 from wolfscale.app.node.retention import keep_log_short
+from wolfscale.app.node.sizes import Sizes, sizes_of
 from wolfscale.app.node.stored_programs import watch_programs
 from wolfscale.app.node.switch_over import SwitchOvers
 from wolfscale.app.node.verification import Verifications
@@ -136,9 +137,10 @@ async def _run(config: Config, bootstrap: bool, note: Path) -> int:
     announcement = Announcement(
         config, leader=lambda: node.leader.id if node.leader else "", address=lambda: node.address
     )
-    parts = build_database_parts(config, node, account, announcement, secret.value)
+    sizes = sizes_of(config)
+    parts = build_database_parts(config, sizes, node, account, announcement, secret.value)
     try:
-        return await _Member(config, node, storage, parts, announcement, secret.value, note).run()
+        return await _Member(config, sizes, node, storage, parts, announcement, secret.value, note).run()
     finally:
         storage.close()
 
@@ -149,6 +151,7 @@ class _Member:
     def __init__(
         self,
         config: Config,
+        sizes: Sizes,
         node: Node,
         storage: RaftStorage,
         parts: DatabaseParts | None,
@@ -157,6 +160,7 @@ class _Member:
         note: Path,
     ) -> None:
         self._config = config
+        self._sizes = sizes
         self._announcement = announcement
         self._note = note
         self._storage = storage
@@ -174,11 +178,10 @@ class _Member:
             storage=storage,
             lifecycle=parts.lifecycle if parts is not None else None,
             proxy=self._proxy_status,
+            worker_ids=lambda: self._workers.process_ids() if self._workers is not None else [],
             announcement=announcement,
         )
-        memory = (
-            shared_memory(1 + config.proxy.workers) if parts is not None and config.proxy.enabled else None
-        )
+        memory = shared_memory(1 + sizes.workers) if sizes.workers else None
         numbers = SharedNumbers(memory)
         self._publisher = publisher = ViewPublisher(
             node, parts.database if parts else None, parts.lifecycle if parts else None, numbers, config
@@ -216,6 +219,7 @@ class _Member:
             if memory is not None:
                 self._workers = Workers(
                     config=config,
+                    count=sizes.workers,
                     secret=secret,
                     listener=bind_clients(config.proxy.bind_address),
                     publisher=publisher,
@@ -336,6 +340,10 @@ class _Member:
             data_dir=self._config.data_dir,
             clients=self._config.proxy.bind_address if self._workers is not None else None,
             http=self._config.api.bind_address if http is not None else None,
+            cores=round(self._sizes.resources.cores, 2),
+            memory_mb=self._sizes.resources.memory_mb,
+            workers=self._sizes.workers or None,
+            buffer_pool_mb=self._sizes.buffer_pool_mb or None,
         )
         try:
             yield

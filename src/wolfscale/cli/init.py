@@ -14,6 +14,7 @@ from wolfscale.host.durability import create_file, replace_file
 
 _CONFIG_MODE = 0o644
 _PRIVATE_MODE = 0o600
+_WORKERS, _BUFFER_POOL = ("proxy", "workers"), ("database", "buffer_pool_mb")
 
 
 def command(
@@ -107,6 +108,9 @@ def command(
 ) -> None:
     """Write a commented configuration file. Asks for anything not given as an option.
 
+    The file lets the node use the whole machine: workers and buffer_pool_mb are "auto". On a shared
+    machine, add --set node.memory_mb=MIB and --set node.cores=NUMBER.
+
     An existing file is kept, unless --force is given.
     """
     if config.exists() and not force:
@@ -139,9 +143,23 @@ def command(
         draft.values.setdefault(("node", "id"), default_node_id())
     else:
         ask_all(draft, proxy=proxy)
+    automatic = [] if proxy else [key for key in _sized_keys(draft) if key not in draft.values]
+    draft.values |= dict.fromkeys(automatic, "auto")
     _write(draft, force=force, make_secret=make_secret, ask=not yes and not proxy)
+    if _BUFFER_POOL in automatic and ("node", "memory_mb") not in draft.values:
+        typer.echo(
+            '  buffer_pool_mb = "auto" takes up to three quarters of the memory: if the node shares this '
+            "machine, set memory_mb in [node]"
+        )
     if not for_service:
         _show_next(draft.path, proxy=proxy)
+
+
+def _sized_keys(draft: Draft) -> list[Key]:
+    """Return the keys that may be "auto" for the kind of node that the draft describes."""
+    if draft.values.get(("node", "witness")):
+        return []
+    return [_WORKERS] if ("database", "host") in draft.values else [_WORKERS, _BUFFER_POOL]
 
 
 def _external(address: str | None) -> dict[Key, object]:

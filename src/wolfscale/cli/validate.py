@@ -11,6 +11,7 @@ import typer
 from wolfscale.app.node.database import build_external_server
 from wolfscale.app.node.identity import certificate_files, given_certificates, node_account
 from wolfscale.app.node.option_effects import option_effects
+from wolfscale.app.node.sizes import sizes_of
 from wolfscale.cli.configuration import ConfigOption, locate, read
 from wolfscale.cli.exits import CommandError, Exit
 from wolfscale.config import Config, DatabaseMode
@@ -31,7 +32,8 @@ def command(config: ConfigOption = None) -> None:
     """Check the configuration and list all that is wrong with it, with line and likely intended key.
 
     Certificates that it names are loaded, and a warning tells which of them expires soon. Options
-    of MariaDB that act otherwise in a cluster are named with their effect.
+    of MariaDB that act otherwise in a cluster are named with their effect. It shows the numbers that
+    "auto" stands for within the limits of this shell; a service may have other limits.
 
     With an external MariaDB server that the node has not taken over yet, also show what the server lacks,
     as commands for root; the exit code is 1 as long as it cannot be taken over. Nothing is changed or
@@ -41,6 +43,8 @@ def command(config: ConfigOption = None) -> None:
     settings = read(path)
     _check_certificates(settings)
     typer.echo(f"{path} is valid: node {settings.node.id}, {settings.database_mode.value} MariaDB")
+    if not settings.node.witness:
+        typer.echo(f"a node started here runs {sizes_of(settings)}")
     _show_options(settings)
     if (
         settings.database_mode is DatabaseMode.EXTERNAL

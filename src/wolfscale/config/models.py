@@ -7,9 +7,10 @@ import os
 import re
 from enum import Enum, StrEnum
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Literal
 
-from pydantic import AfterValidator, BaseModel, ConfigDict, Field, SecretStr
+from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, SecretStr
+from pydantic_core import PydanticKnownError
 
 from wolfscale.config.addresses import Address, advertised_address, parse_address, reachable_address
 
@@ -57,6 +58,22 @@ def _host(text: str) -> str:
     except ValueError:
         raise ValueError("is neither a name nor an address") from None
     return text
+
+
+def _auto_or_between(least: int, most: int) -> BeforeValidator:
+    """Return a check that reports one error, where a union would report one for each of its types."""
+
+    def check(value: object) -> object:
+        if type(value) is not int:
+            if value != "auto":
+                raise ValueError('is neither a whole number nor "auto"')
+        elif value < least:
+            raise PydanticKnownError("greater_than_equal", {"ge": least})
+        elif value > most:
+            raise PydanticKnownError("less_than_equal", {"le": most})
+        return value
+
+    return BeforeValidator(check)
 
 
 OriginText = Annotated[str, AfterValidator(_origin)]
@@ -135,6 +152,20 @@ class NodeConfig(Section):
         description="Of the members that can lead, one with the highest priority does. When it comes back, "
         "it takes over after 10 seconds, as with `wolfscale switch-over`.",
     )
+    cores: int = Field(
+        default=0,
+        ge=0,
+        le=65_536,
+        description='The most cores that `"auto"` counts on, for a machine that the node shares. 0: all that '
+        "the node may use.",
+    )
+    memory_mb: int = Field(
+        default=0,
+        ge=0,
+        le=1 << 30,
+        description='The most memory that `"auto"` counts on, in MiB, for the node and its MariaDB together. '
+        "0: all that the node may use.",
+    )
 
 
 class DatabaseConfig(Section):
@@ -207,8 +238,10 @@ class DatabaseConfig(Section):
         default=None,
         description="The server's program (10.6 or later). Default: found in `PATH` and `/usr/sbin`.",
     )
-    buffer_pool_mb: int = Field(
-        default=128, ge=8, le=16 * 1024 * 1024, description="Managed: InnoDB's buffer pool in MiB."
+    buffer_pool_mb: Annotated[int | Literal["auto"], _auto_or_between(8, 16 * 1024 * 1024)] = Field(
+        default=128,
+        description='Managed: InnoDB\'s buffer pool in MiB. `"auto"`: up to three quarters of the memory '
+        "that the node may use; see docs/sizing.md.",
     )
     options: Annotated[tuple[Text, ...], Field(strict=False)] = Field(
         default=(),
@@ -340,7 +373,11 @@ class ProxyConfig(Section):
 
     enabled: bool = Field(default=True, description="Whether this node takes MySQL clients.")
     bind_address: AddressText = Field(default="0.0.0.0:3307", description="Where it takes them.")
-    workers: int = Field(default=1, ge=1, le=256, description="Processes that share the port.")
+    workers: Annotated[int | Literal["auto"], _auto_or_between(1, 256)] = Field(
+        default=1,
+        description='Processes that share the port. `"auto"`: one for every two cores that the node may use; '
+        "see docs/sizing.md. `wolfscale proxy` is always one process.",
+    )
     max_connections: int = Field(
         default=2000,
         ge=1,

@@ -72,6 +72,7 @@ def _type(field: FieldInfo) -> str:
     for mark, name in (
         ("tuple", "list of texts"),
         ("bool", "true or false"),
+        ("'auto'", 'number or `"auto"`'),
         ("int", "number"),
         ("Durability", "text"),
         ("SecretStr", "text"),

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Sequence
 
 from wolfscale.api.dashboard_models import Event, Finding, History, Severity
-from wolfscale.api.findings import cluster, databases, failover, machines, options
+from wolfscale.api.findings import cluster, databases, failover, machines, options, saturation
 from wolfscale.api.findings.seen import Seen
 from wolfscale.api.health import cluster_summary
 from wolfscale.api.models import NodeStatus
@@ -27,6 +27,8 @@ CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
     failover.slow_failover,
     failover.slowed_commits,
     databases.lagging_replicas,
+    saturation.saturated_processes,
+    saturation.saturated_workers,
     machines.full_disks,
     machines.no_room_for_clone,
     machines.unsynced_logs,

@@ -18,6 +18,7 @@ from wolfscale.api.models import (
     FailoverStatus,
     HostStatus,
     LeaderStatus,
+    LoadStatus,
     LockStatus,
     LogStatus,
     MemberStatus,
@@ -181,6 +182,8 @@ def _host(host: HostNotice, age: float | None) -> HostStatus:
         certificate_due=host.certificate_due,
         certificate_file=host.certificate_file,
         clock_offset_seconds=round(offset, 3),
+        process_load=LoadStatus(**asdict(host.process_load)),
+        worker_loads=tuple(LoadStatus(**asdict(load)) for load in host.worker_loads),
     )
 
 

@@ -15,7 +15,7 @@ from wolfscale.app.node.option_effects import option_effects
 from wolfscale.config import Config
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.storage.raft_storage import WAL_NAME
-from wolfscale.replication.members.notice import HostNotice, MemberNotice, OptionEffect, Pace
+from wolfscale.replication.members.notice import HostNotice, Load, MemberNotice, OptionEffect, Pace
 from wolfscale.replication.recovery.clone_space import measure_data, missing_bytes
 from wolfscale.security.expiry import ExpiryWatch
 
@@ -36,6 +36,8 @@ class Announcement:
     Attributes:
         pace: the node's commit latency, updated by the `Recorder`.
         log_problem: why the node cannot write its log now, or empty; updated by the `Recorder`.
+        process_load: the load of the node's process, updated by the `Recorder`.
+        worker_loads: the load of each proxy worker, updated by the `Recorder`.
         hears: whether the node hears from each other member, by id; updated by `Partitions`.
         directories: the directories that must not run out of disk space.
     """
@@ -43,6 +45,8 @@ class Announcement:
     def __init__(self, config: Config, *, leader: Callable[[], str], address: Callable[[], str]) -> None:
         self.pace = Pace()
         self.log_problem = ""
+        self.process_load = Load()
+        self.worker_loads: tuple[Load, ...] = ()
         self.hears: dict[str, bool] = {}
         self.directories = [config.data_dir, config.data_dir / WAL_NAME]
         self._leader = leader
@@ -92,6 +96,8 @@ class Announcement:
             clock=time.time(),
             log_problem=self.log_problem,
             clone_missing_bytes=self._clone_missing_bytes,
+            process_load=self.process_load,
+            worker_loads=self.worker_loads,
         )
         return msgspec.structs.replace(
             notice,

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 from wolfscale import logs
+from wolfscale.app.node.sizes import Sizes
 from wolfscale.config import Config, DatabaseMode, is_elsewhere
 from wolfscale.config import Durability as ConfiguredDurability
 from wolfscale.host.process import allow_open_files
@@ -35,11 +36,12 @@ _OTHER_FILES = 5000
 """This many file descriptors are reserved for tables, logs and peer connections."""
 
 
-def build_server(config: Config, account: Account, secret: bytes) -> Server | None:
+def build_server(config: Config, sizes: Sizes, account: Account, secret: bytes) -> Server | None:
     """Return this node's MariaDB server, or None on a witness.
 
     Args:
         config: the node's configuration.
+        sizes: the node's sizes, with that of the buffer pool.
         account: the node's account on the server.
         secret: the cluster secret, from which a managed server's certificate is derived.
 
@@ -62,7 +64,7 @@ def build_server(config: Config, account: Account, secret: bytes) -> Server | No
                 config.data_dir,
                 account=account,
                 options=ServerOptions(
-                    buffer_pool_mb=database.buffer_pool_mb,
+                    buffer_pool_mb=sizes.buffer_pool_mb,
                     durability=_DURABILITY[database.durability],
                     snapshot_isolation=database.snapshot_isolation,
                     max_connections=_server_connections(config),

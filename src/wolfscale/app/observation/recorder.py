@@ -1,6 +1,7 @@
 """The recorder samples a node's performance once a second, and keeps the node's notable events."""
 
 import math
+import os
 import time
 from array import array
 from collections import deque
@@ -13,6 +14,7 @@ from wolfscale.api.dashboard_models import Event, History, HistorySeries
 from wolfscale.api.models import ProxyStatus
 from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.observation.events import EventLog
+from wolfscale.app.observation.loads import Loads
 from wolfscale.histogram import counts_between, quantile
 from wolfscale.net.timers import next_aligned
 from wolfscale.node.node import Node
@@ -84,7 +86,8 @@ class Recorder:
         storage: the storage of the node's log.
         lifecycle: the lifecycle of the node's MariaDB; None on a witness.
         proxy: a function that returns the proxy's status, or None if the node has no proxy.
-        announcement: the object that publishes the measured commit latency.
+        worker_ids: a function that returns the process id of each proxy worker, or None while it has none.
+        announcement: the object that publishes the measured commit latency and loads.
     """
 
     def __init__(
@@ -94,12 +97,15 @@ class Recorder:
         storage: RaftStorage,
         lifecycle: Lifecycle | None,
         proxy: Callable[[], ProxyStatus | None],
+        worker_ids: Callable[[], Sequence[int | None]],
         announcement: Announcement,
     ) -> None:
         self._node = node
         self._storage = storage
         self._lifecycle = lifecycle
         self._proxy = proxy
+        self._worker_ids = worker_ids
+        self._loads = Loads()
         self._announcement = announcement
         self._samples = Samples()
         self._events = EventLog()
@@ -133,6 +139,8 @@ class Recorder:
         proxy = self._proxy()
         counters = proxy.counters if proxy is not None else {}
         now = time.monotonic()
+        own, *workers = self._loads.measure(now, [os.getpid(), *self._worker_ids()])
+        self._announcement.process_load, self._announcement.worker_loads = own, tuple(workers)
         committed = lifecycle.committed_sequence if lifecycle is not None else node.commit_index
         rates = self._rates.since(
             now,

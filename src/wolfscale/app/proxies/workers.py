@@ -85,6 +85,7 @@ class Workers:
 
     Args:
         config: the node's configuration.
+        count: the number of workers.
         secret: the cluster secret.
         listener: the listening socket for clients, shared by all workers.
         publisher: the source of the views that the workers are sent; the caller runs it.
@@ -111,6 +112,7 @@ class Workers:
         self,
         *,
         config: Config,
+        count: int,
         secret: bytes,
         listener: socket.socket,
         publisher: ViewPublisher,
@@ -129,6 +131,7 @@ class Workers:
         descriptor_passing: DescriptorPassing,
     ) -> None:
         self._config = config
+        self._count = count
         self._secret = secret
         self._listener = listener
         self._publisher = publisher
@@ -162,7 +165,7 @@ class Workers:
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._tables.run)
-                for number in range(self._config.proxy.workers):
+                for number in range(self._count):
                     nursery.start_soon(self._keep_running, number)
         finally:
             os.close(self._numbers_descriptor)
@@ -188,6 +191,10 @@ class Workers:
         sessions = total.pop("sessions", 0)
         address = self._config.proxy.bind_address
         return ProxyStatus(address=address, sessions=sessions, counters=dict(total))
+
+    def process_ids(self) -> list[int | None]:
+        """Return the process id of each worker, or None for one that is not running."""
+        return [child.pid if (child := self._children.get(number)) else None for number in range(self._count)]
 
     async def _keep_running(self, number: int) -> None:
         ends = logs.Repetition()

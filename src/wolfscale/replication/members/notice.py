@@ -50,6 +50,18 @@ class Salvage(IntEnum):
     """The data has changes that are not in the log, and the log has every change that the data lacks."""
 
 
+class Load(msgspec.Struct, frozen=True, kw_only=True):
+    """A load describes how the main thread of a process has spent the last half minute.
+
+    Attributes:
+        busy: the share of the time in which it ran or waited for a core.
+        waiting: the share of the time in which it waited for a core.
+    """
+
+    busy: float = 0.0
+    waiting: float = 0.0
+
+
 class HostNotice(msgspec.Struct, frozen=True, kw_only=True):
     """A member reports these facts about its machine and its process.
 
@@ -67,6 +79,8 @@ class HostNotice(msgspec.Struct, frozen=True, kw_only=True):
         certificate_due: the time by which that certificate should be replaced, in seconds since 1970; 0
             without any.
         certificate_file: the path of that certificate.
+        process_load: the load of the node's process.
+        worker_loads: the load of each proxy worker.
     """
 
     version: str = ""
@@ -79,6 +93,8 @@ class HostNotice(msgspec.Struct, frozen=True, kw_only=True):
     certificate_ends: float = 0.0
     certificate_due: float = 0.0
     certificate_file: str = ""
+    process_load: Load = Load()
+    worker_loads: tuple[Load, ...] = ()
 
 
 class OptionEffect(msgspec.Struct, frozen=True, kw_only=True):

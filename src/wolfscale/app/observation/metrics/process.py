@@ -13,6 +13,13 @@ from wolfscale.replication.members.notice import HostNotice
 NODE = info("node", "Name, identity and version of this node.")
 UPTIME = gauge("process_uptime_seconds", "How long the node's process has run.")
 CPU = counter("process_cpu_seconds", "Processor time that the node's process has used.")
+BUSY = gauge(
+    "process_busy_ratio",
+    "Share of the last 30 s in which a process (`node`, `worker-0`, ...) ran or waited for a core; near 1 it "
+    "is saturated.",
+    "process",
+)
+WAITING = gauge("process_waiting_ratio", "Share of the last 30 s in which it waited for a core.", "process")
 RSS = gauge("process_resident_bytes", "Memory that the node's process holds.")
 FDS = gauge("process_open_fds", "Files, sockets and pipes that the node's process has open.")
 FDS_LIMIT = gauge("process_max_fds", "Files, sockets and pipes that the node's process may have open.")
@@ -30,7 +37,7 @@ REQUESTS = counter("api_requests", "HTTP requests that were answered.", "method"
 REQUEST_SECONDS = histogram("api_request_seconds", "How long an HTTP request took.")
 
 METRICS = (
-    *(NODE, UPTIME, CPU, RSS, FDS, FDS_LIMIT, DISK_TOTAL, DISK_FREE),
+    *(NODE, UPTIME, CPU, BUSY, WAITING, RSS, FDS, FDS_LIMIT, DISK_TOTAL, DISK_FREE),
     CERTIFICATE_END,
     *(IDS, REQUESTS, REQUEST_SECONDS),
 )
@@ -42,6 +49,10 @@ def process_samples(name: str, id: str, process: ProcessStatus, host: HostNotice
     yield Sample(NODE, {"name": name, "id": id, "version": __version__})
     yield Sample(UPTIME, process.uptime_seconds)
     yield Sample(CPU, used.ru_utime + used.ru_stime)
+    workers = {f"worker-{number}": load for number, load in enumerate(host.worker_loads)}
+    for label, load in {"node": host.process_load, **workers}.items():
+        yield Sample(BUSY, load.busy, (label,))
+        yield Sample(WAITING, load.waiting, (label,))
     yield Sample(RSS, process.rss_bytes)
     yield Sample(FDS, len(os.listdir(Path("/proc/self/fd"))))
     yield Sample(FDS_LIMIT, resource.getrlimit(resource.RLIMIT_NOFILE)[0])
