@@ -44,7 +44,7 @@ async def passing_on(nodes: Cluster) -> AsyncIterator[tuple[Running, DescriptorP
         node.handle_stream("clone", saying(b"node"))
 
     one = await nodes.start("node-1", bootstrap=True, prepare=prepare)
-    descriptor_passing = DescriptorPassing(one.node)
+    descriptor_passing = DescriptorPassing(one.node, workers=2)
     try:
         with trio.fail_after(PATIENCE):
             yield one, descriptor_passing
@@ -70,7 +70,8 @@ async def test_worker_gets_sessions_and_nothing_else(tmp_path: Path) -> None:
         passing_on(nodes) as (one, descriptor_passing),
         worker(descriptor_passing),
     ):
-        assert await asked(one, KIND) == b"worker header"
+        for _turn in ("its own", "that of a worker that is not there"):
+            assert await asked(one, KIND) == b"worker header"
         for kind in ("session", "clone"):
             assert await asked(one, kind) == b"node header"
 

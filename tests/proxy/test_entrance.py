@@ -54,3 +54,18 @@ async def test_client_waits_for_open_files_and_the_way_out_is_logged_once(
     assert listening.fileno() == -1
     (line,) = lines.getvalue().splitlines()
     assert "LimitNOFILE" in line
+
+
+async def test_worker_that_gives_way_takes_the_clients_that_no_other_worker_takes() -> None:
+    engine = Relay(Views(View()))
+    welcomed, came = trio.open_memory_channel[NonblockingStream](3)
+    listening = socket.create_server(("127.0.0.1", 0))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(engine.run)
+        nursery.start_soon(accept_clients, [listening], engine, welcomed.send_nowait, lambda: True)
+        for _ in range(3):
+            async with await trio.open_tcp_stream(*listening.getsockname()):
+                with trio.fail_after(60):
+                    (await came.receive()).close()
+        nursery.cancel_scope.cancel()
+    assert listening.fileno() == -1

@@ -235,7 +235,7 @@ class _Member:
                     ids=self._ids,
                     questions=NodeQueries(self._status.status, self._gateway.confirmed_sequence),
                     log=node.log,
-                    descriptor_passing=DescriptorPassing(node),
+                    descriptor_passing=DescriptorPassing(node, sizes.workers),
                 )
                 node.handle_stream("watch", self._workers.watch)
             clone_rate = config.cluster.clone_mb_per_second << 20

@@ -16,11 +16,19 @@ log = logs.logger("wolfscale.proxy.entrance")
 
 RETRY_SECONDS = 0.1
 """Accepting pauses this long when the system is out of descriptors or memory."""
+GIVE_WAY_SECONDS = 0.002
+"""A worker leaves a new connection to another worker for this long, and takes it if that one does not.
+
+The kernel wakes the workers in the same order each time, so one of them would get most connections of a pool.
+"""
 _OUT_OF_RESOURCES = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS})
 
 
 async def accept_clients(
-    sockets: Sequence[socket.socket], engine: Relay, welcome: Callable[[NonblockingStream], None]
+    sockets: Sequence[socket.socket],
+    engine: Relay,
+    welcome: Callable[[NonblockingStream], None],
+    gives_way: Callable[[], bool] = lambda: False,
 ) -> None:
     """Accept clients until cancelled, then close the listening sockets.
 
@@ -28,10 +36,18 @@ async def accept_clients(
         sockets: the listening sockets, blocking or not.
         engine: the running relay.
         welcome: the callback that starts serving an accepted client.
+        gives_way: the function that tells whether another worker should take the next client.
+
     Raises:
         OSError: one of the sockets cannot accept connections.
     """
     full = logs.Repetition()
+
+    def on_ready(listening: socket.socket) -> None:
+        if gives_way():
+            pause(listening, GIVE_WAY_SECONDS)
+        else:
+            accept(listening)
 
     def accept(listening: socket.socket) -> None:
         try:
@@ -43,20 +59,26 @@ async def accept_clients(
                 raise
             if times := full.times(error.errno):
                 log.error(logs.REFUSED_BY_THE_SYSTEM, reason=error.strerror, times=times)
-            engine.forget(listening.fileno())
-            nursery.start_soon(accept_later, listening)
+            pause(listening, RETRY_SECONDS)
         else:
             welcome(NonblockingStream(accepted))
 
-    async def accept_later(listening: socket.socket) -> None:
-        await trio.sleep(RETRY_SECONDS)
-        engine.watch(listening.fileno(), EPOLLIN, partial(accept, listening))
+    def pause(listening: socket.socket, seconds: float) -> None:
+        engine.forget(listening.fileno())
+        nursery.start_soon(accept_later, listening, seconds)
+
+    async def accept_later(listening: socket.socket, seconds: float) -> None:
+        await trio.sleep(seconds)
+        if listening.fileno() < 0:
+            return  # accepting was cancelled just as the pause ended
+        engine.watch(listening.fileno(), EPOLLIN, partial(on_ready, listening))
+        accept(listening)
 
     async with trio.open_nursery() as nursery:
         try:
             for listening in sockets:
                 listening.setblocking(False)
-                engine.watch(listening.fileno(), EPOLLIN, partial(accept, listening))
+                engine.watch(listening.fileno(), EPOLLIN, partial(on_ready, listening))
             await trio.sleep_forever()
         finally:
             for listening in sockets:

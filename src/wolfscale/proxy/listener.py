@@ -153,7 +153,9 @@ class Listener:
                 nursery.start_soon(ReplayStarter(self._all_sessions, views, worker.limits, head_start).run)
             task_status.started()
             with self._accepting:
-                await accept_clients(sockets, worker.relay, self._welcome)
+                await accept_clients(
+                    sockets, worker.relay, self._welcome, worker.acknowledged.has_more_than_its_share
+                )
             while self.statistics.sessions:
                 for session in self._all_sessions():
                     session.leave()

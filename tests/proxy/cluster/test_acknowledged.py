@@ -64,6 +64,26 @@ def test_clients_of_all_processes_are_counted_but_of_those_that_ended() -> None:
     assert (again.clients, again.newest()) == (3, 9)
 
 
+@pytest.mark.parametrize(
+    ("clients", "expected"),
+    [
+        ((50,), [False]),
+        ((1, 0), [False, False]),
+        ((2, 0, 1), [True, False, False]),
+        ((91, 80), [False, False]),
+    ],
+)
+def test_worker_has_more_than_its_share_only_beside_one_with_clearly_fewer(
+    clients: tuple[int, ...], expected: list[bool]
+) -> None:
+    descriptor = shared_memory(1 + len(clients))
+    workers = [Acknowledged(SharedNumbers(descriptor), 1 + number) for number in range(len(clients))]
+    os.close(descriptor)
+    for worker, count in zip(workers, clients, strict=True):
+        worker.count_clients(count)
+    assert [worker.has_more_than_its_share() for worker in workers] == expected
+
+
 @pytest.mark.parametrize("level", Level)
 def test_only_the_nodes_level_waits_for_other_sessions_writes(level: Level) -> None:
     acknowledged = Acknowledged()

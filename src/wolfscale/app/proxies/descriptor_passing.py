@@ -1,19 +1,25 @@
 """The node's process passes the sockets of connections from other nodes' proxies to its workers."""
 
+import itertools
 import socket
 
 from wolfscale.node.node import Node
 
 
 class DescriptorPassing:
-    """The node sends accepted sockets over a Unix socket pair, and the first free worker takes each one.
+    """The node sends accepted sockets over a Unix socket pair, each with the number of a worker.
+
+    The numbers go round, so that other nodes' links are spread. Any worker takes a socket that is left
+    waiting.
 
     Args:
         node: the Raft node that accepts the connections from its peers.
+        workers: the number of workers.
     """
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: Node, workers: int = 1) -> None:
         self._node = node
+        self._turns = itertools.cycle(range(workers))
         self._sender, self._receiver = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self._sender.setblocking(False)
         self._sessions: dict[int, int] = {}
@@ -37,7 +43,7 @@ class DescriptorPassing:
 
     def _pass_on(self, connection: socket.socket) -> bool:
         try:
-            socket.send_fds(self._sender, [b"\0"], [connection.fileno()])
+            socket.send_fds(self._sender, [bytes((next(self._turns),))], [connection.fileno()])
         except OSError:
             return False  # the workers' queue is full
         return True

@@ -23,6 +23,7 @@ from wolfscale.proxy.backend import position_requests
 from wolfscale.proxy.cluster.confirmed_socket import Confirmer
 from wolfscale.proxy.cluster.node_backends import open_local_socket
 from wolfscale.proxy.cluster.view import View, Views
+from wolfscale.proxy.entrance import GIVE_WAY_SECONDS
 
 log = logs.logger("wolfscale.app.member")
 
@@ -142,8 +143,8 @@ class PeerSessions:
         self.changes.notify()
 
 
-async def serve_passed_on(receiver: socket.socket, acceptor: Acceptor) -> None:
-    """Serve the sockets that the node passes to this worker, until cancelled or until the node exits."""
+async def serve_passed_on(receiver: socket.socket, acceptor: Acceptor, worker: int = 0) -> None:
+    """Serve the sockets that the node passes to a worker, until cancelled or until the node exits."""
     receiver.setblocking(False)
     with receiver:
         async with trio.open_nursery() as nursery:
@@ -151,6 +152,8 @@ async def serve_passed_on(receiver: socket.socket, acceptor: Acceptor) -> None:
             while True:
                 await trio.lowlevel.wait_readable(receiver)
                 try:
+                    if receiver.recv(1, socket.MSG_PEEK) != bytes((worker,)):
+                        await trio.sleep(GIVE_WAY_SECONDS)
                     data, descriptors, _, _ = socket.recv_fds(receiver, 1, 1, socket.MSG_CMSG_CLOEXEC)
                 except BlockingIOError:
                     continue  # another worker has taken the socket

@@ -110,7 +110,7 @@ async def _run(options: WorkerOptions) -> None:
                 acknowledged=acknowledged,
             )
             control.handler = listener.answer
-            nursery.start_soon(_serve_peers, peers, credentials, control)
+            nursery.start_soon(_serve_peers, peers, credentials, control, options.place - 1)
             nursery.start_soon(_report, control, listener.statistics)
             if options.max_lag:
                 nursery.start_soon(_follow_server, control.views)
@@ -151,7 +151,9 @@ async def _report(control: ControlClient, statistics: Statistics) -> None:
         await sleep_aligned(REPORT_SECONDS)
 
 
-async def _serve_peers(peers: socket.socket, credentials: Credentials, control: ControlClient) -> None:
+async def _serve_peers(
+    peers: socket.socket, credentials: Credentials, control: ControlClient, number: int
+) -> None:
     """Serve the sessions that other nodes' proxies have on this node's MariaDB."""
     loop = EventLoop()
     sessions = PeerSessions(loop, control.views)
@@ -160,7 +162,7 @@ async def _serve_peers(peers: socket.socket, credentials: Credentials, control: 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(loop.run)
         nursery.start_soon(_report_peers, control, sessions)
-        await serve_passed_on(peers, acceptor)
+        await serve_passed_on(peers, acceptor, number)
 
 
 async def _report_peers(control: ControlClient, sessions: PeerSessions) -> None:

@@ -31,6 +31,12 @@ class Acknowledged:
         """Return the number of clients of all workers together."""
         return sum(self._clients)
 
+    def has_more_than_its_share(self) -> bool:
+        """Return whether another worker has clearly fewer clients than this one."""
+        own = self._clients[self._place]
+        fewest = min(self._clients[1:], default=own)  # the first slot is the node's own process
+        return own > fewest + 1 + fewest // 8
+
     def count_clients(self, own: int) -> None:
         """Publish this worker's current number of clients."""
         self._clients[self._place] = own
