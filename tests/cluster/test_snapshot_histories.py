@@ -6,10 +6,9 @@ from functools import partial
 
 import pytest
 
-from tests.support.cluster.commands import run
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.http import Http
-from tests.support.cluster.under_test import PATIENCE, ClusterUnderTest
+from tests.support.cluster.under_test import PATIENCE, WORKERS, ClusterUnderTest
 from tests.support.seeds import CHAOS, chance_from
 from tests.support.snapshots import bank
 from tests.support.snapshots.checker import check
@@ -18,7 +17,7 @@ from tests.support.snapshots.tellers import TRANSFER_SHARES, Tellers
 
 pytestmark = pytest.mark.cluster
 
-SETTINGS = {"cluster": {"election_timeout_ms": 6000}, "proxy": {"write_wait_ms": 50_000}}
+SETTINGS = {"cluster": {"election_timeout_ms": 6000}, "proxy": {"workers": WORKERS, "write_wait_ms": 50_000}}
 """The checker must know of each change of the leader, so a stalled machine must not cause an election."""
 ROUNDS = 20 if CHAOS else 1
 TELLERS_A_NODE = 3
@@ -42,10 +41,7 @@ async def switch_over(cluster: ClusterUnderTest, leader: int, successor: int) ->
 async def local_reads(cluster: ClusterUnderTest, nodes: Sequence[int]) -> Counter[int]:
     counts: Counter[int] = Counter()
     for node in nodes:
-        [[(_, count)]] = await run(
-            cluster, node, ["SHOW WOLFSCALE STATUS LIKE 'Wolfscale_local_transaction_reads'"]
-        )
-        counts[node] = int(str(count))
+        counts[node] = (await cluster.proxy_counters(node))["local_transaction_reads"]
     return counts
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster.logs import assert_no_secret
-from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.cluster.under_test import WORKERS, ClusterUnderTest
 from tests.support.network import Network, host_address
 from tests.support.requirements import Requirement
 from wolfscale.demo.plan import NodePlan, Settings
@@ -30,6 +30,8 @@ class NetworkCluster(ClusterUnderTest):
     def __init__(
         self, nodes: int, settings: Settings | None, node_settings: Mapping[int, Settings] | None
     ) -> None:
+        settings = dict(settings or {})
+        settings["proxy"] = {"workers": WORKERS, **settings.get("proxy", {})}
         super().__init__(nodes, settings=settings, node_settings=node_settings)
         hosts = tuple(replace(node, peer_host=host_address(node.number)) for node in self.plan.nodes)
         self._plan = replace(self.plan, nodes=hosts)

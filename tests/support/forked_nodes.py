@@ -7,10 +7,11 @@ import ctypes
 import multiprocessing
 import os
 import signal
+import tomllib
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests.support.forked_worker import PR_SET_PDEATHSIG, keep_worker_ready
+from tests.support.forked_worker import PR_SET_PDEATHSIG, keep_workers_ready
 from wolfscale.app.admin import admin_connection_info
 from wolfscale.app.node import retention
 from wolfscale.cli import main
@@ -80,6 +81,11 @@ class ForkedCluster(DemoCluster):
         return None
 
 
+def _configured_workers(config: Path) -> int:
+    workers = tomllib.loads(config.read_text()).get("proxy", {}).get("workers")
+    return workers if isinstance(workers, int) else 1
+
+
 def _run(arguments: Sequence[str], log: Path, environment: dict[str, str], network: Path | None) -> None:
     """Become what a process of its own would be: nothing of the tests' stays open."""
     os.setpgid(0, 0)
@@ -96,5 +102,5 @@ def _run(arguments: Sequence[str], log: Path, environment: dict[str, str], netwo
     os.environ.update(environment)
     retention.CHECK_SECONDS = CHECK_SECONDS
     if arguments[0] == "start":
-        keep_worker_ready()
+        keep_workers_ready(_configured_workers(Path(arguments[arguments.index("--config") + 1])))
     main(arguments)

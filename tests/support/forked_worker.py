@@ -1,6 +1,6 @@
-"""A forked node's first proxy worker: a copy of it, made before it runs, so that nothing is imported again.
+"""A forked node's first proxy workers: copies of it, made before it runs, so that nothing is imported again.
 
-Any further worker is started as always.
+A worker that replaces one of them is started as always.
 """
 
 import ctypes
@@ -46,17 +46,23 @@ class _Process:
         self.send_signal(signal.SIGKILL)
 
 
-def keep_worker_ready() -> None:
-    """Fork it; to be called while this process has one thread, and nothing open but its output."""
-    ours, theirs = socket.socketpair()
-    pid = os.fork()
-    if not pid:
-        ours.close()
-        _become_worker(theirs)
-    theirs.close()
+def keep_workers_ready(count: int) -> None:
+    """Fork them; to be called while this process has one thread, and nothing open but its output."""
+    ready: list[tuple[int, socket.socket]] = []
+    for _ in range(count):
+        ours, theirs = socket.socketpair()
+        pid = os.fork()
+        ready.append((pid, ours))
+        if not pid:
+            for _, each in ready:
+                each.close()
+            _become_worker(theirs)
+        theirs.close()
 
     def wake(_arguments: Sequence[str], *, pass_descriptors: Sequence[int], **_options: Any) -> Child:
-        vars(workers)["spawn"] = spawn
+        pid, ours = ready.pop()
+        if not ready:
+            vars(workers)["spawn"] = spawn
         read, write = os.pipe()
         with ours:
             socket.send_fds(ours, [json.dumps([0, *pass_descriptors]).encode()], [read, *pass_descriptors])

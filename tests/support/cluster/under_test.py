@@ -1,9 +1,11 @@
 """A cluster of real nodes for tests: what `DemoCluster` can do, and what only tests do to a cluster."""
 
+import os
 import shutil
 import signal
 import tempfile
 import threading
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -24,6 +26,9 @@ from wolfscale.demo.processes import send_signal
 
 PATIENCE = 60.0
 """Seconds that any event may take; a machine that stalls is no failure, one that never comes is."""
+
+WORKERS = int(os.environ.get("WOLFSCALE_TEST_WORKERS", "2"))
+"""A node has this many proxy workers where a history is checked, so that sessions meet across processes."""
 
 POLL_SECONDS = 0.02
 _PLANTED = "planted-by-a-test"
@@ -133,6 +138,12 @@ class ClusterUnderTest(ForkedCluster):
                 if (status := await self.status(number)) is not None:
                     return status
                 await trio.sleep(POLL_SECONDS)
+
+    async def proxy_counters(self, number: int) -> Counter[str]:
+        """Return a node's counters, summed over its workers as they last reported them."""
+        proxy = (await self.status_of(number)).proxy
+        assert proxy is not None
+        return Counter(proxy.counters)
 
     def followers(self, leader: int) -> list[int]:
         """All nodes but one."""

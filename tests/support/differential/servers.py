@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 import trio
 
 from tests.support.cluster.http import Http
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, WORKERS, ClusterUnderTest
 from tests.support.differential import schema
 from tests.support.differential.allowances import FINAL_ROWS
 from tests.support.differential.program import Loss
@@ -23,8 +23,8 @@ COUNTERS = ("relayed_statements", "local_transaction_reads", "transactions_repla
 
 _WAIT_MS = int(PATIENCE * 1000)
 _SETTINGS = {
-    # One worker has all counters of its node, and a strong read that waits long enough is a local one.
-    "proxy": {"workers": 1, "read_wait_ms": _WAIT_MS, "write_wait_ms": _WAIT_MS},
+    # A strong read that waits long enough is a local one.
+    "proxy": {"workers": WORKERS, "read_wait_ms": _WAIT_MS, "write_wait_ms": _WAIT_MS},
     # A comparison would take metadata locks.
     "cluster": {"verify_percent": 0},
 }
@@ -163,8 +163,8 @@ class Servers:
             await connection.aclose_forcefully()
 
     async def _counts_of(self, number: int) -> Counter[str]:
-        status = dict(await self._query(number, "SHOW WOLFSCALE STATUS"))
-        return Counter({name: int(status[f"Wolfscale_{name}"]) for name in COUNTERS})
+        counters = await self._cluster.proxy_counters(number)
+        return Counter({name: counters[name] for name in COUNTERS})
 
     async def _query(self, number: int, sql: str) -> list[Row]:
         if number not in self._own:
