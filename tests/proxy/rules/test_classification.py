@@ -376,9 +376,11 @@ def test_what_depends_on_a_literal_is_never_remembered() -> None:
 def test_cache_is_bounded() -> None:
     classifier = Classifier(entries=10)
     for number in range(100):
-        classifier.classify(f"SELECT c{number} FROM t".encode(), MODE)
-    classifier.classify(b"SELECT c0 FROM t", MODE)
+        for table in ("u", "v"):
+            classifier.classify(f"SELECT c{', c' * number} FROM {table}".encode(), MODE)
+    classifier.classify(b"SELECT c FROM u", MODE)
     assert classifier.misses == 101
+    assert len(classifier.digests(MODE).statements) == len(classifier.digests(MODE).templates) == 10
 
 
 def test_backslash_in_a_name_under_ansi_quotes_hides_no_statement() -> None:

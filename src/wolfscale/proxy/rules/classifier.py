@@ -1,4 +1,4 @@
-"""The classifier caches each `Statement` by the digest of its SQL, and applies the rules on a miss."""
+"""The classifier caches each `Statement` by its digest and its structure, and applies the rules on a miss."""
 
 import functools
 from dataclasses import replace
@@ -7,10 +7,9 @@ import trio
 
 from wolfscale.mysql.lexer import LexerMode, decode_sql, is_multibyte_unsafe, tokenize
 from wolfscale.proxy.rules.classification import classify_tokens
-from wolfscale.proxy.rules.digest import MAX_DIGESTED_BYTES, Digests
+from wolfscale.proxy.rules.digest import CACHE_ENTRIES, MAX_DIGESTED_BYTES, Digests
 from wolfscale.proxy.rules.statement import Kind, Statement, on_leader
 
-CACHE_ENTRIES = 10_000
 MAX_MODES = 16
 """The cache holds this many combinations of server version and sql_mode; no real workload needs more."""
 
@@ -28,7 +27,7 @@ class Classifier:
 
         Args:
             node_account: the name of the node's own account, which clients may not touch.
-            entries: the maximum number of cached digests for each lexer mode.
+            entries: the maximum number of cached digests, and of structures, for each lexer mode.
         """
         self.hits = 0
         self.misses = 0
@@ -48,7 +47,7 @@ class Classifier:
         if name != self._node_account:
             self._node_account = name
             for digests in self._digests.values():
-                digests.statements.clear()
+                digests.clear()
 
     def classify(
         self, sql: bytes, mode: LexerMode, *, prepared: bool = False, character_set: str = ""
@@ -66,13 +65,13 @@ class Classifier:
             return self.classify_uncached(sql, mode, character_set=character_set)
         digests = self.digests(mode, prepared=prepared)
         digest = digests.digest(sql)
-        statement = digests.get(digest)
+        statement = digests.get(sql, digest)
         if statement is not None:
             self.hits += 1
             return statement
         self.misses += 1
         statement = self.classify_uncached(sql, mode)
-        return digests.remember(digest, statement, entries=self._entries)
+        return digests.remember(sql, digest, statement)
 
     def find(self, sql: bytes, mode: LexerMode, *, prepared: bool) -> Statement | None:
         """Return a statement's classification if it is cached and the relay may use it."""
@@ -92,7 +91,7 @@ class Classifier:
         is_remembered = len(sql) <= MAX_DIGESTED_BYTES and not is_multibyte_unsafe(character_set)
         digests = self.digests(mode, prepared=prepared)
         digest = digests.digest(sql) if is_remembered else b""
-        statement = digests.get(digest)
+        statement = digests.get(sql, digest)
         if statement is not None:
             self.hits += 1
             return statement
@@ -102,7 +101,7 @@ class Classifier:
             abandon_on_cancel=True,
             limiter=self._apart,
         )
-        return digests.remember(digest, statement, entries=self._entries)
+        return digests.remember(sql, digest, statement)
 
     def classify_uncached(self, sql: bytes, mode: LexerMode, *, character_set: str = "") -> Statement:
         """Classify SQL by the rules alone, bypassing the cache.
@@ -121,7 +120,7 @@ class Classifier:
         if digests is None:
             if len(self._digests) >= MAX_MODES:
                 for forgotten in self._digests.values():
-                    forgotten.statements.clear()
+                    forgotten.clear()
                 self._digests.clear()
-            digests = self._digests[mode, prepared] = Digests(mode)
+            digests = self._digests[mode, prepared] = Digests(mode, self._entries)
         return digests

@@ -3,14 +3,19 @@
 import functools
 import hashlib
 import re
+from collections import OrderedDict
 from dataclasses import replace
+from typing import TypeVar
 
 from wolfscale.mysql.lexer import ELSE_NOTHING, LexerMode, decode_sql, is_multibyte_unsafe, tokenize
 from wolfscale.proxy.rules.statement import Statement
-from wolfscale.proxy.sql.digest_text import DigestText, digest_text
+from wolfscale.proxy.rules.structures import Structure, Template, structure_of, template_of
+from wolfscale.proxy.sql.digest_text import DigestText, digest_text, spaced_digest_text
 
+CACHE_ENTRIES = 10_000
+"""The cache of one lexer mode holds this many digests, and as many structures."""
 MAX_KEY_BYTES = 1024
-"""A longer digest is cached under its hash."""
+"""A longer digest or structure is cached under its hash."""
 MAX_DIGESTED_BYTES = 64 * 1024
 """Longer SQL gets no digest, since computing one would noticeably block the event loop."""
 MAX_WHOLE_BYTES = 4 * 1024
@@ -18,6 +23,7 @@ MAX_WHOLE_BYTES = 4 * 1024
 MAX_DESCRIBED_BYTES = 16 * 1024
 """A digest text is made from this much of a digest."""
 
+_Cached = TypeVar("_Cached", Statement, Template)
 _HASH, _SLASH, _DASH, _QUOTE, _DOUBLE_QUOTE, _BACKTICK, _BACKSLASH = b"#/-'\"`\\"
 
 # Each pattern starts with a character or a character class, because the regex engine would otherwise try it
@@ -41,10 +47,6 @@ _COMMENTS = (
     rb"(?<=/)\*(?:(M?!)|(?:[^*]++|\*(?!/)" + ELSE_NOTHING.encode() + rb")*+(?:\*/|(\Z)))",
 )
 _UNREADABLE = b"\0"
-_savepoint = re.compile(
-    rb"((?:RELEASE\s++|ROLLBACK\s++TO\s++)?+SAVEPOINT\s++)`[^`]++`\s*+;?\s*+", re.IGNORECASE
-).fullmatch
-"""This function matches a statement with a quoted savepoint name; Django gives each savepoint a new name."""
 
 
 def _string(quote: bytes, *, escapes: bool) -> bytes:
@@ -103,31 +105,43 @@ def _around_strings(sql: bytes) -> bytes | None:
     return rest if _BACKTICK not in rest or _has_plain_names(rest) else None
 
 
-_NEEDS_TASK = re.compile(
-    rb"connection_id|processlist|unique_checks|binlog_alter_two_phase"
-    rb"|\A\s*show\s+(?:(?:session|local)\s+)?status\b",
-    re.IGNORECASE,
-)
-"""SQL that matches this pattern is never cached, so that the relay leaves it to the session's task.
+_TASK_WORDS = (b"connection_id", b"processlist", b"unique_checks", b"binlog_alter_two_phase")
+_shows_status = re.compile(rb"\s*show\s+(?:(?:session|local)\s+)?status\b").match
 
-The task may produce all or part of the response to CONNECTION_ID(), the process list, and SHOW STATUS, which
-may ask about the client's TLS (`session.stream_status`). See also `rewrites.fixed_variables`.
-"""
+
+def _needs_task(digest: bytes) -> bool:
+    """Return whether SQL must never be cached, so that the relay leaves it to the session's task.
+
+    The task may produce all or part of the response to CONNECTION_ID(), the process list, and SHOW STATUS,
+    which may ask about the client's TLS (`session.stream_status`). See also `rewrites.fixed_variables`.
+    """
+    lower = digest.lower()
+    return any(map(lower.__contains__, _TASK_WORDS)) or _shows_status(lower) is not None
 
 
 class Digests:
     """This cache maps digests to classifications for one lexer mode.
 
+    A digest that it does not have is classified by the template of its structure, if it has that.
+
     Attributes:
         statements: the classifications by the `_key` of their digest, oldest first.
+        templates: the templates by the `_key` of their structure, oldest first.
     """
 
-    __slots__ = ("_literals", "_mode", "statements")
+    __slots__ = ("_entries", "_literals", "_mode", "statements", "templates")
 
-    def __init__(self, mode: LexerMode) -> None:
+    def __init__(self, mode: LexerMode, entries: int = CACHE_ENTRIES) -> None:
         self._mode = mode
+        self._entries = entries
         self._literals = _literals(backslash_escapes=mode.backslash_escapes)
-        self.statements: dict[bytes, Statement] = {}
+        self.statements: OrderedDict[bytes, Statement] = OrderedDict()
+        self.templates: OrderedDict[bytes, Template] = OrderedDict()
+
+    def clear(self) -> None:
+        """Forget all classifications."""
+        self.statements.clear()
+        self.templates.clear()
 
     def digest(self, sql: bytes) -> bytes:
         """Return the SQL with literals replaced and comments emptied; equal digests are classified alike.
@@ -188,45 +202,67 @@ class Digests:
         if commented and b"wolfscale" in sql.lower():
             return None
         if commented or _QUOTE in sql or _DOUBLE_QUOTE in sql or _BACKTICK in sql:
-            # Long SQL other than a query is shortened before it is classified.
-            is_long = len(sql) > MAX_WHOLE_BYTES
-            if is_long and (len(sql) > MAX_DIGESTED_BYTES or not _is_query(sql)):
-                return None
-            return self.get(self.digest(sql))
+            return None if _is_cut(sql) else self.get(sql, self.digest(sql))
         digest = _substitute(b"?", sql)
         if len(digest) > 200:
-            return self.get(_LISTS.sub(b"?,?,", digest))
-        return self.statements.get(digest)
+            return self.get(sql, _LISTS.sub(b"?,?,", digest))
+        return self.statements.get(digest) or self._by_structure(sql, digest)
 
-    def get(self, digest: bytes) -> Statement | None:
-        """Return the cached classification for a digest, or None."""
-        return self.statements.get(digest) or self.statements.get(_key(digest))
+    def get(self, sql: bytes, digest: bytes) -> Statement | None:
+        """Return the cached classification of SQL that has this digest, or None."""
+        return self.statements.get(_key(digest)) or self._by_structure(sql, digest)
 
-    def remember(self, digest: bytes, statement: Statement, *, entries: int) -> Statement:
-        """Cache a classification if it holds for all SQL with this digest; evict the oldest at `entries`.
+    def _by_structure(self, sql: bytes, digest: bytes) -> Statement | None:
+        structure = self._structure(sql, digest)
+        template = None if structure is None else self.templates.get(_key(structure.key.encode()))
+        if structure is None or template is None:
+            return None
+        statement = template.filled(structure, self._text(digest, structure))
+        if statement is not None:
+            self._put(self.statements, _key(digest), statement)
+        return statement
+
+    def _structure(self, sql: bytes, digest: bytes) -> Structure | None:
+        # A name that addresses the proxy is like no other. Such SQL is rewritten before it is classified.
+        if _is_cut(sql) or _needs_task(digest) or b"wolfscale" in digest.lower():
+            return None
+        return structure_of(sql, digest, self._mode)
+
+    def remember(self, sql: bytes, digest: bytes, statement: Statement) -> Statement:
+        """Cache the classification of SQL for its digest and its structure, where it holds for all of them.
 
         Returns:
             The classification as later lookups will find it.
         """
-        if digest and statement.cacheable and not _NEEDS_TASK.search(digest):
-            if len(self.statements) >= entries:
-                del self.statements[next(iter(self.statements))]
-            statement = self.statements[_key(digest)] = replace(statement, digest=self._text(digest))
+        if not digest or not statement.cacheable or _needs_task(digest):
+            return statement
+        structure = self._structure(sql, digest)
+        statement = replace(statement, digest=self._text(digest, structure))
+        self._put(self.statements, _key(digest), statement)
+        if structure is not None and (template := template_of(structure, statement)) is not None:
+            self._put(self.templates, _key(structure.key.encode()), template)
         return statement
+
+    def _put(self, cache: OrderedDict[bytes, _Cached], key: bytes, value: _Cached) -> None:
+        cache[key] = value
+        if len(cache) > self._entries:
+            cache.popitem(last=False)
 
     def describe(self, sql: bytes, character_set: str = "") -> DigestText:
         """Return the digest text of any SQL, in a time that does not grow with its length."""
         is_short, is_decoded = len(sql) <= MAX_WHOLE_BYTES, is_multibyte_unsafe(character_set)
         if not is_decoded:
-            if not is_short and (len(sql) > MAX_DIGESTED_BYTES or not _is_query(sql)):
+            if _is_cut(sql):
                 return _cached_text(self._before_literals(sql[:MAX_WHOLE_BYTES]), self._mode, False)
             if digest := self.digest(sql):
-                known = self.get(digest)
+                known = self.get(sql, digest)
                 return (known.digest if known is not None else None) or self._text(digest)
         lexed = tokenize(decode_sql(sql[:MAX_WHOLE_BYTES], character_set), self._mode)
         return digest_text(lexed, is_whole=is_short, is_decoded=is_decoded)
 
-    def _text(self, digest: bytes) -> DigestText:
+    def _text(self, digest: bytes, structure: Structure | None = None) -> DigestText:
+        if structure is not None and len(digest) <= MAX_DESCRIBED_BYTES:
+            return spaced_digest_text(structure.text)
         return _cached_text(digest[:MAX_DESCRIBED_BYTES], self._mode, len(digest) <= MAX_DESCRIBED_BYTES)
 
     def _before_literals(self, sql: bytes) -> bytes:
@@ -243,14 +279,16 @@ class Digests:
         return sql
 
 
+def _is_cut(sql: bytes) -> bool:
+    """Return whether SQL is too long to be looked up as it is; only a query may exceed `MAX_WHOLE_BYTES`."""
+    return len(sql) > MAX_WHOLE_BYTES and (len(sql) > MAX_DIGESTED_BYTES or not _is_query(sql))
+
+
 @functools.lru_cache(maxsize=256)
 def _cached_text(sql: bytes, mode: LexerMode, is_whole: bool) -> DigestText:
     return digest_text(tokenize(decode_sql(sql), mode), is_whole=is_whole)
 
 
 def _key(digest: bytes) -> bytes:
-    """Return the cache key for a digest."""
-    if len(digest) > MAX_KEY_BYTES:
-        return hashlib.blake2b(digest, digest_size=16).digest()
-    savepoint = _savepoint(digest)
-    return digest if savepoint is None else savepoint[1]
+    """Return the cache key for a digest or a structure."""
+    return hashlib.blake2b(digest, digest_size=16).digest() if len(digest) > MAX_KEY_BYTES else digest

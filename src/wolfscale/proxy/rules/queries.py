@@ -7,7 +7,7 @@ never happen.
 
 import logging
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from itertools import pairwise
 
 import sqlglot
@@ -28,6 +28,7 @@ from wolfscale.proxy.rules.replica_safe import (
 )
 from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.rules.traits import USER_LOCK_FUNCTIONS, traits_of_read
+from wolfscale.proxy.rules.vocabulary import VOCABULARY
 from wolfscale.proxy.sql.scanner import MAX_QUERY_TOKENS
 from wolfscale.proxy.sql.table_references import keywords, table_references
 
@@ -39,6 +40,8 @@ MAX_NESTING = 40
 
 _NESTING_WORDS = frozenset({"NOT", "CASE", "SELECT", "BINARY", "INTERVAL", "EXISTS", "WITH", "COLLATE"})
 _MAX_NESTING_WORDS = 200
+_SIGNS = frozenset("-~!+")
+_MAX_SIGNS = 500
 _MAX_BARE_JOINS = 6
 """A query may have this many JOINs without ON or USING; each one doubles the work of sqlglot's parser."""
 _DENIED_WORDS = {
@@ -73,9 +76,7 @@ _DENIED_NODES = (
 )
 # exp.DML and exp.DDL are also base classes of queries, including Select, Subquery and set operations.
 _ALLOWED_DESPITE_BASE = (exp.Query,)
-_OTHER = "_x_x_"
-"""This text stands for a character of an identifier that sqlglot is not given."""
-_is_plain_name = re.compile(r"[\w$-]*[A-Za-z_][\w$-]*").fullmatch
+_is_plain_name = re.compile(r"[0-9$-]*+[A-Za-z_][\w$-]*+", re.ASCII).fullmatch
 """This function matches a name that means the same in every character set, and that no digest hides."""
 
 
@@ -171,11 +172,22 @@ def _check_tokens(tokens: Sequence[Token], *, same_everywhere: bool = True) -> b
                     raise _LeaderOnly("reads a user variable")
                 case "@@" if same_everywhere:
                     about_previous |= _check_variable(tokens, number)
-                case "-" | "~" | "!" | "+":
+                case sign if sign in _SIGNS:
                     signs += 1
-        if depth > MAX_NESTING or nesting > _MAX_NESTING_WORDS or signs > 500 or joins > _MAX_BARE_JOINS:
+        if (
+            depth > MAX_NESTING
+            or nesting > _MAX_NESTING_WORDS
+            or signs > _MAX_SIGNS
+            or joins > _MAX_BARE_JOINS
+        ):
             raise _LeaderOnly("is nested too deeply to be judged", may_write=True)
     return about_previous
+
+
+def may_nest_too_deeply(upper_sql: str) -> bool:
+    """Return whether SQL may have more of the words and signs that nest than sqlglot is given."""
+    words, signs = sum(map(upper_sql.count, _NESTING_WORDS)), sum(map(upper_sql.count, _SIGNS))
+    return words > _MAX_NESTING_WORDS or signs > _MAX_SIGNS
 
 
 def may_call_a_writer(tokens: Sequence[Token]) -> bool:
@@ -273,7 +285,7 @@ def _check_variable(tokens: Sequence[Token], number: int) -> bool:
 
 
 def normalized_text(tokens: Sequence[Token]) -> str:
-    """Rebuild a statement for sqlglot, with spaces between tokens, neutral literals and ASCII identifiers."""
+    """Rebuild a statement for sqlglot, with spaces between tokens, and with neutral literals and names."""
     parts: list[str] = []
     last: Token | None = None
     for token in tokens:
@@ -287,16 +299,18 @@ def normalized_text(tokens: Sequence[Token]) -> str:
             case TokenKind.NUMBER | TokenKind.PARAMETER:
                 parts.append("0")
             case TokenKind.QUOTED:
-                parts.append("`" + _ascii(token.value).replace("`", _OTHER) + "`")
+                parts.append(f"`{_neutral(token)}`")
             case TokenKind.WORD:
-                parts.append(_ascii(token.value))
+                parts.append(_neutral(token))
             case _:
-                parts.append(_ascii(token.word))
+                parts.append(token.word)
     return "".join(parts).replace("@@ ", "@@")
 
 
-def _ascii(text: str) -> str:
-    return text if text.isascii() else text.encode("ascii", "replace").decode().replace("?", _OTHER)
+def _neutral(token: Token) -> str:
+    """Return what sqlglot gets for a word; a name is known by its place alone, as the cache assumes."""
+    name = token.name
+    return name if name in VOCABULARY else f"name_{token.start}"
 
 
 def _checked_tree(tokens: Sequence[Token]) -> "exp.Expr":
@@ -327,20 +341,35 @@ def _tables_of(tree: "exp.Expr", tokens: Sequence[Token]) -> frozenset[TableName
     for node in tree.find_all(exp.Table, exp.With):
         if not isinstance(node, exp.Table) or not isinstance(node.this, exp.Identifier) or node.catalog:
             return None
-        if node.db or node.this.quoted or node.name.upper() != "DUAL":
-            parsed.add(TableName(node.db, node.name))
-    named = {_user_table(tokens[start : start + 3]) for start in table_references(keywords(tokens))}
-    return frozenset(parsed) if named == parsed else None
+        if node.db or node.this.quoted or node.name != "DUAL":
+            parsed.add((node.db, node.name) if node.db else (node.name,))
+    named = table_tokens(tokens)
+    if named is None or parsed != {tuple(map(_neutral, parts)) for parts in named}:
+        return None
+    return user_tables([token.value for token in parts] for parts in named)
 
 
-def _user_table(tokens: Sequence[Token]) -> TableName | None:
-    """Return the table at the start of a table reference, or None unless it is a user's, plainly named."""
-    match tokens:
-        case [_, Token(word="("), *_]:
+def table_tokens(tokens: Sequence[Token]) -> list[Sequence[Token]] | None:
+    """Return the schema, if any, and the name of each table reference; None if one is something else."""
+    named: list[Sequence[Token]] = []
+    for start in table_references(keywords(tokens)):
+        match tokens[start : start + 3]:
+            case [_, Token(word="("), *_]:
+                return None
+            case [schema, Token(word="."), name]:
+                named.append((schema, name))
+            case _:
+                named.append((tokens[start],))
+    are_names = all(token.kind in (TokenKind.WORD, TokenKind.QUOTED) for parts in named for token in parts)
+    return named if are_names else None
+
+
+def user_tables(named: Iterable[Sequence[str]]) -> frozenset[TableName] | None:
+    """Return the tables that have these parts, or None unless all are a user's, and plainly named."""
+    tables = set()
+    for parts in named:
+        table = TableName(parts[0] if len(parts) > 1 else "", parts[-1])
+        if not all(map(_is_plain_name, parts)) or table.schema.upper() in SYSTEM_SCHEMAS:
             return None
-        case [schema, Token(word="."), name]:
-            table = TableName(schema.value, name.value)
-        case _:
-            table = TableName("", tokens[0].value)
-    is_plain = all(part.isascii() and _is_plain_name(part) for part in table if part)
-    return table if is_plain and table.schema.upper() not in SYSTEM_SCHEMAS else None
+        tables.add(table)
+    return frozenset(tables)

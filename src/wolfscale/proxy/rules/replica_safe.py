@@ -144,10 +144,10 @@ REPLICA_SAFE_SHOWS: tuple[tuple[str, ...], ...] = (
 
 def is_replica_safe_function(name: str) -> bool:
     """Return whether a replica can run the function with this upper-case name without side effects."""
-    return name in REPLICA_SAFE_FUNCTIONS or (name.startswith("ST_") and name in _SPATIAL)
+    return name in REPLICA_SAFE_FUNCTIONS or name in SPATIAL_FUNCTIONS
 
 
-_SPATIAL = frozenset(
+SPATIAL_FUNCTIONS = frozenset(
     "ST_" + name
     for name in _words(
         """

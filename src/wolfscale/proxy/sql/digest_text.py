@@ -17,16 +17,23 @@ _DIALECT_WORDS = frozenset({"SQL_MODE", "NAMES", "CHARSET", "CHARACTER", "CHARAC
 _VALUE = r"(?:\?|NULL|TRUE|FALSE|DEFAULT)"
 _ROW = rf"\( ?{_VALUE}(?: ?, ?{_VALUE})* ?\)"
 _FOLDS = tuple(
-    (re.compile(pattern, re.IGNORECASE), replacement)
-    for pattern, replacement in (
-        (r"\b(?:[XBN]|_binary ?|_utf8\w{0,3} ?|_latin1 ?)\?", "?"),
-        (r"([(,=<>] ?)[-+.]\?", r"\1?"),
-        (rf"\b((?:IN|VALUES?) ?\(?){_ROW}(?: ?, ?{_ROW})*", r"\1(...)"),
-        (r"\?(?: ?, ?\?){2,}", "?, ..."),
-        (r"^((?:RELEASE |ROLLBACK TO )?SAVEPOINT) (?:`[^`]*`|\w+)$", r"\1 ?"),
+    (clues, re.compile(pattern, re.IGNORECASE), replacement)
+    for clues, pattern, replacement in (
+        (
+            ("X?", "B?", "N?", "_BINARY", "_UTF8", "_LATIN1"),
+            r"\b(?:[XBN]|_binary ?|_utf8\w{0,3} ?|_latin1 ?)\?",
+            "?",
+        ),
+        (("-?", "+?", ".?"), r"([(,=<>] ?)[-+.]\?", r"\1?"),
+        (("IN(", "IN (", "VALUE"), rf"\b((?:IN|VALUES?) ?\(?){_ROW}(?: ?, ?{_ROW})*", r"\1(...)"),
+        (("?,", "? ,"), r"\?(?: ?, ?\?){2,}", "?, ..."),
+        (("SAVEPOINT",), r"^((?:RELEASE |ROLLBACK TO )?SAVEPOINT) (?:`[^`]*`|\w+)$", r"\1 ?"),
     )
 )
-"""These substitutions remove what varies with the data: prefixes, signs, list lengths and savepoint names."""
+"""These substitutions remove what varies with the data: prefixes, signs, list lengths and savepoint names.
+
+Each match contains one of the pattern's clues, which are found several times as fast.
+"""
 
 
 class DigestText(msgspec.Struct, frozen=True, gc=False):
@@ -62,9 +69,19 @@ def digest_text(lexed: Tokens, *, is_whole: bool = True, is_decoded: bool = Fals
     """
     if is_whole and not lexed.complete:
         return INVALID
-    text = "".join(_pieces(lexed.tokens, lexed.text)).strip("; ")
-    for pattern, replacement in _FOLDS:
-        text = pattern.sub(replacement, text)
+    return spaced_digest_text(
+        "".join(_pieces(lexed.tokens, lexed.text)), is_whole=is_whole, is_decoded=is_decoded
+    )
+
+
+def spaced_digest_text(text: str, *, is_whole: bool = True, is_decoded: bool = False) -> DigestText:
+    """Return the digest text of SQL that has `?` for each literal and one space for each gap."""
+    text = text.strip("; ")
+    upper = text.upper()
+    for clues, pattern, replacement in _FOLDS:
+        if any(map(upper.__contains__, clues)):
+            text = pattern.sub(replacement, text)
+            upper = text.upper()
     if not is_decoded:
         text = text.encode("latin-1").decode(errors="backslashreplace")
     return DigestText.of(text if is_whole else f"{text} ...")
