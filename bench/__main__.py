@@ -17,6 +17,7 @@ import trio
 from bench import (
     catch_up,
     connections,
+    drivers,
     everyday,
     machine,
     memory,
@@ -38,6 +39,7 @@ SECTIONS: dict[str, tuple[str, Callable[[Systems, Scale], Awaitable[page.Values]
     "everyday": ("Everyday work", everyday.measure),
     # The peaks of memory are to include the load above, but not the thousands of sessions below.
     "memory": ("Memory", memory.measure),
+    "drivers": ("Local reads of drivers and ORMs", drivers.measure),
     "connections": ("Connections", connections.measure),
     # These four stop the shared systems, so they come last.
     "outages": ("Seconds without an acknowledged write", outages.measure),

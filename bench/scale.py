@@ -11,6 +11,7 @@ class Scale:
         rounds: Each figure is the median of this many measurements.
         seconds: One run of sysbench takes this long.
         slow_disk_seconds: One run of sysbench on a slowed disk takes this long.
+        driver_transactions: Each driver runs this many transactions.
         dump_rows: The dump has this many rows.
         schema_tables: The schema file creates this many tables.
         recovered_seconds: An outage is over when writes have been acknowledged for this long.
@@ -24,6 +25,7 @@ class Scale:
     rounds: int
     seconds: int
     slow_disk_seconds: int
+    driver_transactions: int
     dump_rows: int
     schema_tables: int
     recovered_seconds: float
@@ -38,6 +40,7 @@ FULL = Scale(
     rounds=3,
     seconds=2,
     slow_disk_seconds=1,
+    driver_transactions=300,
     dump_rows=100_000,
     schema_tables=20,
     recovered_seconds=3,
@@ -53,6 +56,7 @@ QUICK = Scale(
     rounds=1,
     seconds=1,
     slow_disk_seconds=1,
+    driver_transactions=100,
     dump_rows=1000,
     schema_tables=2,
     recovered_seconds=1,
