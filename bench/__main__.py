@@ -15,6 +15,7 @@ from pathlib import Path
 import trio
 
 from bench import (
+    capacity,
     catch_up,
     connections,
     drivers,
@@ -24,6 +25,7 @@ from bench import (
     outages,
     page,
     round_trips,
+    shapes,
     throughput,
     transactions,
 )
@@ -33,6 +35,8 @@ from bench.systems import Systems
 PACKAGES = ("sysbench", "galera-4", "rsync", "gcc", "libc6-dev")
 
 SECTIONS: dict[str, tuple[str, Callable[[Systems, Scale], Awaitable[page.Values]]]] = {
+    # This one comes first, since all systems' tables are still of one size then.
+    "capacity": ("Capacity", capacity.measure),
     "throughput": ("Reads and commits", throughput.reads_and_commits),
     "consistency": ("Reads beside writers", throughput.reads_beside_writers),
     "disks": ("Slower disks", throughput.slower_disks),
@@ -40,6 +44,7 @@ SECTIONS: dict[str, tuple[str, Callable[[Systems, Scale], Awaitable[page.Values]
     # The peaks of memory are to include the load above, but not the thousands of sessions below.
     "memory": ("Memory", memory.measure),
     "drivers": ("Local reads of drivers and ORMs", drivers.measure),
+    "shapes": ("Shapes of statements", shapes.measure),
     "connections": ("Connections", connections.measure),
     # These four stop the shared systems, so they come last.
     "outages": ("Seconds without an acknowledged write", outages.measure),

@@ -12,8 +12,6 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 from bench.sysbench import DATABASE, HOST, PASSWORD, ROWS, USER, Endpoint
 
 READS, TABLES = 10, 3
-WARM_UP_TRANSACTIONS = 30
-"""The proxy needs about 20 transactions to learn which tables they read."""
 
 
 class _Row(DeclarativeBase):
@@ -35,8 +33,8 @@ def transaction(engine: sqlalchemy.Engine) -> None:
 
 
 @contextlib.contextmanager
-def warm_clients(endpoint: Endpoint, count: int, level: str | None) -> Iterator[list[sqlalchemy.Engine]]:
-    """Yield an engine for each client, after its warm-up; without a level it has the server's default."""
+def clients(endpoint: Endpoint, count: int, level: str | None) -> Iterator[list[sqlalchemy.Engine]]:
+    """Yield a connected engine for each client; without a level it has the server's default."""
     ports = (endpoint.ports[client % len(endpoint.ports)] for client in range(count))
     engines = [
         sqlalchemy.create_engine(
@@ -47,7 +45,7 @@ def warm_clients(endpoint: Endpoint, count: int, level: str | None) -> Iterator[
         for port in ports
     ]
     try:
-        for engine in engines * WARM_UP_TRANSACTIONS:
+        for engine in engines:
             transaction(engine)
         yield engines
     finally:

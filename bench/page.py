@@ -40,6 +40,11 @@ def rows(table: Iterable[Sequence[object]]) -> str:
     return "\n".join(f"| {' | '.join(map(str, cells))} |" for cells in table)
 
 
+def ratio(figures: Sequence[float], baseline: Sequence[float]) -> float:
+    """Return the median of the rounds' ratios."""
+    return statistics.median(figure / base for figure, base in zip(figures, baseline, strict=True))
+
+
 def compared(systems: Sequence[Sequence[float]], form: str) -> list[str]:
     """Return a cell with each system's median, and in brackets its median ratio to the baseline.
 
@@ -50,6 +55,5 @@ def compared(systems: Sequence[Sequence[float]], form: str) -> list[str]:
     baseline, *others = systems
     cells = [format(statistics.median(baseline), form)]
     for figures in others:
-        ratio = statistics.median(figure / base for figure, base in zip(figures, baseline, strict=True))
-        cells.append(f"{statistics.median(figures):{form}} ({ratio:.2f})")
+        cells.append(f"{statistics.median(figures):{form}} ({ratio(figures, baseline):.2f})")
     return cells

@@ -11,6 +11,8 @@ class Scale:
         rounds: Each figure is the median of this many measurements.
         seconds: One run of sysbench takes this long.
         slow_disk_seconds: One run of sysbench on a slowed disk takes this long.
+        shape_seconds: Statements of one shape are sent through the follower for this long in a round.
+        tenants_per_round: Each round reads this many tables that were not read before.
         driver_transactions: Each driver runs this many transactions.
         dump_rows: The dump has this many rows.
         schema_tables: The schema file creates this many tables.
@@ -25,6 +27,8 @@ class Scale:
     rounds: int
     seconds: int
     slow_disk_seconds: int
+    shape_seconds: float
+    tenants_per_round: int
     driver_transactions: int
     dump_rows: int
     schema_tables: int
@@ -40,6 +44,8 @@ FULL = Scale(
     rounds=3,
     seconds=2,
     slow_disk_seconds=1,
+    shape_seconds=0.4,
+    tenants_per_round=100,
     driver_transactions=300,
     dump_rows=100_000,
     schema_tables=20,
@@ -50,12 +56,14 @@ FULL = Scale(
     logins=100,
     sessions=10_000,
 )
-"""A whole run at this scale must stay under twelve minutes on two idle cores."""
+"""A whole run at this scale must stay under fifteen minutes on two idle cores."""
 
 QUICK = Scale(
     rounds=1,
     seconds=1,
     slow_disk_seconds=1,
+    shape_seconds=0.1,
+    tenants_per_round=10,
     driver_transactions=100,
     dump_rows=1000,
     schema_tables=2,

@@ -10,7 +10,6 @@ import pymysql
 
 HOST, USER, PASSWORD, DATABASE = "127.0.0.1", "app", "secret", "sbtest"
 TABLES, ROWS = 4, 10_000
-WARM_UP_TRANSACTIONS = 100
 RETRIED_ERRORS = "1020,1062,1205,1213"
 """These errors come from clients that change the same rows; Galera's certification conflict is 1213."""
 
@@ -72,11 +71,6 @@ def _sysbench(endpoint: Endpoint, script: str, *arguments: str, database: str = 
 def prepare(endpoint: Endpoint, database: str = DATABASE) -> None:
     """Create and fill sysbench's tables."""
     _sysbench(endpoint, "oltp_read_write", "prepare", database=database)
-
-
-def warm_up(endpoint: Endpoint, script: str) -> None:
-    """Run enough of a script's transactions through each port for its proxy to learn what they read."""
-    run(endpoint, f"--events={WARM_UP_TRANSACTIONS}", script=script, clients=len(endpoint.ports), seconds=0)
 
 
 @contextlib.contextmanager

@@ -38,11 +38,12 @@ class Systems:
     Attributes:
         directory: All files of the run are below this directory.
         cluster: This is the WolfScale cluster, if it runs.
+        single_server: This is the baseline, if it runs.
         galera_servers: These are Galera's nodes, if they run.
     """
 
     cluster: DemoCluster
-    _single: servers.Server
+    single_server: servers.Server
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -66,12 +67,12 @@ class Systems:
         planned = {port for node in plan.nodes for port in (node.mysql_port, node.http_port, node.peer_port)}
         ports = (port for port in free_ports(len(planned) + 13) if port not in planned)
         self.cluster = DemoCluster(plan, access=admin_connection_info)
-        self._single = servers.plan_single(place / "single", next(ports))
+        self.single_server = servers.plan_single(place / "single", next(ports))
         self.galera_servers = servers.plan_galera(place / "galera", ports) if galera else []
         self._running = True
         with patch.dict(os.environ, LD_PRELOAD=self._slow_sync, SLOW_SYNC_FILE=str(self._delay_path)):
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(trio.to_thread.run_sync, servers.start_single, self._single)
+                nursery.start_soon(trio.to_thread.run_sync, servers.start_single, self.single_server)
                 nursery.start_soon(trio.to_thread.run_sync, servers.start_galera, self.galera_servers)
                 await self.cluster.start()
                 await self.cluster.on_writable([f"CREATE DATABASE IF NOT EXISTS {sysbench.DATABASE}"])
@@ -83,7 +84,7 @@ class Systems:
         """Kill all systems; nothing needs their data again."""
         if self._running:
             self._running = False
-            for server in (self._single, *self.galera_servers):
+            for server in (self.single_server, *self.galera_servers):
                 server.kill()
             for number in self.cluster.numbers:
                 self.cluster.kill(number)
@@ -93,7 +94,7 @@ class Systems:
     @property
     def single(self) -> Endpoint:
         """Return the endpoint of the baseline."""
-        return Endpoint("single MariaDB", (self._single.port,))
+        return Endpoint("single MariaDB", (self.single_server.port,))
 
     @property
     def wolfscale(self) -> Endpoint:

@@ -1,6 +1,5 @@
 """This benchmark compares transactions through followers with local reads and replay, and without both."""
 
-import os
 import statistics
 import time
 from collections import defaultdict
@@ -8,12 +7,12 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
-from pathlib import Path
 
 import pymysql
 import trio
 
 from bench import orm, page, sysbench
+from bench.processor_time import seconds_of
 from bench.round_trips import ROUND_TRIP_SECONDS, Distance, distant
 from bench.scale import Scale
 from bench.sysbench import Endpoint
@@ -75,14 +74,6 @@ def _leader_status(cluster: DemoCluster, name: str) -> int:
     return _counter(connection, f"SHOW GLOBAL STATUS LIKE '{name}'")
 
 
-def _leader_cpu_seconds(cluster: DemoCluster) -> float:
-    ticks = 0
-    for pid in cluster.process_ids(LEADER):
-        # These are the fields utime and stime of proc_pid_stat(5).
-        ticks += sum(map(int, Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[11:13]))
-    return ticks / os.sysconf("SC_CLK_TCK")
-
-
 def orm_beside_writers(scenario: Scenario, cluster: DemoCluster, seconds: int) -> Figures:
     """Count where the ORM's reads run, by the proxies' counter and by that of the leader's MariaDB."""
 
@@ -97,7 +88,7 @@ def orm_beside_writers(scenario: Scenario, cluster: DemoCluster, seconds: int) -
             tables=orm.TABLES,
             rate=scenario.commit_rate,
         ),
-        orm.warm_clients(_through(cluster, *FOLLOWERS), ORM_CLIENTS, scenario.level) as engines,
+        orm.clients(_through(cluster, *FOLLOWERS), ORM_CLIENTS, scenario.level) as engines,
     ):
         before = counters()
         count = orm.run(engines, seconds)
@@ -110,33 +101,21 @@ def orm_beside_writers(scenario: Scenario, cluster: DemoCluster, seconds: int) -
     }
 
 
-def read_only(cluster: DemoCluster, seconds: int) -> Figures:
-    """Measure `oltp_read_only` through the followers, with its cost to the leader, and through the leader."""
-    run = partial(sysbench.run, script="oltp_read_only", clients=CLIENTS, seconds=seconds)
-    followers = _through(cluster, *FOLLOWERS)
-    sysbench.warm_up(followers, "oltp_read_only")
-    before = _leader_cpu_seconds(cluster)
-    result = run(followers)
-    cpu_ms = 1000 * (_leader_cpu_seconds(cluster) - before)
-    on_leader = run(_through(cluster, LEADER))
+def oltp(script: str, cluster: DemoCluster, seconds: int) -> Figures:
+    """Measure a script of sysbench through the followers, with its cost to the leader."""
+    leader = cluster.process_ids(LEADER)
+    before = seconds_of(leader)
+    result = sysbench.run(_through(cluster, *FOLLOWERS), script=script, clients=CLIENTS, seconds=seconds)
+    cost_ms = 1000 * (seconds_of(leader) - before) / result.transactions
     return {
-        ("**`oltp_read_only`**, transactions/s", ",.0f"): result.rate,
-        ("… against the same through the leader's proxy", ".2f"): result.rate / on_leader.rate,
-        ("… CPU time of the leader's processes for one transaction, ms", ".2f"): cpu_ms / result.transactions,
+        (f"**`{script}`**, transactions/s", ",.0f"): result.rate,
+        ("… processor time of the leader's machine for one transaction, ms", ".2f"): cost_ms,
     }
-
-
-def writing(script: str, cluster: DemoCluster, seconds: int) -> Figures:
-    """Measure a script of sysbench that writes, through the followers."""
-    followers = _through(cluster, *FOLLOWERS)
-    sysbench.warm_up(followers, script)
-    result = sysbench.run(followers, script=script, clients=CLIENTS, seconds=seconds)
-    return {(f"**`{script}`**, transactions/s", ",.0f"): result.rate}
 
 
 def round_trips(isolation: str | None, endpoint: Endpoint, distance: Distance, tries: int) -> Figures:
     """Count the round trips between nodes that the ORM's transaction waits for, with its COMMIT."""
-    with orm.warm_clients(endpoint, 1, isolation) as [engine]:
+    with orm.clients(endpoint, 1, isolation) as [engine]:
         near = orm.fewest_seconds(engine, tries)
         distance.round_trip_seconds = ROUND_TRIP_SECONDS
         far = orm.fewest_seconds(engine, tries)
@@ -147,9 +126,8 @@ def round_trips(isolation: str | None, endpoint: Endpoint, distance: Distance, t
 
 WORK: tuple[Callable[[DemoCluster, int], Figures], ...] = (
     *(partial(orm_beside_writers, scenario) for scenario in SCENARIOS),
-    read_only,
-    partial(writing, "oltp_read_write"),
-    partial(writing, "oltp_write_only"),
+    partial(oltp, "oltp_read_only"),
+    partial(oltp, "oltp_read_write"),
 )
 
 
