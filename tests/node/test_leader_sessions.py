@@ -9,7 +9,8 @@ from hypothesis import strategies as st
 from tests.node.node_cluster import SECRET, cluster
 from wolfscale.app.proxies.leader_session import open_leader_session
 from wolfscale.node import Dialer
-from wolfscale.proxy.cluster.confirmed_socket import Heads, confirmed, heads_of
+from wolfscale.proxy.cluster.confirmed_socket import Confirmer, Heads, heads_of
+from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.view import View
 
 
@@ -20,14 +21,23 @@ from wolfscale.proxy.cluster.view import View
 def test_heads_are_taken_out_wherever_the_stream_is_cut(
     parts: list[tuple[bytes, int]], sizes: list[int]
 ) -> None:
-    sent = b"".join(confirmed(data, sequence) for data, sequence in parts)
+    progress, sent = Progress(), b""
+    confirmer = Confirmer(progress, 1, versions=True)
+    for data, sequence in parts:
+        progress.note(term=1, committed=sequence, applied=0)
+        progress.note_redefined(len(data))
+        if sequence % 2:
+            progress.next_definitions_version()
+        sent += confirmer.confirm(data)
     heads, taken = Heads(), b""
     while sent:
         for size in sizes:
             taken += heads.feed(sent[:size])
             sent = sent[size:]
     assert taken == b"".join(data for data, _ in parts)
-    assert heads.committed_sequence == parts[-1][1]
+    assert heads.committed_sequence == max(sequence for _, sequence in parts)
+    assert heads.redefined_sequence == max(len(data) for data, _ in parts)
+    assert heads.definitions_version == progress.definitions_version
 
 
 async def test_stream_to_an_older_leader_gives_what_mariadb_sent(tmp_path: Path) -> None:

@@ -48,6 +48,7 @@ from wolfscale.app.proxies.intent_calls import IntentCalls
 from wolfscale.app.proxies.lock_calls import LockCalls
 from wolfscale.app.proxies.node_queries import NodeQueries
 from wolfscale.app.proxies.peer_sessions import PeerSessions
+from wolfscale.app.proxies.procedure_calls import ProcedureCalls
 from wolfscale.app.proxies.session_calls import SessionCalls
 from wolfscale.app.proxies.statement_calls import StatementCalls
 from wolfscale.app.proxies.table_watch import TableWatch
@@ -216,6 +217,7 @@ class _Member:
             node.before_reading = parts.lifecycle.wait_visible
             accounts = AccountLookup(node, parts.database, parts.lifecycle.is_in_doubt)
             visible = VisibleCalls(node, parts.database, parts.lifecycle)
+            procedures = ProcedureCalls(node, parts.lifecycle, parts.database)
             if memory is not None:
                 self._workers = Workers(
                     config=config,
@@ -226,6 +228,7 @@ class _Member:
                     numbers_descriptor=memory,
                     accounts=accounts,
                     intents=intents,
+                    procedures=procedures,
                     errors=errors,
                     settings=GlobalSettingCalls(node, parts.lifecycle),
                     sessions=SessionCalls(node, parts.lifecycle, callers),

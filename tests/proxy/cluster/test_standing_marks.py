@@ -119,3 +119,19 @@ async def test_leader_that_hangs_keeps_no_mark_of_the_next_one() -> None:
         await _statement(node, marks, 7, 0)
         await trio.sleep(3 * STANDING_SECONDS)
         assert node.open == {(1, 7): 1, (2, 7): 0}
+
+
+async def test_lent_mark_stands_until_it_is_given_back_and_is_not_lent_when_old() -> None:
+    async with running() as (node, marks):
+        await marks.begin(7, 1)
+        assert not marks.can_lend(7, 1)
+        assert marks.lend(7, 1) is None
+        await marks.end(7, 1, finished=True)
+        assert marks.can_lend(7, 1)
+        give_back = marks.lend(7, 1)
+        await trio.sleep(2 * MAX_SECONDS)
+        assert node.open == {(1, 7): 1}
+        give_back()
+        assert not marks.can_lend(7, 1)
+        await trio.sleep(2 * STANDING_SECONDS)
+        assert node.open == {(1, 7): 0}

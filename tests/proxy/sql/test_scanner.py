@@ -87,6 +87,7 @@ def judged(tokens: Tokens, mode: LexerMode) -> Statement:
         source=None if statement.source is None else (0, 0),
         assignments=tuple(replace(item, tokens=()) for item in statement.assignments),
         tables=None,
+        calls=None,  # `long_statements.classify` drops it from shortened SQL
         cacheable=True,
     )
 

@@ -37,4 +37,7 @@ PROGRAMS = (
     "BEGIN EXECUTE IMMEDIATE statement; SIGNAL SQLSTATE '45000'; END",
     "CREATE PROCEDURE pay(k INT) "
     "BEGIN UPDATE a SET n = n + 1 WHERE id = k; SET @w = k; SELECT n FROM a WHERE id = k; END",
+    "CREATE PROCEDURE move(k INT) "
+    "BEGIN UPDATE a SET n = n - 1 WHERE id = k; SELECT twice(n) FROM viewed WHERE id = k; END",
+    "CREATE PROCEDURE move_alone(k INT) BEGIN START TRANSACTION; CALL move(k); COMMIT; END",
 )

@@ -117,7 +117,7 @@ class Servers:
                 await self._query(leader, f"CREATE OR REPLACE TABLE {table} (n INT PRIMARY KEY) SELECT 0 n")
         await self._query(leader, "UPDATE owed SET n = n + 1")
         held = "SELECT 1 FROM information_schema.metadata_lock_info WHERE table_name = 'owed'"
-        before = await self._counts_of(number)
+        before = await self._counts_of_own_worker(number)
         with trio.fail_after(PATIENCE):
             while True:
                 for sql in ("BEGIN", "SELECT n FROM probe", "SELECT n FROM owed"):
@@ -128,7 +128,7 @@ class Servers:
                     break
                 await trio.sleep(POLL_SECONDS)
         self._calm[number] = position
-        self._of_probes += await self._counts_of(number) - before
+        self._of_probes += await self._counts_of_own_worker(number) - before
 
     async def rows(self, number: int, database: str) -> dict[str, list[Row]]:
         """Return the committed rows of each table on one server."""
@@ -165,6 +165,10 @@ class Servers:
     async def _counts_of(self, number: int) -> Counter[str]:
         counters = await self._cluster.proxy_counters(number)
         return Counter({name: counters[name] for name in COUNTERS})
+
+    async def _counts_of_own_worker(self, number: int) -> Counter[str]:
+        status = dict(await self._query(number, "SHOW WOLFSCALE STATUS"))
+        return Counter({name: int(status[f"Wolfscale_{name}"]) for name in COUNTERS})
 
     async def _query(self, number: int, sql: str) -> list[Row]:
         if number not in self._own:

@@ -114,6 +114,8 @@ SIDE_EFFECTS = (
     "SELECT updated_at AS {c} FROM bumping",
     "UPDATE line SET n = n + 1 WHERE id = {k}",
     "CALL pay({k})",
+    "CALL move({k})",
+    "CALL move({k})",
     "BEGIN NOT ATOMIC SAVEPOINT q; UPDATE {t} SET n = {n} WHERE id = {k}; END",
     "SET @v = bump()",
 )
@@ -184,6 +186,7 @@ ENDS = (
     "SELECT n / 0 AS {c} FROM {t} | COMMIT | SHOW WARNINGS",
     "COMMIT; SELECT missing",
     "CALL run('COMMIT')",
+    "CALL move_alone({k})",
     "CALL run_and_fail('COMMIT')",
     f"COM_RESET_CONNECTION | {NO_WAITS}",
 )

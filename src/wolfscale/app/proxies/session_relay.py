@@ -66,11 +66,12 @@ async def log_in_and_relay(
     async with stream:
         with contextlib.suppress(ConnectionLost, RemoteProtocolError):
             peer = PacketStream(stream, receive_bytes=CHUNK_BYTES)
-            response, connection = await serve_login(peer, views, open_server)
+            request, response, connection = await serve_login(peer, views, open_server)
             if connection is None:
                 await peer.send_raw(confirmed(response, 0))
                 return
-            database, confirm = connection.packets.stream, Confirmer(views.progress, connection.term).confirm
+            database = connection.packets.stream
+            confirm = Confirmer(views.progress, connection.term, versions=request.takes_versions).confirm
             assert isinstance(database, NonblockingStream)
             async with database:
                 await peer.send_raw(confirm(response))

@@ -83,6 +83,11 @@ class ViewPublisher:
             sources.append(self._lifecycle.changes)
             moving.append(self._lifecycle.applied_changes)
         with ExitStack() as stack:
+            if self._lifecycle is not None:
+                stack.enter_context(
+                    self._lifecycle.not_plain_captured.calling(self._progress.next_definitions_version)
+                )
+                self._progress.next_definitions_version()
             for changes in moving:
                 stack.enter_context(changes.calling(self._on_progress))
             async with trio.open_nursery() as nursery:

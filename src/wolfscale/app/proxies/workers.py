@@ -27,6 +27,7 @@ from wolfscale.app.proxies.global_settings import ChangeCall, GlobalSettingCalls
 from wolfscale.app.proxies.intent_calls import IntentCalls
 from wolfscale.app.proxies.lock_calls import LockCalls
 from wolfscale.app.proxies.node_queries import NodeQueries
+from wolfscale.app.proxies.procedure_calls import ProcedureCall, ProcedureCalls
 from wolfscale.app.proxies.session_calls import SessionCalls
 from wolfscale.app.proxies.table_watch import TableWatch
 from wolfscale.app.proxies.tls_settings import tls_options
@@ -93,6 +94,7 @@ class Workers:
             closes the descriptor.
         accounts: the handler of account lookups.
         intents: the RPCs that set and clear the leader's intent mark.
+        procedures: the RPC that asks the leader whether a procedure is stateless.
         errors: the RPC that reports errors which may show damage.
         settings: the RPCs that replicate SET GLOBAL.
         sessions: the RPCs for KILL and the process list, which query the workers.
@@ -119,6 +121,7 @@ class Workers:
         numbers_descriptor: int,
         accounts: AccountLookup,
         intents: IntentCalls,
+        procedures: ProcedureCalls,
         errors: ErrorCalls,
         settings: GlobalSettingCalls,
         sessions: SessionCalls,
@@ -138,6 +141,7 @@ class Workers:
         self._numbers_descriptor = numbers_descriptor
         self._accounts = accounts
         self._intents = intents
+        self._procedures = procedures
         self._errors = errors
         self._settings = settings
         self._sessions = sessions
@@ -397,6 +401,8 @@ class Workers:
                     term=int(arguments.get("term", 0)),
                     finished=bool(arguments["finished"]),
                 )
+            case "is_stateless":
+                return await self._procedures.is_stateless(msgspec.convert(arguments, ProcedureCall))
             case "report" if number != REMOTE:
                 self._reports[number] = {str(key): int(value) for key, value in arguments["counters"].items()}
                 self._publisher.local_reads.note(self.status().counters)

@@ -144,6 +144,11 @@ class BackendConnection:
             own.redefined_sequence = max(own.redefined_sequence or 0, heads.redefined_sequence or 0)
 
     @property
+    def definitions_version(self) -> int:
+        """Return the newest version of the definitions that the leader sent with its responses, or 0."""
+        return self._heads.definitions_version if self._heads is not None else 0
+
+    @property
     def needs_markers(self) -> bool:
         """Return whether the server logs this connection's transactions without its id."""
         return self.leader and self.version < LOGS_CONNECTION_ID.since

@@ -44,6 +44,7 @@ class LoginRequest(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         term: the only term in which the node may log in. A lost response is looked up in that term's log.
         settings: the commands that must succeed before the pipelined statement; None if none follows.
+        takes_versions: the proxy understands the header with the version of the definitions.
     """
 
     term: int
@@ -57,6 +58,7 @@ class LoginRequest(msgspec.Struct, frozen=True, kw_only=True):
     clear_password: bytes | None
     tls: bool
     settings: Sequence[bytes] | None
+    takes_versions: bool = False
 
 
 class Accepted(msgspec.Struct, frozen=True, kw_only=True, tag="accepted"):
@@ -115,6 +117,7 @@ def login_request(credentials: Credentials, term: int, settings: Sequence[bytes]
             clear_password=credentials.clear_password,
             tls=credentials.tls,
             settings=settings,
+            takes_versions=True,
         )
     )
 
@@ -168,7 +171,7 @@ async def finish_login(connection: BackendConnection, statement: bytes | None = 
 
 async def serve_login(
     peer: PacketStream, views: Views, open_server: StreamOpener
-) -> tuple[bytes, BackendConnection | None]:
+) -> tuple[LoginRequest, bytes, BackendConnection | None]:
     """Read a proxy's login request, and log in to the local MariaDB on its behalf.
 
     Args:
@@ -177,7 +180,7 @@ async def serve_login(
         open_server: a function that opens a stream to this node's MariaDB, with a PROXY header.
 
     Returns:
-        The response packet, and the connection unless the response is a refusal.
+        The request, the response packet, and the connection unless the response is a refusal.
 
     Raises:
         ConnectionLost, RemoteProtocolError: the proxy has sent no request.
@@ -187,18 +190,20 @@ async def serve_login(
         with trio.fail_after(LOGIN_SECONDS):
             connection = await _open(request, views, open_server)
     except ServerError as error:
-        return _packet(Refused(errno=error.errno, sqlstate=error.sqlstate, message=error.message)), None
+        refused = Refused(errno=error.errno, sqlstate=error.sqlstate, message=error.message)
+        return request, _packet(refused), None
     except trio.TooSlowError:
-        return _packet(Refused(message=f"its MariaDB did not finish a login in {LOGIN_SECONDS:g} s")), None
+        refused = Refused(message=f"its MariaDB did not finish a login in {LOGIN_SECONDS:g} s")
+        return request, _packet(refused), None
     except (OSError, ConnectionLost, RemoteProtocolError) as error:
-        return _packet(Refused(message=str(error))), None
+        return request, _packet(Refused(message=str(error))), None
     accepted = Accepted(
         connection_id=connection.connection_id,
         server_version=connection.server_version,
         status=connection.tracker.status,
         variables=connection.variables,
     )
-    return _packet(accepted), connection
+    return request, _packet(accepted), connection
 
 
 async def _open(request: LoginRequest, views: Views, open_server: StreamOpener) -> BackendConnection:

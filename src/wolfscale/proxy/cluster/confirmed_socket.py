@@ -4,7 +4,8 @@ So a response need not wait until this node learns from the log that a majority 
 leader puts a header before everything that its MariaDB sends. Bytes towards the leader are unchanged.
 
 A header without data tells each new value of `Progress.redefined`. An older proxy takes it for a commit
-position, which the next header replaces before any data has arrived.
+position, which the next header replaces before any data has arrived. For a proxy that asks at its login,
+another one with the highest bit set tells each new `Progress.definitions_version`.
 """
 
 import struct
@@ -15,6 +16,7 @@ from wolfscale.proxy.cluster.progress import Progress
 
 _HEAD = struct.Struct(">QI")
 _HEAD_BYTES = _HEAD.size
+_IS_VERSION = 1 << 63
 
 
 def confirmed(data: bytes, committed_sequence: int) -> bytes:
@@ -30,20 +32,22 @@ def confirmed(data: bytes, committed_sequence: int) -> bytes:
 class Confirmer:
     """A confirmer puts the headers before the bytes of one stream, on the leader of a term."""
 
-    __slots__ = ("_progress", "_redefined", "_term")
+    __slots__ = ("_progress", "_redefined", "_term", "_version")
 
-    def __init__(self, progress: Progress, term: int) -> None:
+    def __init__(self, progress: Progress, term: int, *, versions: bool = False) -> None:
         self._progress, self._term = progress, term
         self._redefined = -1
+        self._version = 0 if versions else None
 
     def confirm(self, data: bytes) -> bytes:
         """Return some bytes, which must not be empty, behind the positions of this moment."""
         progress = self._progress
         data = confirmed(data, progress.committed_in(self._term))
-        if progress.redefined == self._redefined:
-            return data
-        self._redefined = progress.redefined
-        return confirmed(b"", self._redefined) + data
+        if (redefined := progress.redefined) != self._redefined:
+            self._redefined, data = redefined, confirmed(b"", redefined) + data
+        if self._version is not None and (version := progress.definitions_version) != self._version:
+            self._version, data = version, confirmed(b"", _IS_VERSION | version) + data
+        return data
 
 
 class Heads:
@@ -52,12 +56,13 @@ class Heads:
     Attributes:
         committed_sequence: the GTID sequence in the newest header.
         redefined_sequence: the newest value of `Progress.redefined`; None if the leader tells none.
+        definitions_version: the newest version of the definitions; 0 if the leader tells none.
     """
 
-    __slots__ = ("_beginning", "_left", "committed_sequence", "redefined_sequence")
+    __slots__ = ("_beginning", "_left", "committed_sequence", "definitions_version", "redefined_sequence")
 
     def __init__(self) -> None:
-        self.committed_sequence = 0
+        self.committed_sequence = self.definitions_version = 0
         self.redefined_sequence: int | None = None
         self._beginning = b""
         """These bytes are the beginning of a header that is still incomplete."""
@@ -81,6 +86,8 @@ class Heads:
                 number, self._left = _HEAD.unpack_from(data)
                 if self._left:
                     self.committed_sequence = number
+                elif number & _IS_VERSION:
+                    self.definitions_version = number ^ _IS_VERSION
                 else:
                     self.redefined_sequence = number
                 data = data[_HEAD_BYTES:]

@@ -28,6 +28,7 @@ from wolfscale.proxy.cluster.processes import SPARE, Processes
 from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
 from wolfscale.proxy.cluster.standing_marks import StandingMarks
+from wolfscale.proxy.cluster.stateless_procedures import StatelessProcedures
 from wolfscale.proxy.cluster.table_changes import TableChanges
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
@@ -160,6 +161,8 @@ class ControlClient:
         views: the views that the node pushes.
         handler: the function that executes the node's requests.
         tables: see `NodeLink.tables`.
+        marks: see `NodeLink.marks`.
+        procedures: see `NodeLink.procedures`.
     """
 
     def __init__(self, stream: trio.abc.Stream, numbers: SharedNumbers | None = None, place: int = 0) -> None:
@@ -177,7 +180,8 @@ class ControlClient:
         self._caller = Caller(self._frames, "node")
         self._id_requests = IdRequests(self._ask_for_ids)
         self._follow_requests = FollowRequests(partial(self.request, "follow_server"))
-        self._marks = StandingMarks(self.request)
+        self.marks = StandingMarks(self.request)
+        self.procedures = StatelessProcedures(self.request)
         self.views.on_waits_for_server = self._follow_requests.want
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -190,7 +194,8 @@ class ControlClient:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._frames.run)
             nursery.start_soon(self._follow_requests.run)
-            nursery.start_soon(self._marks.run)
+            nursery.start_soon(self.marks.run)
+            nursery.start_soon(self.procedures.run)
             nursery.start_soon(self.tables.requests.run)
             try:
                 await self._read(nursery, task_status)
@@ -240,7 +245,7 @@ class ControlClient:
             term: that leader's term.
             tables: the tables whose rows the statement may change; None if its text does not show them.
         """
-        await self._marks.begin(connection_id, term, tables)
+        await self.marks.begin(connection_id, term, tables)
 
     async def intent_end(self, connection_id: int, *, term: int, finished: bool) -> None:
         """Report that the statement under an intent mark has ended.
@@ -250,7 +255,7 @@ class ControlClient:
             term: the term that was given to `intent_begin`.
             finished: the leader's MariaDB has responded; otherwise the statement may still be running.
         """
-        await self._marks.end(connection_id, term, finished=finished)
+        await self.marks.end(connection_id, term, finished=finished)
 
     async def lock_tables(self, *, term: int, begins: bool) -> None:
         """Have the leader demand all owed locks for a session's table locks; see `NodeLink.lock_tables`."""

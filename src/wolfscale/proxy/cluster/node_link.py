@@ -13,6 +13,8 @@ from wolfscale.proxy.cluster.accounts import Account
 from wolfscale.proxy.cluster.error_reports import ErrorReport
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.processes import Processes
+from wolfscale.proxy.cluster.standing_marks import StandingMarks
+from wolfscale.proxy.cluster.stateless_procedures import StatelessProcedures
 from wolfscale.proxy.cluster.table_changes import TableChanges
 from wolfscale.statement_report import StatementSource
 
@@ -23,6 +25,16 @@ class NodeLink(StatementSource, Protocol):
     @property
     def tables(self) -> TableChanges:
         """Return what this node publishes of the changes of tables."""
+        ...
+
+    @property
+    def marks(self) -> StandingMarks:
+        """Return the intent marks that `intent_begin` has set, and that are still on the leader's disk."""
+        ...
+
+    @property
+    def procedures(self) -> StatelessProcedures:
+        """Return what the leader's node has said about procedures."""
         ...
 
     async def accounts(self, user: str) -> Sequence[Account]:

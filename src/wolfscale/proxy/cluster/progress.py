@@ -17,6 +17,7 @@ class Progress:
         "_clients",
         "_committed",
         "_committed_by_term",
+        "_definitions",
         "_newest_term",
         "_place",
         "_redefined",
@@ -34,6 +35,7 @@ class Progress:
         self._applied, self._committed = numbers.applied, numbers.committed
         self._committed_by_term = numbers.committed_by_term
         self._redefined = numbers.redefined
+        self._definitions = numbers.definitions
         self._newest_term = -1
         self._clients, self._acknowledged = numbers.clients, numbers.acknowledged
         self._waiting, self._place = numbers.waiting, place
@@ -70,6 +72,18 @@ class Progress:
         A client may get its OK before the node learns of the commit.
         """
         return max(self._committed[0], *self._acknowledged)
+
+    @property
+    def definitions_version(self) -> int:
+        """Return a number that grows before a changed definition on this node's primary can be used.
+
+        MariaDB holds the locks of DDL until its group is acknowledged. The number is 0 where it is not kept.
+        """
+        return self._definitions[0]
+
+    def next_definitions_version(self) -> None:
+        """Publish that a definition may have changed."""
+        self._definitions[0] += 1
 
     def is_committed(self, sequence: int, term: int) -> bool:
         """Return whether an event group that was written in this term is known to be committed.

@@ -3,7 +3,8 @@
 Each number has 8 bytes in native order, so that it is read and written atomically, and has one writer, so
 that no lock is needed. First come three numbers per process: its acknowledged GTID sequence, its clients, and
 its tasks that wait for progress. Then come the applied position of the node's MariaDB, the log's commit
-position and its newest DDL, the numbers of `table_changes`, and the commit position of each recent term.
+position and its newest DDL, the version of the definitions, the numbers of `table_changes`, and the commit
+position of each recent term.
 """
 
 import mmap
@@ -14,7 +15,7 @@ TERMS = 1 << 16
 """Commit positions are kept for this many terms. Pages that were never written use no memory."""
 TABLE_SLOTS = 1 << 16
 _FOR_PROCESS = 3
-_SINGLES = 6
+_SINGLES = 7
 _OTHERS = _SINGLES + TABLE_SLOTS + TERMS
 
 
@@ -46,12 +47,13 @@ class SharedNumbers:
         committed: one number, the newest GTID sequence that the node knows to be committed.
         redefined: one number, see `Progress.redefined`.
         examined, barrier, visible, tables: see `table_changes.PublishedChanges`.
+        definitions: one number, the version of the definitions in the node's MariaDB while it is primary.
         committed_by_term: the commit position seen in each term, indexed by the term modulo `TERMS`.
     """
 
     __slots__ = (
-        *("acknowledged", "applied", "barrier", "clients", "committed", "committed_by_term", "examined"),
-        *("redefined", "tables", "visible", "waiting"),
+        *("acknowledged", "applied", "barrier", "clients", "committed", "committed_by_term", "definitions"),
+        *("examined", "redefined", "tables", "visible", "waiting"),
     )
 
     def __init__(self, descriptor: int | None = None) -> None:
@@ -73,5 +75,6 @@ class SharedNumbers:
         rest = numbers[3 * processes :]
         self.applied, self.committed, self.redefined = rest[:1], rest[1:2], rest[2:3]
         self.examined, self.barrier, self.visible = rest[3:4], rest[4:5], rest[5:6]
+        self.definitions = rest[6:7]
         self.tables = rest[_SINGLES : _SINGLES + TABLE_SLOTS]
         self.committed_by_term = rest[_SINGLES + TABLE_SLOTS :]

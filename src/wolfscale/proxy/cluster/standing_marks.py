@@ -7,6 +7,7 @@ stays for a moment after its statement, for the next statement on the same conne
 import contextlib
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 
 import trio
 
@@ -76,11 +77,37 @@ class StandingMarks:
             now = trio.current_time()
             mark.served += 1
             if now < mark.began + (MAX_SECONDS if mark.served < FEW_STATEMENTS else STANDING_SECONDS):
-                mark.until = now + STANDING_SECONDS
-                self._changes.notify()
+                self._keep((term, connection_id), mark)
                 return
         self._marks.pop((term, connection_id), None)
         await self._ask("intent_end", connection_id=connection_id, term=term, finished=finished)
+
+    def can_lend(self, connection_id: int, term: int) -> bool:
+        """Return whether a connection's mark is on disk, unused, recent, and covers any statement."""
+        mark = self._marks.get((term, connection_id))
+        return (
+            mark is not None
+            and mark.until is not None
+            and mark.tables is None
+            and trio.current_time() < mark.began + MAX_SECONDS
+        )
+
+    def lend(self, connection_id: int, term: int) -> Callable[[], None] | None:
+        """Keep a connection's unused mark for a statement that the relay sends.
+
+        Returns:
+            The function to call at the end of the response; None if there is no unused mark. If it is never
+            called, the leader's node ends the mark when the session is gone.
+        """
+        mark = self._marks.get((term, connection_id))
+        if mark is None or mark.until is None:
+            return None
+        return partial(self._keep, (term, connection_id), self._marks.pop((term, connection_id)))
+
+    def _keep(self, key: _Key, mark: _Mark) -> None:
+        mark.until = trio.current_time() + STANDING_SECONDS
+        self._marks[key] = mark
+        self._changes.notify()
 
     async def run(self) -> None:
         """End the intent marks that no statement needs any more, until cancelled."""

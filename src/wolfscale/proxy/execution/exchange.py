@@ -16,6 +16,7 @@ from wolfscale.proxy.consequences import Consequences, consequences
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.diagnostics import Diagnostics
 from wolfscale.proxy.execution.head_start import HeadStart
+from wolfscale.proxy.execution.stateless_calls import StatelessCalls
 from wolfscale.proxy.execution.statement_meter import StatementMeter
 from wolfscale.proxy.rules.statement import RUNS_PROGRAMS, UNKNOWN, Effect, Kind, Statement
 from wolfscale.proxy.sql.set_statement import Scope
@@ -50,13 +51,14 @@ class Exchange:
         command: the command's first byte.
         sql: the command's SQL, until it is finished.
         runs_again: the command may already have run on a leader that was lost; see `second_runs`.
+        calls: the follower of CALL statements, which may replace `statement` at the end of the response.
     """
 
     __slots__ = (
         *("_backends", "_capabilities", "_connections", "_consistency", "_deprecates_eof", "_earlier"),
         *("_facts", "_head_start", "_meter", "_records", "_rewriter", "_rewrites", "_settings"),
-        "_unlocked",
-        *("_statistics", "_transaction", "command", "connection", "runs_again", "sql", "statement"),
+        *("_statistics", "_transaction", "_unlocked", "calls", "command", "connection", "runs_again", "sql"),
+        "statement",
     )
 
     def __init__(
@@ -92,6 +94,7 @@ class Exchange:
         self._head_start = head_start
         self._statistics = statistics
         self._records = records
+        self.calls = StatelessCalls(connections.backends, settings)
 
     def note_sent(
         self, connection: BackendConnection, statement: Statement, payload: bytes, prepared: Prepared | None
@@ -101,6 +104,8 @@ class Exchange:
         self._meter.note_sent(statement, connection)
         if not statement.relayable:
             self._connections.reusable &= is_reusable_after(statement)
+            if statement.calls is not None and connection.leader:
+                self.calls.on_sent(statement.calls, connection, payload[0], prepared)
         if connection.leader:
             # The leader's last response may have told of commits that this node has yet to hear of.
             known = self._backends.views.progress.committed_sequence
@@ -164,6 +169,8 @@ class Exchange:
             connection.closed = True
         if (record := self._transaction.record) is not None:
             record.feed(data)
+        if self.statement.calls is not None and tracker.done:
+            self.statement = self.calls.on_response(self.statement, connection)
         if self._rewriter is not None:
             data = self._rewriter.feed(data)
             if self.statement.one_result and (rest := self._rewriter.leave_rows()) is not None:

@@ -178,7 +178,11 @@ class FastPath(ResponsePath):
         facts, connection = runner.facts, runner.connections.writer
         if (
             connection is None
-            or not (statement.relayable or statement is _A_SETTING)
+            or not (
+                statement.relayable
+                or statement is _A_SETTING
+                or self.exchange.calls.may_relay(statement, connection)
+            )
             or (facts.transaction.state.on_replica and facts.transaction.is_read_only)
             or connection.term != runner.views.current.term
             or connection.variables.get(b"completion_type") == b"RELEASE"

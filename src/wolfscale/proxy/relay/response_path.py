@@ -176,6 +176,8 @@ class ResponsePath:
         if (error := connection.tracker.error) is not None:
             # The server did respond: it has aborted the command.
             await self._runner.outcomes.check_nothing_committed(connection, self.exchange.statement, error)
+            if self.exchange.statement.calls is not None:
+                await self._runner.connections.drop_writer()  # this rolls back a transaction that it began
             return False
         lost = ConnectionLost("the leader closed the connection")
         return await self._runner.lost_responses.answer(
@@ -201,6 +203,9 @@ class ResponsePath:
         """Decide how the task takes over a statement that another server should run."""
         if not connection.leader:
             return REPLAY  # The task gets the same error, counts it, and turns to the leader.
+        if self.exchange.statement.calls is not None and not self.sent:
+            # A procedure may have committed something, which `report_lost` checks.
+            return FALL_BACK if self._runner.facts.transaction.state.dies_with_connection else UNKNOWN
         # Of several statements, the ones before the error may have been executed.
         is_first = self.exchange.statement.one_result or (not self.sent and self.data[4] == ERROR_HEADER)
         if self.sent or not is_first or self._runner.facts.transaction.state.dies_with_connection:

@@ -16,6 +16,7 @@ from wolfscale.proxy.rules.descriptions import classify_explain, classify_show
 from wolfscale.proxy.rules.diagnostics import Asked, asked_by, keeps_found_rows, keeps_warnings
 from wolfscale.proxy.rules.inspections import is_inspection
 from wolfscale.proxy.rules.nested_statements import running, with_dynamic_sql
+from wolfscale.proxy.rules.procedures import called_procedure
 from wolfscale.proxy.rules.queries import classify_query, may_call_a_writer
 from wolfscale.proxy.rules.refusals import NESTED_KILL, Refusal, compound_refusal, passes_by_value, refusal_of
 from wolfscale.proxy.rules.replica_safe import SYSTEM_SCHEMAS
@@ -245,6 +246,7 @@ def _classify_by_words(
                 may_write=True,
                 one_result=False,
                 effects=Effect.PERHAPS_TEMPORARY_TABLES,
+                calls=called_procedure(tokens),
             )
         case "CREATE" | "ALTER" | "DROP" | "RENAME" | "TRUNCATE":
             return classify_ddl(tokens)

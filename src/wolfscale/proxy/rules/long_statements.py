@@ -109,6 +109,8 @@ async def classify(
         )
     if short is sql:
         return statement
+    if statement.calls is not None:
+        return replace(statement, calls=None)  # The arguments that were left out may call a function.
     if statement.source is not None and len(sql) > MAX_EXPRESSION_BYTES:
         raise ExpressionTooLong
     tables = statement.tables

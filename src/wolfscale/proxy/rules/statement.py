@@ -132,6 +132,7 @@ class Statement:
         shows_counters: whether it is a read that shows the next AUTO_INCREMENT values of tables.
         inspects: whether a node that the client has chosen may run it; see `inspections`.
         reads: the tables of a plain query, with "" for the default schema; None if they are not certain.
+        calls: the procedure of a CALL that runs nothing else; see `procedures.called_procedure`.
         profile: what transactions that began with this digest did; not part of the classification.
         digest: its name in the statistics, if it is cached or prepared; not part of the classification.
         kill: whether it is a KILL, which the proxy executes itself.
@@ -174,6 +175,7 @@ class Statement:
     shows_counters: bool = False
     inspects: bool = False
     reads: frozenset[TableName] | None = None
+    calls: TableName | None = None
     kill: bool = False
     user_variables: frozenset[str] | None = None
     defines: bool = False
@@ -243,6 +245,7 @@ def on_leader(statement: Statement) -> Statement:
         shows_counters=False,
         inspects=False,
         reads=None,
+        calls=None,
     )
 
 

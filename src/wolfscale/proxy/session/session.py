@@ -285,6 +285,7 @@ class Session:
                     return command
                 self._runner.meter.end(time.monotonic())
                 del command  # an idle session must not hold it
+                await self._runner.user_variable_reads.after_command()
             elif arrival is Arrival.IDLE and self._replay.is_due:
                 self.connections.waits.begin_command()
                 await self._replay.catch_up()

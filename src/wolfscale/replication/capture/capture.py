@@ -89,6 +89,7 @@ class Capture:
         log: ReplicatedLog,
         term: int,
         start: Gtid | None,
+        before_not_plain: Callable[[], None] = lambda: None,
         on_not_plain: Callable[[CapturedGroup], None] = lambda _group: None,
         after_not_plain: AfterNotPlain | None = None,
         unpersisted_limit_bytes: int = UNPERSISTED_LIMIT_BYTES,
@@ -103,6 +104,7 @@ class Capture:
             term: the term that this node leads; the primary's server id must equal it.
             start: the last group that both the log and the primary have; None if the log has no group and the
                 primary's binlog has everything.
+            before_not_plain: called for each non-transactional group before it is proposed.
             on_not_plain: called with each non-transactional group when it is acknowledged.
             after_not_plain: awaited after the ACK of each non-transactional group, in order and one at a
                 time; later groups are captured and acknowledged meanwhile.
@@ -115,6 +117,7 @@ class Capture:
         self._connect = connect
         self._log = log
         self._term = term
+        self._before_not_plain = before_not_plain
         self._on_not_plain = on_not_plain
         self._after_not_plain = after_not_plain
         self._unpersisted_limit_bytes = unpersisted_limit_bytes
@@ -289,6 +292,8 @@ class Capture:
             datas.append(encode_fragment(fragment_of(piece, assembler.format)))
             self.statistics.bytes += len(piece.data)
             if piece.end is not None:
+                if not piece.end.plain:
+                    self._before_not_plain()
                 ended.append((piece, piece.end, len(datas) - 1))
                 self._captured, self._proposed_end = piece.gtid, piece.end
         if not datas:

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from wolfscale.changes import Changes
 from wolfscale.replication.comparison.findings import Findings
 from wolfscale.replication.feed.barriers import FeedBarriers
 from wolfscale.replication.feed.feed import Feed
@@ -36,6 +37,7 @@ class DatabaseContext:
         intent_mark: the DDL-in-progress marker on disk.
         intents: the sessions for which that marker is set.
         definitions: the throttle that makes DDL wait for the followers.
+        not_plain_captured: the notifier for each non-transactional group, before it is acknowledged.
         emptied_tables: the MEMORY tables whose rows were lost when the server started.
         settings: global variables that clients have set for the cluster.
         application: the database and account that the primary creates if they do not exist.
@@ -58,6 +60,7 @@ class DatabaseContext:
     intent_mark: DurableIntentMark
     intents: OpenIntents
     definitions: DdlThrottle
+    not_plain_captured: Changes
     emptied_tables: EmptiedTables
     settings: GlobalSettings
     application: Application

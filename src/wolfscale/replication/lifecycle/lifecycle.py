@@ -139,6 +139,8 @@ class Lifecycle:
         """The open intents track the non-transactional statements that are running on this primary."""
         self.definitions = DdlThrottle(cluster.peers)
         """The throttle makes DDL statements wait for the followers."""
+        self.not_plain_captured = Changes()
+        """This notifier fires for each non-transactional group of the primary, before it is acknowledged."""
         self.settings = GlobalSettings(database, self.open_intents)
         """The settings are the global variables that clients have set for the cluster."""
         self.feed_barriers = FeedBarriers(database.data_directory)
@@ -171,6 +173,7 @@ class Lifecycle:
             intent_mark=intent_mark,
             intents=self.open_intents,
             definitions=self.definitions,
+            not_plain_captured=self.not_plain_captured,
             emptied_tables=EmptiedTables(database, self.open_intents),
             settings=self.settings,
             application=application,

@@ -127,6 +127,7 @@ class PrimaryRole:
                 log=context.cluster.log,
                 term=self.term,
                 start=start,
+                before_not_plain=context.not_plain_captured.notify,
                 on_not_plain=self._on_not_plain,
                 after_not_plain=self._after_not_plain,
                 statistics=context.statistics.capture,
