@@ -72,9 +72,11 @@ class TableWatch:
             while True:
                 await self._work.wait_until(lambda: monotonic() < self._until)
                 await self._examine_all()
-                with suppress(WolfScaleError):
-                    await self._update_visible()
+                examined = self._published.examined
                 await trio.sleep(ASK_SECONDS)
+                # Where this node's clients write, their OKs tell it sooner.
+                with suppress(WolfScaleError):
+                    await self._update_visible(examined)
 
     async def changes(self, after: int | None, through: int) -> News | None:
         """Publish for a while, and wait until the GTID sequence `through` is examined.
@@ -87,7 +89,6 @@ class TableWatch:
         """
         published, was_idle = self._published, monotonic() >= self._until
         self._until = monotonic() + 2 * WATCH_SECONDS
-        self._views.on_waits_for_server()
         self._work.notify()
         with _in_time():
             await self._examine_all()
@@ -95,7 +96,7 @@ class TableWatch:
                 await self._log.changes.wait()
                 await self._examine_all()
             if was_idle:
-                await self._update_visible()
+                await self._update_visible(published.examined)
         if after is None:
             return None
         changed = {slot: sequence for sequence, slots in self._recent if sequence > after for slot in slots}
@@ -150,8 +151,10 @@ class TableWatch:
             await trio.lowlevel.checkpoint()
             self._examine()
 
-    async def _update_visible(self) -> None:
-        if self._published.visible < self._published.examined:
+    async def _update_visible(self, sequence: int) -> None:
+        """Ask the leader, unless its MariaDB is known to show a GTID sequence."""
+        self._published.note(visible=self._acknowledged.newest())
+        if self._published.visible < sequence:
             self._published.note(visible=await self._ask_visible())
 
     async def _sources(

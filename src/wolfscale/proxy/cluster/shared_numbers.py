@@ -16,7 +16,7 @@ TERMS = 1 << 16
 TABLE_SLOTS = 1 << 16
 _FOR_PROCESS = 3
 _SINGLES = 7
-_OTHERS = _SINGLES + TABLE_SLOTS + TERMS
+_OTHERS = _SINGLES + 2 * TABLE_SLOTS + TERMS
 
 
 def shared_memory(processes: int) -> int:
@@ -46,14 +46,14 @@ class SharedNumbers:
         applied: one number, the newest GTID sequence that the node's MariaDB has applied.
         committed: one number, the newest GTID sequence that the node knows to be committed.
         redefined: one number, see `Progress.redefined`.
-        examined, barrier, visible, tables: see `table_changes.PublishedChanges`.
+        examined, barrier, visible, tables, table_times: see `table_changes.PublishedChanges`.
         definitions: one number, the version of the definitions in the node's MariaDB while it is primary.
         committed_by_term: the commit position seen in each term, indexed by the term modulo `TERMS`.
     """
 
     __slots__ = (
         *("acknowledged", "applied", "barrier", "clients", "committed", "committed_by_term", "definitions"),
-        *("examined", "redefined", "tables", "visible", "waiting"),
+        *("examined", "redefined", "table_times", "tables", "visible", "waiting"),
     )
 
     def __init__(self, descriptor: int | None = None) -> None:
@@ -76,5 +76,6 @@ class SharedNumbers:
         self.applied, self.committed, self.redefined = rest[:1], rest[1:2], rest[2:3]
         self.examined, self.barrier, self.visible = rest[3:4], rest[4:5], rest[5:6]
         self.definitions = rest[6:7]
-        self.tables = rest[_SINGLES : _SINGLES + TABLE_SLOTS]
-        self.committed_by_term = rest[_SINGLES + TABLE_SLOTS :]
+        rest = rest[_SINGLES:]
+        self.tables, self.table_times = rest[:TABLE_SLOTS], rest[TABLE_SLOTS : 2 * TABLE_SLOTS]
+        self.committed_by_term = rest[2 * TABLE_SLOTS :]

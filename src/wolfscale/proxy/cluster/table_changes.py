@@ -9,7 +9,7 @@ with the response to each of its requests.
 
 import zlib
 from collections.abc import Iterable
-from time import monotonic
+from time import monotonic, monotonic_ns
 
 import msgspec
 
@@ -20,6 +20,8 @@ from wolfscale.proxy.cluster.standing_marks import Ask
 
 WATCH_SECONDS = 1.0
 """A node keeps publishing for this long after a request."""
+BUSY_NANOSECONDS = 25_000_000
+"""A table that has changed this recently will likely change again before a transaction gains from a split."""
 MAX_TABLES = 65_536
 """The sources of this many tables are remembered until the next barrier."""
 
@@ -62,10 +64,11 @@ class Sources(msgspec.Struct, frozen=True, kw_only=True):
 class PublishedChanges:
     """This object reads and writes the published numbers, each of which only grows."""
 
-    __slots__ = ("_barrier", "_changed", "_examined", "_visible")
+    __slots__ = ("_barrier", "_changed", "_changed_at", "_examined", "_visible")
 
     def __init__(self, numbers: SharedNumbers) -> None:
         self._changed, self._examined = numbers.tables, numbers.examined
+        self._changed_at = numbers.table_times
         self._barrier, self._visible = numbers.barrier, numbers.visible
 
     @property
@@ -88,7 +91,8 @@ class PublishedChanges:
 
     def note_change(self, slot: int, sequence: int) -> None:
         """Publish that a group has changed the tables of a slot."""
-        self._changed[slot] = max(self._changed[slot], sequence)
+        if sequence > self._changed[slot]:
+            self._changed[slot], self._changed_at[slot] = sequence, monotonic_ns()
 
     def note(self, *, examined: int = 0, barrier: int = 0, visible: int = 0) -> None:
         """Publish newer positions, after the changes that lie before them."""
@@ -146,6 +150,11 @@ class TableChanges(PublishedChanges):
         if max(self._barrier[0], self._forgotten) > sequence:
             return True
         return any(changed[slot] > sequence for slot in slots)
+
+    def are_busy(self, slots: Iterable[int]) -> bool:
+        """Return whether a change of one of these slots was published within `BUSY_NANOSECONDS`."""
+        changed_at, since = self._changed_at, monotonic_ns() - BUSY_NANOSECONDS
+        return any(changed_at[slot] > since for slot in slots)
 
     def slots_of(self, table: TableName) -> Slots | None:
         """Return the slots of a table with its schema, or None if `learn` must come first."""

@@ -228,7 +228,10 @@ class SplitTransactions:
         # A view may call a function that writes.
         if not all(found):
             raise _InDoubt("it reads a view, or a table that is not a plain InnoDB table")
-        return not changes.changed_after([slot for slots in found for slot in slots or ()], floor)
+        sources = [slot for slots in found for slot in slots or ()]
+        return not (
+            changes.changed_after(sources, floor) or (not split.is_open and changes.are_busy(sources))
+        )
 
     def _floor(self, split: LocalPart) -> int:
         applied = self._runner.views.progress.applied_sequence
@@ -248,6 +251,7 @@ class SplitTransactions:
         if not isinstance(transaction.state, Split):
             transaction.on_split(split)
         self._runner.statistics.split_transactions += 1
+        self._runner.views.on_waits_for_server()  # A closer floor lets more tables count as the same.
         split.floor, split.is_open = self._floor(split), True
         level = b"REPEATABLE READ" if split.is_repeatable else b"READ COMMITTED"
         # The status of each local response tells the client whether its transaction is read-only.
