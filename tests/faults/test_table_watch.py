@@ -6,10 +6,12 @@ import pytest
 from tests.faults.fault_rig import running_rig
 from wolfscale.app.proxies import table_watch
 from wolfscale.app.proxies.table_watch import TableWatch
+from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
 from wolfscale.proxy.cluster.table_changes import TableChanges
 from wolfscale.proxy.cluster.view import View, Views
+from wolfscale.proxy.errors import ControlLost
 from wolfscale.replication.log import recent_changes
 from wolfscale.replication.log.recent_changes import RecentStatements
 
@@ -31,7 +33,8 @@ TABLES = tuple(TableName("app", name) for name in (*INNODB, "aria", "viewed", "m
 
 
 async def test_table_is_unchanged_unless_a_commit_reaches_it(monkeypatch):
-    monkeypatch.setattr(table_watch, "TIMEOUT_SECONDS", 60)
+    monkeypatch.setattr(table_watch, "LOG_SECONDS", 60)
+    monkeypatch.setattr(table_watch, "SERVER_SECONDS", 60)
     async with running_rig(2) as rig:
         member, numbers, views = rig.members[2], SharedNumbers(), Views()
 
@@ -39,7 +42,10 @@ async def test_table_is_unchanged_unless_a_commit_reaches_it(monkeypatch):
             return 0
 
         async def ask(name, **arguments):
-            response = await (watch.changes if name == "table_changes" else watch.sources)(**arguments)
+            try:
+                response = await (watch.changes if name == "table_changes" else watch.sources)(**arguments)
+            except WolfScaleError as error:
+                raise ControlLost(str(error)) from error
             return msgspec.to_builtins(response)
 
         watch = TableWatch(member.log, member.database.query, ask_visible, views, numbers)
@@ -84,3 +90,11 @@ async def test_table_is_unchanged_unless_a_commit_reaches_it(monkeypatch):
         assert await unchanged(*skipped) == set()
         assert await unchanged() == INNODB
         assert statements.named_after(before + 1) is None
+
+        monkeypatch.setattr(table_watch, "LOG_SECONDS", 0.01)
+        with pytest.raises(ControlLost):
+            await proxies[0].catch_up(rig.log.newest_sequence() + 1)
+        monkeypatch.setattr(table_watch, "LOG_SECONDS", 60)
+        assert proxies[0].is_behind
+        await unchanged("INSERT INTO app.aria VALUES (1)")
+        assert not proxies[0].is_behind

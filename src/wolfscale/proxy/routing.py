@@ -213,7 +213,7 @@ def why_snapshot_stays(read: Statement, state: State) -> str:
         return "" if state.local.has_snapshot else "no row has shown yet that the snapshot is taken"
     if not rows_prove_snapshot(read):
         return "the result of this first read would not show whether it has taken the snapshot"
-    return "this first read has lately returned no row" if read.profile.leader_turns else ""
+    return "this first read has lately failed or returned no row" if read.profile.leader_turns else ""
 
 
 def _on_chosen_node(statement: Statement, facts: RoutingFacts) -> Route | None:

@@ -26,8 +26,8 @@ from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.recent_changes import MAX_ENTRIES, RecentTables
 from wolfscale.replication.mariadb.lock_waits import Query
 
-TIMEOUT_SECONDS = 0.25
-"""A client waits for each response, so the leader runs its read if one takes longer than this."""
+LOG_SECONDS, SERVER_SECONDS = 0.05, 0.25
+"""A client waits this long for the log, and once for a table's definition; then the leader reads."""
 ASK_SECONDS = 0.04
 """The leader is asked at most this often what its MariaDB shows."""
 
@@ -90,7 +90,7 @@ class TableWatch:
         published, was_idle = self._published, monotonic() >= self._until
         self._until = monotonic() + 2 * WATCH_SECONDS
         self._work.notify()
-        with _in_time():
+        with _within(LOG_SECONDS):
             await self._examine_all()
             while published.examined < through:
                 await self._log.changes.wait()
@@ -115,7 +115,7 @@ class TableWatch:
         Raises:
             WolfScaleError: the node's MariaDB lacks the newest definitions, or does not respond in time.
         """
-        with _in_time():
+        with _within(SERVER_SECONDS):
             await self._examine_all()
             barrier = self._published.barrier
             if self._views.progress.applied_sequence < barrier:
@@ -194,8 +194,8 @@ class TableWatch:
 
 
 @contextmanager
-def _in_time() -> Iterator[None]:
-    with trio.move_on_after(TIMEOUT_SECONDS) as scope:
+def _within(seconds: float) -> Iterator[None]:
+    with trio.move_on_after(seconds) as scope:
         yield
     if scope.cancelled_caught:
         raise WolfScaleError("this node is too far behind the leader")

@@ -17,6 +17,7 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.proxy.cluster.follow_requests import FollowRequests
 from wolfscale.proxy.cluster.shared_numbers import TABLE_SLOTS, SharedNumbers
 from wolfscale.proxy.cluster.standing_marks import Ask
+from wolfscale.proxy.errors import ControlLost
 
 WATCH_SECONDS = 1.0
 """A node keeps publishing for this long after a request."""
@@ -112,7 +113,16 @@ class TableChanges(PublishedChanges):
         requests: the task that keeps the node publishing; its `run` must be running.
     """
 
-    __slots__ = ("_ask", "_forgotten", "_is_shared", "_sources", "_sources_at", "_watched_until", "requests")
+    __slots__ = (
+        "_ask",
+        "_forgotten",
+        "_is_shared",
+        "_missed",
+        "_sources",
+        "_sources_at",
+        "_watched_until",
+        "requests",
+    )
 
     def __init__(self, ask: Ask, numbers: SharedNumbers | None = None) -> None:
         super().__init__(numbers or SharedNumbers())
@@ -121,12 +131,17 @@ class TableChanges(PublishedChanges):
         self._is_shared = numbers is not None
         self._watched_until = 0.0
         self._sources: dict[TableName, Slots] = {}
-        self._sources_at = self._forgotten = 0
+        self._sources_at = self._forgotten = self._missed = 0
 
     @property
     def is_watched(self) -> bool:
         """Return whether the node is publishing, as far as this process knows."""
         return monotonic() < self._watched_until
+
+    @property
+    def is_behind(self) -> bool:
+        """Return whether the node still lacks a commit for which a read has waited in vain."""
+        return self._examined[0] < self._missed
 
     async def catch_up(self, sequence: int = 0) -> None:
         """Have the node publish for a while, and wait until it has examined a committed GTID sequence.
@@ -135,7 +150,11 @@ class TableChanges(PublishedChanges):
             ControlLost: the node is too far behind, or is of an older release.
         """
         asked_at, after = monotonic(), None if self._is_shared else self.examined
-        response = await self._ask("table_changes", after=after, through=sequence)
+        try:
+            response = await self._ask("table_changes", after=after, through=sequence)
+        except ControlLost:
+            self._missed = max(self._missed, sequence)
+            raise
         self._watched_until = asked_at + WATCH_SECONDS
         if response is not None:
             news = msgspec.convert(response, News)

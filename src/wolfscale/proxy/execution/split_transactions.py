@@ -96,8 +96,9 @@ class SplitTransactions:
             yield from self._end()
             return Route(LEADER, str(doubt))
         except FAILURES as error:
-            if isinstance(error, ServerError) and error.errno == Errno.LOCK_DEADLOCK:
-                split.is_overtaken = True  # The leader has rolled the transaction back.
+            if isinstance(error, ServerError) and isinstance(state := self._transaction.state, Split):
+                read.profile.note_first_read(found_rows=False)
+                state.local.is_overtaken |= error.errno == Errno.LOCK_DEADLOCK  # which rolls back
             yield from self._end()
             return Route(LEADER, "a server or the node was not ready for a local read")
         if chosen is not _LOCALLY:
@@ -218,6 +219,8 @@ class SplitTransactions:
         changes, floor = self._changes, self._floor(split)
         if not tables:
             return True
+        if changes.is_behind:
+            raise _InDoubt("this node's log is behind the leader's")
         if changes.barrier > floor:
             raise _InDoubt("a definition has just changed, or an XA transaction has ended")
         names = [split.qualified(table) for table in tables]
@@ -262,16 +265,17 @@ class SplitTransactions:
     def _find_ceiling(self, split: LocalPart, tables: frozenset[TableName]) -> Steps[None]:
         """Have the leader tell its commit position, and take its snapshot if it has none."""
         writer, views = split.writer, self._runner.views
-        split.demand, applied = self._demand.number, views.progress.applied_sequence
+        split.demand, known = self._demand.number, views.progress.committed_sequence
         if split.is_repeatable:
             yield Run(writer, (lock_query(tables) if split.has_snapshot else snapshot_query(tables),))
             split.locked |= tables
             split.has_snapshot = True
         else:
             yield AskPosition(writer, self._positions)
-        if writer.term != views.current.term or writer.committed_sequence < max(applied, 1):
+        if writer.term != views.current.term or not writer.committed_sequence:
             raise _InDoubt("the leader has changed")
-        split.ceiling = writer.committed_sequence
+        # This node may know of more commits than a leader that is deposed, or whose own disk is slow.
+        split.ceiling = max(writer.committed_sequence, known)
         self._runner.consistency.on_position(split.ceiling)
 
     async def _read(self, read: Statement, request: Request, sql: bytes) -> bool:

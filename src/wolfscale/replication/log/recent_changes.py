@@ -3,9 +3,10 @@
 from collections import deque
 from collections.abc import Iterator
 
+from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.log.fragments import decode_fragment, sequence_of_statement
-from wolfscale.replication.log.group_reader import GroupReader
+from wolfscale.replication.log.group_reader import GroupReader, LoggedGroup
 from wolfscale.replication.log.group_tables import group_tables
 from wolfscale.replication.log.interface import EVENTS, ReplicatedLog
 from wolfscale.replication.log.positions import newest_group
@@ -37,9 +38,15 @@ class RecentTables:
                 yield newest[0].sequence, None
             return
         for group in reader.read():
-            found = None if group.bodies is None else group_tables(group.gtid, group.bodies)
-            is_known = found is not None and not (found.is_statement or found.is_xa)
-            yield group.gtid.sequence, found.tables if found and is_known else None
+            yield group.gtid.sequence, _changed_rows(group)
+
+
+def _changed_rows(group: LoggedGroup) -> frozenset[TableName] | None:
+    try:
+        found = None if group.bodies is None else group_tables(group.gtid, group.bodies)
+    except BinlogError:
+        return None
+    return None if found is None or found.is_statement or found.is_xa else found.tables
 
 
 class RecentStatements:
