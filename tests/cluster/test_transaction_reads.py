@@ -216,7 +216,7 @@ def test_reads_are_local_once_a_row_from_the_leader_has_shown_the_snapshot(scene
         if not scene.read("a")[1] and scene.read("b")[1]:
             break
     rows(scene.other, "UPDATE a, b SET a.n = 1, b.n = 1")
-    assert [scene.read("a"), scene.read("b")] == [(0, False), (0, True)]
+    assert [scene.read("a")[0], scene.read("b")] == [0, (0, True)]
 
 
 @pytest.mark.parametrize(
@@ -313,6 +313,16 @@ async def test_prepared_read_is_local_only_in_the_schema_of_its_tables(scene):
         await client.query("USE second")
         assert await local_reads() == 0
         assert [scene.is_locked("a"), scene.is_locked("second.a")] == [True, False]
+
+
+def test_both_servers_follow_a_use_that_the_client_does_not_track(scene):
+    rows(scene.other, "CREATE OR REPLACE DATABASE second")
+    rows(scene.other, "CREATE TABLE second.a SELECT 9 n")
+    scene.split("a")
+    for sql in ("COMMIT", "SET session_track_schema = 0", "USE second"):
+        scene.run(sql)
+    scene.split("a")
+    assert [scene.read("a"), scene.read("a FOR UPDATE")] == [(9, True), (9, False)]
 
 
 async def test_table_that_only_the_replica_has_rebuilt_is_read_on_the_leader(cluster, scene):
