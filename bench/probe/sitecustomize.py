@@ -58,6 +58,8 @@ def _watch(fast_path: type, name: str, log: int, commands: dict[int, bytes]) -> 
     method = getattr(fast_path, name)
 
     def watched(self: object, *arguments: bytes) -> object:
+        if sys.getprofile() is not None:
+            return method(self, *arguments)  # `request` has called it
         returned: dict[str, object] = {}
 
         def note(frame, event: str, value: object) -> None:
@@ -74,6 +76,7 @@ def _watch(fast_path: type, name: str, log: int, commands: dict[int, bytes]) -> 
             commands[id(self)] = arguments[0][4:]
         if is_request or wakes:
             why = (_why_not_sent if is_request else _why_not_finished)(returned) if wakes else ""
+            why = "a step of its split transaction needs the task" if name == "advance" else why
             entry = {"command": commands[id(self)].decode("latin-1"), "is_new": is_request, "why": why}
             entry["on_leader"] = _why_on_leader(returned)
             os.write(log, f"{json.dumps(entry)}\n".encode())
@@ -86,5 +89,5 @@ if "wolfscale.app.proxies.worker" in sys.orig_argv:
     _fast_path = importlib.import_module("wolfscale.proxy.relay.fast_path").FastPath
     _log = os.open(os.environ[LOG_VARIABLE], os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
     _commands: dict[int, bytes] = {}
-    for _name in ("request", "response", "release"):
+    for _name in ("request", "advance", "response", "release"):
         _watch(_fast_path, _name, _log, _commands)
