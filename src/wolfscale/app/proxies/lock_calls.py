@@ -205,8 +205,8 @@ class LockCalls:
         term, tables, after = msgspec.msgpack.decode(payload, type=tuple[int, list[TableName], int])
         self._check_leads(term)
         named = self._publisher.locked_after(after)
-        is_spared = named is not None and set(map(folded, named)).isdisjoint(map(folded, tables))
-        return b"\x00" if is_spared else b"\x01"
+        is_untouched = named is not None and set(map(folded, named)).isdisjoint(map(folded, tables))
+        return b"\x00" if is_untouched else b"\x01"
 
     def _check_leads(self, term: int) -> None:
         if term != self._node.term or not self._node.is_leader:

@@ -259,7 +259,12 @@ class ControlClient:
 
     async def lock_tables(self, *, term: int, begins: bool) -> None:
         """Have the leader demand all owed locks for a session's table locks; see `NodeLink.lock_tables`."""
-        await self.request("lock_tables", term=term, begins=begins)
+        try:
+            await self.request("lock_tables", term=term, begins=begins)
+        except ControlLost as error:
+            # A standalone proxy may follow a node of an older release.
+            if "knows no request" not in str(error):
+                raise
 
     async def is_overtaken(self, *, term: int, tables: Sequence[TableName], after: int) -> bool:
         """Return whether a statement after a GTID sequence may have needed one of these tables' locks."""
