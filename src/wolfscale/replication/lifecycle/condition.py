@@ -20,6 +20,7 @@ from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.decision import CloneNeeded
 
 SERVING = frozenset({DatabaseState.REPLICA, DatabaseState.PRIMARY})
+DEPOSED = "its term is over"
 
 
 class ReplicaLag:
@@ -148,14 +149,27 @@ class Condition:
         self.changes.notify()
 
     @property
+    def _is_deposed(self) -> bool:
+        """Return whether the server's term as primary is over, and its process has yet to end."""
+        cluster = self._context.cluster
+        return self.tenure is not None and not (cluster.is_leader and cluster.term == self.tenure)
+
+    @property
     def reported_state(self) -> DatabaseState:
-        """Return the published state, in which a replica too old for the log counts as recovering."""
+        """Return the published state, in which a replica too old for the log counts as recovering.
+
+        A deposed primary counts as stopped at once, because it never gets what the next leader commits.
+        """
+        if self._is_deposed:
+            return DatabaseState.STOPPED
         outdated = self.state is DatabaseState.REPLICA and self._versions.outdated
         return DatabaseState.RECOVERING if outdated else self.state
 
     @property
     def reported_reason(self) -> str:
         """Return the reason why the server is not serving, or an empty string if it is."""
+        if self._is_deposed:
+            return DEPOSED
         needed = self._versions.needs_version(self.state)
         return self._versions.why(needed) if needed else self.reason
 
@@ -175,7 +189,7 @@ class Condition:
     @property
     def applied_sequence(self) -> int:
         """Return the applied GTID sequence number, which on a primary is the committed one."""
-        if self.state is DatabaseState.PRIMARY:
+        if self.state is DatabaseState.PRIMARY and not self._is_deposed:
             return self.committed.value
         if self._unconfirmed_sequence is not None:
             return self._unconfirmed_sequence

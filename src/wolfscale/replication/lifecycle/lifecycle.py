@@ -23,7 +23,7 @@ from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.lifecycle.clone_need import Cloning
 from wolfscale.replication.lifecycle.clone_step import CloneStep
 from wolfscale.replication.lifecycle.concerns import Concerns
-from wolfscale.replication.lifecycle.condition import Condition
+from wolfscale.replication.lifecycle.condition import DEPOSED, Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.corruption import CorruptionChecks
 from wolfscale.replication.lifecycle.ddl_throttle import DdlThrottle
@@ -399,7 +399,7 @@ class Lifecycle:
             case Step.PROMOTE:
                 await self._primary.run()
             case Step.FENCE:
-                await fence(self._context, self._condition, "its term is over")
+                await fence(self._context, self._condition, DEPOSED)
             case Step.WAIT if self._condition.state is DatabaseState.REPLICA:
                 async with self._replica.running():
                     await self._choice.wait_for_another()
