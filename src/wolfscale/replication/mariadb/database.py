@@ -437,6 +437,6 @@ class Database:
         self._generation += 1
         idle, self._idle = self._idle, []
         for connection in idle:
-            with trio.CancelScope() as scope:
+            with trio.CancelScope(shield=True) as scope:
                 scope.cancel()  # so that no COM_QUIT is sent to a server that is gone
                 await connection.aclose()
