@@ -160,6 +160,12 @@ class Member:
         self.alive = False
         self._scope.cancel()
 
+    async def stop(self) -> None:
+        """Stop node and server in good order, so that a replica's next start has nothing to repair."""
+        self.cancel()
+        await self._ended.wait()
+        await self.lifecycle.stop()
+
     async def wait_dead(self) -> None:
         """Wait until nothing of it runs."""
         with trio.CancelScope(shield=True):

@@ -13,9 +13,7 @@ FIRST_ROOT, SECOND_ROOT, A_LEAF = 3, 4, 9
 
 async def corrupt(rig, member, pages):
     await unlogged(member, f"FLUSH TABLES {', '.join(pages)} FOR EXPORT")
-    member.cancel()
-    await member.database.stop()
-    await member.wait_dead()
+    await member.stop()
     for table, page in pages.items():
         with (member.database.data_directory / "demo" / f"{table}.ibd").open("r+b") as file:
             file.seek(page * PAGE_BYTES + 5000)
