@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pymysql
 import pytest
+from pymysql.constants import CLIENT
 
 from tests.support.cluster.proxy import rows, standalone_proxy, status
 from tests.support.cluster.scene import attempts, scene_in
@@ -315,14 +316,23 @@ async def test_prepared_read_is_local_only_in_the_schema_of_its_tables(scene):
         assert [scene.is_locked("a"), scene.is_locked("second.a")] == [True, False]
 
 
-def test_both_servers_follow_a_use_that_the_client_does_not_track(scene):
-    rows(scene.other, "CREATE OR REPLACE DATABASE second")
-    rows(scene.other, "CREATE TABLE second.a SELECT 9 n")
-    scene.split("a")
-    for sql in ("COMMIT", "SET session_track_schema = 0", "USE second"):
-        scene.run(sql)
-    scene.split("a")
-    assert [scene.read("a"), scene.read("a FOR UPDATE")] == [(9, True), (9, False)]
+@pytest.mark.parametrize(
+    "queries",
+    [
+        ("SET session_track_schema = 0", "USE second"),
+        ("SET session_track_schema = 0; USE second",),
+        ("EXECUTE IMMEDIATE 'SET session_track_schema = 0'", "USE second"),
+    ],
+)
+def test_both_servers_follow_a_use_that_the_client_does_not_track(cluster, queries):
+    with scene_in(cluster, client_flag=CLIENT.MULTI_STATEMENTS) as scene:
+        rows(scene.other, "CREATE OR REPLACE DATABASE second")
+        rows(scene.other, "CREATE TABLE second.a SELECT 9 n")
+        scene.split("a")
+        for sql in ("COMMIT", *queries):
+            scene.run(sql)
+        scene.split("a")
+        assert [scene.read("a"), scene.read("a FOR UPDATE")] == [(9, True), (9, False)]
 
 
 async def test_table_that_only_the_replica_has_rebuilt_is_read_on_the_leader(cluster, scene):

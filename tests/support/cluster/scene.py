@@ -77,10 +77,10 @@ def attempts():
 
 
 @contextmanager
-def scene_in(cluster):
+def scene_in(cluster, **options):
     leader = trio.run(cluster.wait_writable)
     follower = cluster.followers(leader)[0]
-    with cluster.clients.connect(follower) as client, cluster.clients.connect(leader) as other:
+    with cluster.clients.connect(follower, **options) as client, cluster.clients.connect(leader) as other:
         for sql in SCHEMA:
             rows(other, sql)
         client.autocommit(False)

@@ -53,13 +53,12 @@ ASK_MISREPORTED = select("FOUND_ROWS()", "ROW_COUNT()", *(f"@@{name}+0" for name
 _ENGINE_UNTIL = STORAGE_ENGINE.until[0] if STORAGE_ENGINE.until else ""
 _ISOLATION_SINCE = ".".join(map(str, TRANSACTION_VARIABLES.since))
 KEEP_TRACKING = (
-    "SET SESSION session_track_schema=1,"
-    "session_track_system_variables=IF(@@session_track_system_variables='*','*',"
+    "SET SESSION session_track_system_variables=IF(@@session_track_system_variables='*','*',"
     f"CONCAT_WS(',',NULLIF(@@session_track_system_variables,''),'character_set_client,{_OURS}',"
     f"IF(VERSION()<'{_ENGINE_UNTIL}','storage_engine',NULL),"
     f"IF(VERSION()<'{_ISOLATION_SINCE}','tx_isolation','transaction_isolation')))"
 ).encode()
-"""This statement restores the proxy's tracking after a client has changed what is tracked."""
+"""This statement restores the proxy's tracking after a client sets `session_track_system_variables`."""
 
 
 @functools.lru_cache(maxsize=16)

@@ -1,4 +1,4 @@
-"""The proxy rewrites each assignment to two variables, so that they keep their values (pure).
+"""The proxy rewrites each assignment to three variables, so that they keep their values (pure).
 
 With `unique_checks` and `foreign_key_checks` off, as in every dump, InnoDB fills an empty table in bulk.
 After a duplicate or a bad row it then discards the earlier rows, which the binary log keeps. The variable
@@ -6,6 +6,9 @@ only permits an engine to skip checks, so no statement with valid data depends o
 
 With `binlog_alter_two_phase`, a leader that dies during an ALTER TABLE leaves it unfinished in the log. The
 variable changes only when replicas begin the statement.
+
+Without `session_track_schema`, the proxy would not learn of a USE, and the session's two servers would use
+different schemas.
 """
 
 import re
@@ -16,7 +19,7 @@ from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, decode_sql, encod
 from wolfscale.proxy.rewrites.stored_programs import Edit, edited, in_literals
 from wolfscale.proxy.sql.splitting import is_compound, split_statements
 
-_VALUES = {"UNIQUE_CHECKS": "1", "BINLOG_ALTER_TWO_PHASE": "0"}
+_VALUES = {"UNIQUE_CHECKS": "1", "BINLOG_ALTER_TWO_PHASE": "0", "SESSION_TRACK_SCHEMA": "1"}
 _MENTION = re.compile("|".join(_VALUES), re.IGNORECASE)
 _OPERATORS = frozenset({"=", ":="})
 _SCOPES = frozenset({"SESSION", "LOCAL", "GLOBAL"})

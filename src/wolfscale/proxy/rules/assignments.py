@@ -19,7 +19,7 @@ def classify_assignments(assignments: tuple[Assignment, ...]) -> Statement:
     for assignment in assignments:
         if assignment.scope is Scope.USER:
             effects |= Effect.USER_VARIABLES
-        if assignment.name in ("SESSION_TRACK_SYSTEM_VARIABLES", "SESSION_TRACK_SCHEMA"):
+        if assignment.name == "SESSION_TRACK_SYSTEM_VARIABLES":
             effects |= Effect.TRACKING
     constant = all(assignment.constant for assignment in assignments)
     if Scope.GLOBAL in scopes:

@@ -105,7 +105,10 @@ def _around_strings(sql: bytes) -> bytes | None:
     return rest if _BACKTICK not in rest or _has_plain_names(rest) else None
 
 
-_TASK_WORDS = (b"connection_id", b"processlist", b"unique_checks", b"binlog_alter_two_phase")
+_TASK_WORDS = (
+    *(b"connection_id", b"processlist"),
+    *(b"unique_checks", b"binlog_alter_two_phase", b"session_track_schema"),
+)
 _shows_status = re.compile(rb"\s*show\s+(?:(?:session|local)\s+)?status\b").match
 
 

@@ -54,7 +54,7 @@ class Effect(IntFlag):
     """The statement prepares or deallocates a named statement (PREPARE in SQL)."""
     HANDLERS = 64
     TRACKING = 128
-    """The statement changes the tracking of variables or of the schema, on which the proxy relies."""
+    """The statement changes session_track_system_variables, on which the proxy relies."""
     NEW_ACCOUNT = 512
     """The statement switches its connection to another account (SET SESSION AUTHORIZATION)."""
     PERHAPS_TEMPORARY_TABLES = 256
