@@ -11,7 +11,7 @@ from tests.support.single_server import until_true
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.comparison.reader import rows_of
 from wolfscale.replication.log.file_names import file_number
-from wolfscale.replication.log.file_positions import FilePosition, sequence_ending_at
+from wolfscale.replication.log.file_positions import FilePosition, GroupEnds
 from wolfscale.replication.log.fragments import decode_fragment
 
 pytestmark = pytest.mark.mariadb
@@ -56,7 +56,7 @@ async def test_fact_39_1_rotation_overtakes_a_waiting_commit():
 
         # The log has committed the group, and the capture has not heard of that.
         node.log.commit_index = len(node.log.entries)
-        assert sequence_ending_at(node.log, FilePosition(file_number(shown.file), shown.offset)) <= first
+        assert GroupEnds(node.log).sequence_at(FilePosition(file_number(shown.file), shown.offset)) is None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(assert_exact, reader, first)
             await until_true(reader_waits)

@@ -41,9 +41,11 @@ def marker(thread: int, sql: bytes = b"SAVEPOINT `wolfscale_commit`") -> bytes:
     return build_event(2, struct.pack("<IIBHH", thread, 0, 1, 0, 0) + b"t\0" + sql, server_id=7)
 
 
-def append_events(log: MemoryLog, group: list[bytes], *, term: int = 7, slice_bytes: int = 1 << 20) -> None:
+def append_events(
+    log: MemoryLog, group: list[bytes], *, term: int = 7, slice_bytes: int = 1 << 20, file: str = "bin.000001"
+) -> None:
     """Append the group that consists of these events."""
-    assembler = GroupAssembler(slice_bytes=slice_bytes, file="bin.000001")
+    assembler = GroupAssembler(slice_bytes=slice_bytes, file=file)
     for event in group:
         for piece in assembler.receive(event):
             log.append(encode_fragment(fragment_of(piece, FORMAT)), term=term)

@@ -8,11 +8,13 @@ from wolfscale.node.node import Node
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.log.file_names import file_number
-from wolfscale.replication.log.file_positions import FilePosition, sequence_ending_at
+from wolfscale.replication.log.file_positions import FilePosition, GroupEnds
 from wolfscale.replication.mariadb.database import Database
 
 VISIBLE = "snapshots.visible"
 CALL_SECONDS = 1.0
+RECENT_GROUPS = 256
+"""The search ends after this many groups, since MariaDB may show the position of an old snapshot."""
 
 
 class VisibleCalls:
@@ -22,6 +24,7 @@ class VisibleCalls:
         self._node = node
         self._database = database
         self._lifecycle = lifecycle
+        self._ends = GroupEnds(node.log)
         node.handle_rpc(VISIBLE, self._on_visible)
 
     async def ask(self) -> int:
@@ -39,6 +42,7 @@ class VisibleCalls:
             shown = await self._database.engine_position()
         except (ServerError, ConnectionLost) as error:
             raise DatabaseUnavailable(str(error)) from error
-        file = file_number(shown.file)
-        sequence = 0 if file is None else sequence_ending_at(self._node.log, FilePosition(file, shown.offset))
-        return sequence.to_bytes(8)
+        sequence = None
+        if (file := file_number(shown.file)) is not None:
+            sequence = self._ends.sequence_at(FilePosition(file, shown.offset), max_groups=RECENT_GROUPS)
+        return (sequence or 0).to_bytes(8)

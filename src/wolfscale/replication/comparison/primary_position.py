@@ -5,13 +5,12 @@ repair at a wrong position would replace good rows.
 """
 
 from collections.abc import Awaitable, Callable
-from functools import lru_cache
 
 from wolfscale.mysql.client import Row
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.log.file_names import file_number
-from wolfscale.replication.log.file_positions import FilePosition, first_index_at, newest_position
+from wolfscale.replication.log.file_positions import FilePosition, GroupEnds
 from wolfscale.replication.log.gtid_position import parse_position
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.positions import newest_group
@@ -36,7 +35,7 @@ class PrimaryPosition:
         self._log = log
         self._visible: int | None = None
         """Every new snapshot includes this GTID sequence."""
-        self._offset_before = lru_cache(1)(self._find_offset_before)
+        self._ends = GroupEnds(log)
 
     async def shown(self) -> FilePosition | None:
         """Return the position as MariaDB shows it, or None if the server is not the primary."""
@@ -60,15 +59,7 @@ class PrimaryPosition:
         for _ in range(READINGS - 1):
             if await self.shown() != shown:
                 return None
-        index = self._log.commit_index
-        while (group := newest_group(self._log, index)) is not None:
-            gtid, index = group
-            if (end := newest_position(self._log, index)) <= shown:
-                # A commit that a rotation has overtaken leaves its offset with the new file's name.
-                is_exact = end == shown and shown.offset != self._offset_before(shown.file)
-                return gtid.sequence if is_exact else None
-            index -= 1
-        return None
+        return self._ends.sequence_at(shown)
 
     async def wait_for_commits(self) -> None:
         """Wait for the commits in progress, so that a snapshot before the next one has a known position."""
@@ -80,8 +71,3 @@ class PrimaryPosition:
                 raise
         else:
             self._visible = sequence
-
-    def _find_offset_before(self, file: int) -> int:
-        """Return the offset at which the last group before a binlog file ends, or 0."""
-        group = newest_group(self._log, first_index_at(self._log, FilePosition(file, 0)) - 1)
-        return newest_position(self._log, group[1]).offset if group is not None else 0

@@ -4,7 +4,9 @@ The last fragment of each group records the file and position at which the group
 checkpoint (see `fragments`). Positions rise along the log, so a binary search reads only a few dozen entries.
 """
 
+import math
 from bisect import bisect_left
+from functools import lru_cache
 from typing import NamedTuple
 
 import msgspec
@@ -13,8 +15,6 @@ from wolfscale.replication.log.file_names import file_number, number_for_readers
 from wolfscale.replication.log.fragments import decode_fragment
 from wolfscale.replication.log.interface import EVENTS, ReplicatedLog
 from wolfscale.replication.log.positions import newest_group
-
-RECENT_GROUPS = 256
 
 
 class FilePosition(NamedTuple):
@@ -71,21 +71,6 @@ def newest_position(log: ReplicatedLog, index: int) -> FilePosition:
     return boundary.position if boundary is not None else FilePosition(0, 0)
 
 
-def sequence_ending_at(log: ReplicatedLog, position: FilePosition) -> int:
-    """Return the GTID sequence of the recent group that ends at a binlog position, or 0 if none does.
-
-    Any other position that the primary shows may lie beyond a commit that still waits (MARIADB.md, 39.1).
-    """
-    index = log.commit_index
-    for _ in range(RECENT_GROUPS):
-        if (group := newest_group(log, index)) is None:
-            break
-        if (end := newest_position(log, group[1])) <= position:
-            return group[0].sequence if end == position else 0
-        index = group[1] - 1
-    return 0
-
-
 def first_index_at(log: ReplicatedLog, position: FilePosition) -> int:
     """Return the log index of the first group or checkpoint that ends at or after a binlog position.
 
@@ -93,3 +78,31 @@ def first_index_at(log: ReplicatedLog, position: FilePosition) -> int:
     """
     indexes = range(log.first_index, log.commit_index + 1)
     return indexes.start + bisect_left(indexes, position, key=lambda index: newest_position(log, index))
+
+
+class GroupEnds:
+    """This class finds the committed group that ends at a position which the primary shows.
+
+    Any other position may lie beyond a commit that still waits (MARIADB.md, 39.1).
+    """
+
+    def __init__(self, log: ReplicatedLog) -> None:
+        self._log = log
+        self._offset_before = lru_cache(1)(self._find_offset_before)
+
+    def sequence_at(self, shown: FilePosition, *, max_groups: float = math.inf) -> int | None:
+        """Return the GTID sequence of the group that ends there, if it is among the newest `max_groups`."""
+        index = self._log.commit_index
+        while max_groups > 0 and (group := newest_group(self._log, index)) is not None:
+            gtid, index = group
+            if (end := newest_position(self._log, index)) <= shown:
+                # A commit that a rotation has overtaken leaves its offset with the new file's name.
+                is_exact = end == shown and shown.offset != self._offset_before(shown.file)
+                return gtid.sequence if is_exact else None
+            index, max_groups = index - 1, max_groups - 1
+        return None
+
+    def _find_offset_before(self, file: int) -> int:
+        """Return the offset at which the last group before a binlog file ends, or 0."""
+        group = newest_group(self._log, first_index_at(self._log, FilePosition(file, 0)) - 1)
+        return newest_position(self._log, group[1]).offset if group is not None else 0
