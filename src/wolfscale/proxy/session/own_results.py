@@ -1,7 +1,9 @@
 """The proxy builds its own result sets with mysql-mimic, which it imports when a client first needs one."""
 
+import functools
 import importlib
 from collections.abc import Sequence
+from types import ModuleType
 
 # mysql-mimic imports this dialect too. Its thread must not be doing so while a query is first parsed.
 import sqlglot.dialects.mysql  # noqa: F401
@@ -9,7 +11,10 @@ import trio
 
 from wolfscale.mysql.results import Column, in_character_set
 
-_ADAPTER = "wolfscale.mysql.mimic"
+
+@functools.cache
+def _adapter() -> ModuleType:
+    return importlib.import_module("wolfscale.mysql.mimic")
 
 
 async def own_result(
@@ -22,10 +27,11 @@ async def own_result(
     warnings: int,
 ) -> list[bytes]:
     """Build the payloads of a result set of UTF-8 strings, in a session's character_set_results."""
-    # In the worker's only thread, the import would stall all other sessions. Later calls only look it up.
-    mimic = await trio.to_thread.run_sync(importlib.import_module, _ADAPTER)
+    if not _adapter.cache_info().currsize:
+        # In the worker's only thread, the import would stall all other sessions.
+        await trio.to_thread.run_sync(_adapter)
     columns, rows = in_character_set(columns, rows, character_set)
-    payloads: list[bytes] = mimic.build_text_result(
+    payloads: list[bytes] = _adapter().build_text_result(
         columns, rows, capabilities, status=status, warnings=warnings
     )
     return payloads
