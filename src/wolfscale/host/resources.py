@@ -28,13 +28,15 @@ class Resources:
     memory_mb: int
 
 
+def machine_memory_bytes() -> int:
+    """Return the machine's memory without swap, whatever the limits of this process."""
+    return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+
+
 def own_resources() -> Resources:
     """Return the machine's cores and memory, lowered to the limits of this process."""
     # The affinity also reflects a cpuset.
-    machine = Resources(
-        cores=len(os.sched_getaffinity(0)),
-        memory_mb=os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") >> 20,
-    )
+    machine = Resources(cores=len(os.sched_getaffinity(0)), memory_mb=machine_memory_bytes() >> 20)
     return within_control_groups(machine, _OWN_PROCESS)
 
 

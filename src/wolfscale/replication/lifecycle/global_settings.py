@@ -11,7 +11,6 @@ The node remembers the values that the server started with, so that a setting wh
 value that it will have at the next start.
 """
 
-import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
@@ -19,6 +18,7 @@ import trio
 
 from wolfscale import logs
 from wolfscale.changes import Changes
+from wolfscale.host.resources import machine_memory_bytes
 from wolfscale.mariadb_versions import SNAPSHOT_ISOLATION as SNAPSHOT_ISOLATION_BY_DEFAULT
 from wolfscale.mariadb_versions import other_names, parse_version
 from wolfscale.mysql.client import Connection
@@ -262,7 +262,7 @@ class GlobalSettings:
 
 async def _check_buffer_pool(connection: Connection, size: str) -> None:
     """Refuse a buffer pool beyond the machine's memory, which every server would get again at each start."""
-    memory_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    memory_bytes = machine_memory_bytes()
     if (await connection.query(f"SELECT {size} >= {memory_bytes}")).value == "1":
         raise ServerError(
             Errno.WRONG_VALUE_FOR_VAR,

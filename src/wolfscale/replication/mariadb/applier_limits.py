@@ -6,11 +6,12 @@ values too: they apply neither DDL nor rows of MEMORY tables, and the SQL thread
 """
 
 import functools
-import os
 import re
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
+
+from wolfscale.host.resources import machine_memory_bytes
 
 _OVERCOMMIT: Final = Path("/proc/sys/vm/overcommit_memory")
 _NEVER_OVERCOMMIT: Final = "2"
@@ -29,7 +30,7 @@ def memory_table_bytes() -> int:
     (`init_block` in storage/heap/hp_create.c). That costs only address space, unless the kernel counts all
     allocated memory as used.
     """
-    memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    memory = machine_memory_bytes()
     with suppress(OSError):
         if _OVERCOMMIT.read_text(encoding="ascii").strip() == _NEVER_OVERCOMMIT:
             return memory // _SHARE_WITHOUT_OVERCOMMIT
