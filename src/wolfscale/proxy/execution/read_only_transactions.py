@@ -27,12 +27,11 @@ from wolfscale.proxy.routing import Target
 from wolfscale.proxy.rules.queries import may_call_a_writer
 from wolfscale.proxy.rules.statement import UNKNOWN, Kind, Statement, Trait
 from wolfscale.proxy.state.settings_journal import belongs_to_leader
-from wolfscale.proxy.state.transaction.machine import READ_COMMITTED, REPEATABLE_READ
+from wolfscale.proxy.state.transaction.machine import READ_COMMITTED, REPEATABLE_READ, level_statement
 from wolfscale.proxy.state.transaction.states import ReadOnly, Snapshot
 
 _BEGIN = b"START TRANSACTION READ ONLY"
 _COMMIT = b"COMMIT AND NO CHAIN NO RELEASE"
-_SET_LEVEL = b"SET TRANSACTION ISOLATION LEVEL "
 
 
 class LocalTransactionLost(ProxyError):
@@ -150,7 +149,7 @@ class LocalTransactions:
             await self._runner.ask_leader(begin)
         else:
             # MariaDB refuses SET TRANSACTION while an earlier part is open, which `begin` would commit too.
-            await self._runner.ask_leader(_COMMIT, _SET_LEVEL + level.replace(b"-", b" "), begin)
+            await self._runner.ask_leader(_COMMIT, level_statement(level), begin)
         self._transaction.on_leader_part()
 
     async def _take_equal_snapshot(self, state: ReadOnly) -> None:

@@ -33,7 +33,7 @@ from wolfscale.proxy.execution.steps import FAILURES, AskPosition, Await, Run, S
 from wolfscale.proxy.routing import BEFORE_WRITE, LEADER, LOCAL, Route, Wait, why_snapshot_stays
 from wolfscale.proxy.rules.statement import Kind, Statement, Trait
 from wolfscale.proxy.state.transaction.local_part import LocalPart
-from wolfscale.proxy.state.transaction.machine import REPEATABLE_READ
+from wolfscale.proxy.state.transaction.machine import READ_COMMITTED, REPEATABLE_READ, level_statement
 from wolfscale.proxy.state.transaction.states import Split
 
 _QUERY = bytes((Command.QUERY,))
@@ -116,8 +116,7 @@ class SplitTransactions:
         state = self._transaction.state
         if isinstance(state, Split) and state.before is None:
             split = state.local
-            redefined = max(split.writer.redefined_sequence or 0, self._runner.views.progress.redefined)
-            if split.is_open and redefined <= split.floor:
+            if split.is_open and self._redefined(split) <= split.floor:
                 return _LOCALLY
             yield from self._settle(split)
         else:
@@ -207,7 +206,7 @@ class SplitTransactions:
                 split.locked |= new
             else:
                 split.on_owed(new)
-        if unproven and max(split.writer.redefined_sequence or 0, views.progress.redefined) > split.ceiling:
+        if unproven and self._redefined(split) > split.ceiling:
             split.on_unread()
             raise _InDoubt("a definition has changed since the transaction's snapshot")
         if split.is_repeatable:
@@ -236,6 +235,10 @@ class SplitTransactions:
             changes.changed_after(sources, floor) or (not split.is_open and changes.are_busy(sources))
         )
 
+    def _redefined(self, split: LocalPart) -> int:
+        """Return the newest `Progress.redefined` that the leader or this node has told."""
+        return max(split.writer.redefined_sequence or 0, self._runner.views.progress.redefined)
+
     def _floor(self, split: LocalPart) -> int:
         applied = self._runner.views.progress.applied_sequence
         if not split.is_repeatable:
@@ -256,10 +259,10 @@ class SplitTransactions:
         self._runner.statistics.split_transactions += 1
         self._runner.views.on_waits_for_server()  # A closer floor lets more tables count as the same.
         split.floor, split.is_open = self._floor(split), True
-        level = b"REPEATABLE READ" if split.is_repeatable else b"READ COMMITTED"
+        level = level_statement(REPEATABLE_READ if split.is_repeatable else READ_COMMITTED)
         # The status of each local response tells the client whether its transaction is read-only.
         mode = b"READ ONLY" if transaction.forbids_writes else b"READ WRITE"
-        characteristics = b"%bSET TRANSACTION ISOLATION LEVEL %b, %b" % (_QUERY, level, mode)
+        characteristics = b"%b%b, %b" % (_QUERY, level, mode)
         yield Run(reader, (characteristics, _BEGIN_SNAPSHOT if split.is_repeatable else _BEGIN))
 
     def _find_ceiling(self, split: LocalPart, tables: frozenset[TableName]) -> Steps[None]:

@@ -39,10 +39,16 @@ READ_UNCOMMITTED = b"READ-UNCOMMITTED"
 
 _QUERY = bytes((Command.QUERY,))
 _CHAINED = Begun(command=_QUERY + b"START TRANSACTION")
-_SETS_LEVEL = _QUERY + b"SET TRANSACTION ISOLATION LEVEL "
+_SET_LEVEL = b"SET TRANSACTION ISOLATION LEVEL "
+_SETS_LEVEL = _QUERY + _SET_LEVEL
 _SETS_READ_ONLY = _QUERY + b"SET TRANSACTION READ ONLY"
 _AUTOCOMMIT, _READ_ONLY = int(Status.AUTOCOMMIT), int(Status.IN_TRANS_READONLY)
 _ON_ROWS = (Kind.READ, Kind.WRITE)
+
+
+def level_statement(level: bytes) -> bytes:
+    """Return the SQL that gives the next transaction an isolation level, which is spelled as in variables."""
+    return _SET_LEVEL + level.replace(b"-", b" ")
 
 
 class Transaction:
