@@ -94,7 +94,7 @@ def orm_beside_writers(scenario: Scenario, cluster: DemoCluster, seconds: int) -
         count = orm.run(engines, seconds)
         local, selects, commits, elapsed = (new - old for old, new in zip(before, counters(), strict=True))
     return {
-        (f"**ORM beside {scenario}**: SELECTs that the leader is spared", ".0%"): local / (count * orm.READS),
+        (f"**ORM beside {scenario}**: SELECTs that run on a follower", ".0%"): local / (count * orm.READS),
         ("… the leader's `Com_select` for one transaction, with the proxy's own", ".1f"): selects / count,
         ("… transactions/s", ",.0f"): count / elapsed,
         ("… commits/s that the writers reached", ",.0f"): commits / elapsed,

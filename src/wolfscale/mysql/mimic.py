@@ -20,7 +20,7 @@ from wolfscale.mysql.constants import Capability, Status
 from wolfscale.mysql.results import Column
 
 _PROTOCOL = Capabilities.CLIENT_PROTOCOL_41
-"""Of the client's capabilities mysql-mimic needs only this one, without which a login is refused."""
+"""This is the only capability that mysql-mimic needs, and a login without it is refused."""
 _FIXED_FIELDS_BYTES = 13
 """A column definition ends with fields of this size: their own length, the collation, and the rest."""
 

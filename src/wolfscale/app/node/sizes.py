@@ -8,7 +8,7 @@ from wolfscale.host.resources import Resources, own_resources
 _CORES_OF_A_WORKER = 2
 """A busy worker takes one core, and MariaDB about as much for the statements that the worker relays."""
 _MEMORY_FOR_A_WORKER_MB = 1024
-_MOST_WORKERS = 16
+_MAX_WORKERS = 16
 """Each worker has caches and pooled connections of its own, and takes one of a node's 64 slots for ids."""
 _WORKER_MB = 128
 _OTHERS_MB = 512
@@ -53,7 +53,7 @@ def sizes_of(config: Config, available: Resources | None = None) -> Sizes:
         workers = config.proxy.workers
     else:
         fitting = min(resources.cores // _CORES_OF_A_WORKER, resources.memory_mb // _MEMORY_FOR_A_WORKER_MB)
-        workers = max(1, min(int(fitting), _MOST_WORKERS))
+        workers = max(1, min(int(fitting), _MAX_WORKERS))
     pool_mb = config.database.buffer_pool_mb if config.database_mode is DatabaseMode.MANAGED else 0
     if pool_mb == "auto":
         left_mb = resources.memory_mb - _OTHERS_MB - workers * _WORKER_MB
