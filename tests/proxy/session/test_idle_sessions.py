@@ -1,6 +1,7 @@
 """wait_timeout: which sessions are due, and what a client sees of one that ends."""
 
 import math
+import select
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -147,21 +148,19 @@ async def test_write_after_the_leader_closed_its_idle_connection_is_carried_out(
 ) -> None:
     async with cluster(servers) as proxy:
 
-        def leader_connections() -> tuple[tuple[int], ...]:
-            who = "SELECT ID FROM information_schema.PROCESSLIST WHERE USER = 'app'"
-            return servers.primary.execute(who)
+        async def kill_leader_connection() -> None:
+            """Wait for the close to reach the proxy too: a write that is sent before rightly gets 1180."""
+            [session] = await proxy.sessions()
+            servers.primary.execute(f"KILL {session['Leader_id']}")
+            with trio.fail_after(LIMIT_SECONDS):
+                await proxy.leader_streams[-1].socket.wait(select.EPOLLIN)
 
         def client() -> None:
             with proxy.connect() as connection:
                 rows(connection, "SET wait_timeout = 3000")
                 rows(connection, "INSERT INTO t (v) VALUES ('first')")
                 rows(connection, "SET sql_warnings = 0")
-                [(leader_id,)] = leader_connections()
-                servers.primary.execute(f"KILL {leader_id}")
-                until = time.monotonic() + LIMIT_SECONDS
-                while leader_connections() and time.monotonic() < until:
-                    rows(connection, "SELECT v FROM t WHERE id = 2")
-                assert not leader_connections()
+                trio.from_thread.run(kill_leader_connection)
                 for statement in before:
                     rows(connection, statement)
                 rows(connection, "INSERT INTO t (v) VALUES ('first')")
