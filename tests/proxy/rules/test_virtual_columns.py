@@ -52,7 +52,8 @@ def _applies(pair: Pair, position: str) -> bool:
     while time.monotonic() < deadline:
         if pair.replica.execute("SELECT @@gtid_slave_pos")[0][0] == position:
             return True
-        if pair.replica.execute("SHOW STATUS LIKE 'Slave_running'")[0][1] == "OFF":
+        # This counts SQL threads. Slave_running is also OFF while the I/O thread is connecting.
+        if pair.replica.execute("SHOW STATUS LIKE 'Slaves_running'")[0][1] == "0":
             return False
         time.sleep(0.05)
     raise AssertionError(f"the replica neither stops nor comes to {position}")
