@@ -17,10 +17,10 @@ from collections.abc import Iterator, Sequence
 
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, decode_sql, encode_sql, tokenize
 from wolfscale.proxy.rewrites.stored_programs import Edit, edited, in_literals
+from wolfscale.proxy.rules.assignments import FIXED_VALUES
 from wolfscale.proxy.sql.splitting import is_compound, split_statements
 
-_VALUES = {"UNIQUE_CHECKS": "1", "BINLOG_ALTER_TWO_PHASE": "0", "SESSION_TRACK_SCHEMA": "1"}
-_MENTION = re.compile("|".join(_VALUES), re.IGNORECASE)
+_MENTION = re.compile("|".join(FIXED_VALUES), re.IGNORECASE)
 _OPERATORS = frozenset({"=", ":="})
 _SCOPES = frozenset({"SESSION", "LOCAL", "GLOBAL"})
 _ROW_CHANGES = frozenset({"UPDATE", "INSERT", "REPLACE", "LOAD"})
@@ -34,7 +34,7 @@ _ABSORBING = {"0": "AND", "1": "OR"}
 def mentions_fixed_variables(sql: bytes) -> bool:
     """Return whether the SQL contains the name of one of the variables."""
     upper = sql.upper()
-    return any(name.encode() in upper for name in _VALUES)
+    return any(name.encode() in upper for name in FIXED_VALUES)
 
 
 def with_fixed_variables(sql: bytes, short: bytes, mode: LexerMode, character_set: str) -> bytes:
@@ -74,7 +74,7 @@ def _edits(text: str, mode: LexerMode) -> list[Edit]:
     tokens = tokenize(text, mode).tokens
     edits = list(in_literals(tokens, mode, lambda inner: edited(inner, _edits(inner, mode))))
     for statement in split_statements(tokens):
-        for name, fixed in _VALUES.items():
+        for name, fixed in FIXED_VALUES.items():
             shadowed = is_compound(statement) and _declares(statement, name)
             for item in _set_items(statement):
                 if value := _value(item, name, shadowed=shadowed):

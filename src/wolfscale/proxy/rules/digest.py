@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import TypeVar
 
 from wolfscale.mysql.lexer import ELSE_NOTHING, LexerMode, decode_sql, is_multibyte_unsafe, tokenize
+from wolfscale.proxy.rules.assignments import FIXED_VALUES
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.rules.structures import Structure, Template, structure_of, template_of
 from wolfscale.proxy.sql.digest_text import DigestText, digest_text, spaced_digest_text
@@ -105,10 +106,7 @@ def _around_strings(sql: bytes) -> bytes | None:
     return rest if _BACKTICK not in rest or _has_plain_names(rest) else None
 
 
-_TASK_WORDS = (
-    *(b"connection_id", b"processlist"),
-    *(b"unique_checks", b"binlog_alter_two_phase", b"session_track_schema"),
-)
+_TASK_WORDS = (b"connection_id", b"processlist", *(name.lower().encode() for name in FIXED_VALUES))
 _shows_status = re.compile(rb"\s*show\s+(?:(?:session|local)\s+)?status\b").match
 
 
