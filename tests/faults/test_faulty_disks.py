@@ -75,6 +75,8 @@ async def _writes_through(disks: DiskCluster, number: int) -> None:
 
 
 async def _let_die(disks: DiskCluster, workload: Workload, number: int) -> None:
+    # A node that cannot write its log exits, and may do so before another one takes writes.
+    disks.cluster.expect_end(number)
     disks.disks[number].fail()
     await _goes_on(disks, workload, without=number)
     await _says(disks, number, "Input/output error", "check the disk")

@@ -76,6 +76,10 @@ class ForkedCluster(DemoCluster):
         arguments = ["start", "--config", str(node.config_path)] + (["--bootstrap"] if bootstrap else [])
         return ForkedCommand(arguments, node.log_path, self.network_namespace(node))
 
+    def expect_end(self, number: int) -> None:
+        """Let a node's process end by itself."""
+        self._expected_dead.add(number)
+
     def network_namespace(self, node: NodePlan) -> Path | None:
         """Return the network namespace in which a node runs; None is the machine's own."""
         return None

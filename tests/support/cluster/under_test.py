@@ -90,10 +90,6 @@ class ClusterUnderTest(ForkedCluster):
                 nursery.start_soon(terminate, number)
         assert set(codes.values()) == {0}, codes
 
-    def expect_end(self, number: int) -> None:
-        """Let a node's process end by itself."""
-        self._expected_dead.add(number)
-
     async def kill_server(self, number: int) -> None:
         """`kill -9` a node's MariaDB and wait until the node has noticed."""
         pids = self.mariadb_process_ids(number)
