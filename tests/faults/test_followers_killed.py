@@ -57,8 +57,9 @@ async def test_follower_killed_when_a_group_is_applied_and_not_settled_rejoins_e
             dead = trio.Event()
 
             async def kill(member: Member, dead: trio.Event = dead) -> None:
-                newest = rig.log.newest_sequence()
-                await until(lambda: member.lifecycle.applied_sequence == newest, rig.describe)
+                # The log may hold more, such as the mark of a new sequence, but this hook keeps that back.
+                sent, _ = member.feed.gate.pending
+                await until(lambda: member.lifecycle.applied_sequence == sent.sequence, rig.describe)
                 member.kill()
                 dead.set()
                 await trio.sleep_forever()
