@@ -63,9 +63,7 @@ class Systems:
         await trio.Path(place).chmod(0o755)
         settings = {"proxy": {"max_connections": FULL.sessions + 1000}}
         plan = ClusterPlan.with_free_ports(place / "wolfscale", settings=settings)
-        # The plan's ports still look free, since nothing listens on them yet.
-        planned = {port for node in plan.nodes for port in (node.mysql_port, node.http_port, node.peer_port)}
-        ports = (port for port in free_ports(len(planned) + 13) if port not in planned)
+        ports = iter(free_ports(13))
         self.cluster = DemoCluster(plan, access=admin_connection_info)
         self.single_server = servers.plan_single(place / "single", next(ports))
         self.galera_servers = servers.plan_galera(place / "galera", ports) if galera else []

@@ -15,6 +15,7 @@ import pytest
 
 from tests.support.requirements import Requirement
 from wolfscale.cli.exits import Exit
+from wolfscale.demo.plan import free_ports
 
 NOBODY = 65534
 STARTED = "started"
@@ -31,18 +32,8 @@ pytestmark = pytest.mark.mariadb
 needs_root = pytest.mark.requires(Requirement.ROOT)
 
 
-def ports(count: int) -> list[int]:
-    sockets = [socket.socket() for _ in range(count)]
-    for one in sockets:
-        one.bind(("127.0.0.1", 0))
-    numbers = [one.getsockname()[1] for one in sockets]
-    for one in sockets:
-        one.close()
-    return numbers
-
-
 def write_config(directory: Path, *, data_dir: Path, more: str = "") -> tuple[Path, dict[str, int]]:
-    peers, clients, http = ports(3)
+    peers, clients, http = free_ports(3)
     path = directory / "wolfscale.toml"
     path.write_text(
         f'[node]\nid = "a"\nbind_address = "127.0.0.1:{peers}"\ndata_dir = "{data_dir}"\n'

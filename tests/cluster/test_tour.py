@@ -42,9 +42,9 @@ def installed_from_a_wheel(directory: Path) -> Path:
 @pytest.mark.cluster
 def test_tour_of_an_installed_wheel_holds_every_step_and_leaves_nothing(tmp_path: Path) -> None:
     command = installed_from_a_wheel(tmp_path)
-    # The demo counts up from each base. These are below all ports that the system gives to other tests.
-    base = 10_000 + os.getpid() % 600 * 10
-    ports = [f"--mysql-port={base}", f"--http-port={base + 6000}", f"--peer-port={base + 12_000}"]
+    # The demo counts up from each base. These are above both `free_ports` and Linux's ephemeral range.
+    base = 61_000 + os.getpid() % 450 * 10
+    ports = [f"--mysql-port={base}", f"--http-port={base + 3}", f"--peer-port={base + 6}"]
     before = set(Path("/tmp").glob("wolfscale-demo-*"))
     empty = tmp_path / "empty"
     empty.mkdir()

@@ -1,5 +1,8 @@
 import socket
+import sys
+from contextlib import ExitStack
 from pathlib import Path
+from subprocess import PIPE, Popen
 
 from wolfscale.config import load
 from wolfscale.demo import ClusterPlan
@@ -51,8 +54,18 @@ def test_shared_secret_is_private_and_kept_when_written_again(tmp_path: Path) ->
     assert plan.secret_path.stat().st_mode & 0o777 == 0o600
 
 
+def test_free_ports_are_not_given_twice_before_anything_listens():
+    program = "from wolfscale.demo.plan import free_ports; print(*free_ports(200), flush=True); input()"
+    ports = free_ports(100) + free_ports(100)
+    with ExitStack() as running:
+        for _ in range(5):
+            other = running.enter_context(Popen([sys.executable, "-c", program], stdin=PIPE, stdout=PIPE))
+            running.callback(other.terminate)
+            ports += map(int, other.stdout.readline().split())
+    assert len(set(ports)) == 1200
+
+
 def test_taken_ports_are_found(tmp_path: Path) -> None:
-    assert len(set(free_ports(30))) == 30
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()

@@ -9,8 +9,8 @@ import pytest
 import trio
 
 from tests.node.node_cluster import Cluster, Running, cluster, committed_everywhere, propose
-from tests.support.mariadb import free_port
 from wolfscale.app.node.bootstrap import creates_first_data
+from wolfscale.demo.plan import free_ports
 from wolfscale.node import BootstrapRefused
 from wolfscale.node.membership.admission import JOIN, JoinRequest, JoinResponse, Standing
 from wolfscale.node.membership.identity import load_or_create_identity, save_identity
@@ -51,7 +51,7 @@ async def test_founder_whose_peers_join_it_while_it_asks_them_goes_on(tmp_path: 
         return msgspec.msgpack.encode(answer)
 
     async with cluster(tmp_path) as nodes:
-        founder = f"127.0.0.1:{free_port()}"
+        founder = f"127.0.0.1:{free_ports(1)[0]}"
         joiners = [
             await nodes.start(name, peers=[founder], prepare=answering(answer_as_member))
             for name in ("node-2", "node-3", "node-4")

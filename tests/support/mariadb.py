@@ -20,6 +20,7 @@ import pymysql
 import trio
 
 from tests.support.places import roomy_place
+from wolfscale.demo.plan import free_ports
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection
 
@@ -51,13 +52,6 @@ _template: Path | None = None
 
 class ScratchMariaDBError(WolfScaleError):
     """The server could not be installed or started; the message ends with its log."""
-
-
-def free_port() -> int:
-    """A loopback TCP port that nobody listens on now."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 def scratch_directory(prefix: str = "ws-") -> Path:
@@ -150,7 +144,7 @@ class ScratchMariaDB:
         self.socket_path = str(self.directory / "mariadb.sock")
         self.error_log = self.directory / "error.log"
         self.arguments = list(arguments)
-        self.port = free_port() if tcp else None
+        self.port = free_ports(1)[0] if tcp else None
         self.process: subprocess.Popen[bytes] | None = None
 
     @property

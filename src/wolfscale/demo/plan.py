@@ -1,10 +1,12 @@
 """A plan gives each node of a cluster on one machine its name, directory, ports and configuration."""
 
+import functools
+import itertools
 import json
 import os
 import secrets
 import socket
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -190,18 +192,33 @@ def free_ports(count: int) -> list[int]:
     """Return `count` distinct ports of 127.0.0.1 on which nothing listens now.
 
     The ports lie below Linux's ephemeral range, which starts at 32768, because an outgoing connection could
-    otherwise take a port before its node does. Each process picks from its own share of the range, since
-    ports that another process has just picked still look free.
+    otherwise take a port before its node does. A port whose node has not started, or is down, still looks
+    free. So each process has its own share of the range, and uses all of it before it repeats a port.
     """
     ports: set[int] = set()
-    share = (FIRST_OUTGOING_PORT - FIRST_FREE_PORT) // SHARES
-    first = FIRST_FREE_PORT + os.getpid() % SHARES * share
     while len(ports) < count:
-        port = first + secrets.randbelow(share)
+        port = next(_own_share())
         with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe, suppress(OSError):
             probe.bind((LOOPBACK, port))
             ports.add(port)
     return list(ports)
+
+
+@functools.cache
+def _own_share() -> Iterator[int]:
+    """Claim a share by binding its first port until this process exits, and cycle through the other ports.
+
+    If all shares are claimed, the process uses another's; the random order then makes collisions rare.
+    """
+    size = (FIRST_OUTGOING_PORT - FIRST_FREE_PORT) // SHARES
+    chance = secrets.SystemRandom()
+    for share in chance.sample(range(SHARES), SHARES):
+        first = FIRST_FREE_PORT + share * size
+        with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as claim, suppress(OSError):
+            claim.bind((LOOPBACK, first))
+            claim.detach()
+            break
+    return itertools.cycle(chance.sample(range(first + 1, first + size), size - 1))
 
 
 def taken_ports(plan: ClusterPlan) -> Sequence[int]:

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 import trio
 
-from tests.support.mariadb import ScratchMariaDB, free_port
+from tests.support.mariadb import ScratchMariaDB
 from tests.support.replication.memory_log import MemoryLog
 from tests.support.replication.servers import (
     PRIMARY,
@@ -20,6 +20,7 @@ from tests.support.replication.servers import (
     replica_arguments,
     run,
 )
+from wolfscale.demo.plan import free_ports
 from wolfscale.mysql.binlog.format import BinlogFormat
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.replication.feed import dump as feed_dump
@@ -213,7 +214,7 @@ async def test_replica_goes_on_after_each_kind_of_interruption(
     primary: ScratchMariaDB, replica: ScratchMariaDB, log: MemoryLog
 ) -> None:
     start = newest(log)
-    port = free_port()
+    port = free_ports(1)[0]
     insert = "INSERT INTO t.no_key SELECT seq, 'more' FROM t.seq_1_to_300"
     async with capturing(primary, log, start=start) as capture:
         async with feeding(log, port=port) as feed:

@@ -8,9 +8,9 @@ import pytest
 import trio
 
 from tests.support.external_service import Service, external_service
-from tests.support.mariadb import free_port
 from tests.support.single_server import ACCOUNT, TIMEOUT_SECONDS, Node
 from wolfscale.cli.questions import found_server
+from wolfscale.demo.plan import free_ports
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.replication.mariadb.children import servers_on
@@ -116,7 +116,7 @@ async def test_running_server_serves_until_its_files_are_right_and_is_taken_over
 
 
 async def test_server_that_should_not_be_taken_over_is_not_and_says_why() -> None:
-    port = free_port()
+    port = free_ports(1)[0]
     async with running_service("skip_networking = OFF", f"port = {port}") as (service, session):
         await session.query("CHANGE MASTER 'other' TO MASTER_HOST = '127.0.0.1', MASTER_PORT = 1")
         await session.query("START ALL SLAVES")
