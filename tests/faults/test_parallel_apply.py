@@ -75,15 +75,28 @@ async def release_backlog(rig: Rig, member: Member, chance: random.Random) -> No
     async with await member.database.connect() as backup:
         await backup.query("BACKUP STAGE START")
         await backup.query("BACKUP STAGE BLOCK_COMMIT")
-        await write(rig, chance)
-        await wait_busy(member)
+        await write_until_busy(rig, member, chance)
 
 
-async def wait_busy(member: Member) -> None:
+async def write_until_busy(rig: Rig, member: Member, chance: random.Random) -> None:
+    """Write a backlog for a locked member, and wait until several worker threads are in a transaction."""
+
     async def are_busy() -> bool:
         return int(await member.database.value(BUSY_WORKERS) or 0) > 1
 
-    await until_true(are_busy)
+    with pytest.MonkeyPatch.context() as patch:
+        keep_workers(patch)
+        await write(rig, chance)
+        await until_true(are_busy)
+
+
+def keep_workers(patch: pytest.MonkeyPatch) -> None:
+    """Keep the node from stopping worker threads that it finds waiting for a lock."""
+
+    async def never(self: parallel_apply.ParallelApply) -> bool:
+        return False
+
+    patch.setattr(parallel_apply.ParallelApply, "_are_stuck", never)
 
 
 async def assert_equal_without_a_clone(rig: Rig) -> None:
@@ -129,11 +142,7 @@ async def test_what_is_no_plain_transaction_meets_no_worker_thread() -> None:
 
 
 async def test_position_under_a_backup_s_lock_is_that_of_the_data(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def never(self: parallel_apply.ParallelApply) -> bool:
-        return False
-
-    # The node stops worker threads that it finds waiting for a lock, and this test needs them throughout.
-    monkeypatch.setattr(parallel_apply.ParallelApply, "_are_stuck", never)
+    keep_workers(monkeypatch)
     chance = chance_from(SEED)
     is_told = "SELECT SUBSTRING_INDEX(@@gtid_slave_pos, '-', -1) = MAX(seq_no) FROM mysql.gtid_slave_pos"
     async with busy_rig() as (rig, follower):
@@ -162,8 +171,7 @@ async def test_follower_that_applies_in_parallel_is_promoted_past_a_backup() -> 
         with await trio.to_thread.run_sync(follower.client) as backup:
             for stage in ("START", "BLOCK_COMMIT"):
                 await trio.to_thread.run_sync(backup.query, f"BACKUP STAGE {stage}")
-            await write(rig, chance)
-            await wait_busy(follower)
+            await write_until_busy(rig, follower, chance)
             # Alive, the old leader would be given the leadership back, since it is current.
             old = rig.leader
             old.kill()
