@@ -19,6 +19,7 @@ from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.lifecycle.parallel_apply import ParallelApply
 from wolfscale.replication.log.fragments import sequence_of
 from wolfscale.replication.mariadb.applied import AppliedTracker
+from wolfscale.replication.mariadb.process import Account
 
 READ_MICROSECONDS = 1000
 WRITERS = 8
@@ -151,15 +152,16 @@ async def _apply(node: Node) -> float:
     database = node.database
     feed = Feed(node.log, user="feed", password="feed")
     tracker = AppliedTracker(database.connect, node.log)
-    async with trio.open_nursery() as nursery:
+    async with database.applier.running(), trio.open_nursery() as nursery:
         await nursery.start(feed.run)
         nursery.start_soon(tracker.run)
         nursery.start_soon(ParallelApply(database, feed, tracker).run)
         host, port = await feed.wait_listening()
         began = trio.current_time()
-        await database.replica.start(host=host, port=port, user="feed", password="feed")
+        await database.attach(host, port, Account(user="feed", password="feed"))
         await database.replica.wait_applied(node.log.newest().sequence)
         seconds = trio.current_time() - began
         nursery.cancel_scope.cancel()
-    await database.replica.stop()
+    async with database.applier.running():
+        await database.applier.detach()
     return seconds

@@ -13,6 +13,7 @@ from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.feed.dump import NotPlainHook
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.mariadb.process import Account
 
 TIMEOUT_SECONDS = 60
 PASSWORD = "secret"
@@ -56,10 +57,10 @@ async def following(
 ) -> AsyncIterator[None]:
     """Have the node's booted server replicate from a feed of the node's log."""
     feed = Feed(node.log, user="feeder", password=PASSWORD, before_not_plain=before, after_not_plain=after)
-    async with trio.open_nursery() as nursery:
+    async with node.database.applier.running(), trio.open_nursery() as nursery:
         await nursery.start(feed.run)
         host, port = await feed.wait_listening()
-        await node.database.replica.start(host=host, port=port, user="feeder", password=PASSWORD)
+        await node.database.attach(host, port, Account(user="feeder", password=PASSWORD))
         yield
         nursery.cancel_scope.cancel()
 

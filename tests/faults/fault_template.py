@@ -95,12 +95,10 @@ async def _run_until_killed(session: Connection, statement: str) -> None:
 async def replay(node: Node) -> None:
     """Give a server everything that the log holds behind its position."""
     feed = Feed(node.log, user=FEED_LOGIN.user, password=FEED_LOGIN.password)
-    async with trio.open_nursery() as nursery:
+    async with node.database.applier.running(), trio.open_nursery() as nursery:
         await nursery.start(feed.run)
         host, port = await feed.wait_listening()
-        await node.database.replica.start(
-            host=host, port=port, user=FEED_LOGIN.user, password=FEED_LOGIN.password
-        )
+        await node.database.attach(host, port, FEED_LOGIN)
         newest = node.log.newest()
 
         async def is_level() -> bool:
@@ -110,7 +108,7 @@ async def replay(node: Node) -> None:
             return await node.database.position() == newest
 
         await until_true(is_level)
-        await node.database.replica.stop()
+        await node.database.applier.detach()
         nursery.cancel_scope.cancel()
 
 

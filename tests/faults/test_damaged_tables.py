@@ -11,7 +11,7 @@ pytestmark = pytest.mark.faults
 async def _rejoin_without(rig, file):
     """Stop the follower while its position is being set, and start it without one of its files."""
     follower = rig.members[2]
-    await follower.database.replica.stop()
+    await follower.database.applier.detach()
     await place(follower.database, follower.records, await follower.database.position())
     # After a kill InnoDB would not start at all, since its redo log still had changes for the file.
     follower.cancel()

@@ -47,21 +47,21 @@ async def busy_rig(members: int = 2) -> AsyncIterator[tuple[Rig, Member]]:
 
 async def start_workers(rig: Rig, member: Member) -> None:
     """Hold the member up until it has worker threads; then it is level."""
-    threads = member.database.replica
+    applier = member.database.applier
 
     async def has_workers() -> bool:
         async with await member.database.connect() as reader:
             await reader.query("LOCK TABLES busy.done READ")
             await rig.on_leader("INSERT INTO busy.done VALUES ()")
-            await until_true(threads.is_blocked)
+            await until_true(member.database.replica.is_blocked)
             await trio.sleep(2 * parallel_apply.BEHIND_SECONDS)
         await rig.level()
         await trio.sleep(2 * parallel_apply.BEHIND_SECONDS)
-        await threads.status()  # waits for a switch that has begun
-        return threads.parallel
+        await applier.status()  # waits for a switch that has begun
+        return applier.parallel
 
     await rig.level()
-    if not threads.parallel:
+    if not applier.parallel:
         await until_true(has_workers)
 
 
@@ -126,7 +126,7 @@ async def test_what_is_no_plain_transaction_meets_no_worker_thread() -> None:
 
         async def look(member: Member) -> None:
             assert member.records.current.unsettled is not None
-            seen.append(await member.database.value("SELECT @@slave_parallel_threads"))
+            seen.append(await member.database.value("SELECT @@slave_parallel_mode"))
 
         follower.after_mark = follower.before_settling = look
         for statements in (*KINDS.values(), ("SELECT NEXTVAL(app.s)",)):
@@ -136,7 +136,7 @@ async def test_what_is_no_plain_transaction_meets_no_worker_thread() -> None:
             await write(rig, chance, 100)
             await rig.level()
         assert len(seen) > 2 * len(KINDS)
-        assert set(seen) == {"0"}
+        assert set(seen) == {"none"}
         assert int(await follower.database.value(RETRIED) or 0) > 0
         await assert_equal_without_a_clone(rig)
 
@@ -160,7 +160,7 @@ async def test_position_under_a_backup_s_lock_is_that_of_the_data(monkeypatch: p
                         pass
                     assert await backup.value("SELECT COUNT(*) FROM busy.done") == rows
                     await backup.query(unlock)
-        assert follower.database.replica.parallel
+        assert follower.database.applier.parallel
         await assert_equal_without_a_clone(rig)
 
 
@@ -180,7 +180,7 @@ async def test_follower_that_applies_in_parallel_is_promoted_past_a_backup() -> 
             rig.log.elect(follower.number)
             await until(lambda: follower.lifecycle.writable, rig.describe)
         old.start()
-        assert await follower.database.value("SELECT @@slave_parallel_threads") == "0"
+        assert await follower.database.value("SELECT @@slave_parallel_mode") == "none"
         await write(rig, chance, 100)
         await rig.level()
         assert await rig.differences() == []
@@ -195,16 +195,16 @@ async def test_worker_threads_end_if_they_are_slower_or_not_needed(monkeypatch: 
 
     monkeypatch.setattr(parallel_apply.ParallelApply, "_wait_behind", infinitely_fast)
     async with busy_rig() as (rig, follower):
-        threads = follower.database.replica
+        applier = follower.database.applier
         await start_workers(rig, follower)
         with monkeypatch.context() as patch:
             patch.setattr(parallel_apply, "CURRENT_SECONDS", 0)
-            await until(lambda: not threads.parallel)
+            await until(lambda: not applier.parallel)
         monkeypatch.setattr(parallel_apply, "TRIAL_POLLS", 1)
 
         async def is_serial() -> bool:
             await write(rig, chance, 100)
-            return not threads.parallel
+            return not applier.parallel
 
         await start_workers(rig, follower)
         await until_true(is_serial)
@@ -256,7 +256,7 @@ async def test_data_that_differs_is_found_and_cloned_from_a_follower_that_applie
         open_clone = follower.open_clone
 
         async def note_donor(peer: Peer, request: bytes) -> trio.abc.Stream:
-            donors.append((peer.name, donor.database.replica.parallel))
+            donors.append((peer.name, donor.database.applier.parallel))
             return await open_clone(peer, request)
 
         follower.open_clone = note_donor
@@ -287,7 +287,7 @@ async def test_deadlock_of_two_worker_threads_with_a_reader_ends() -> None:
             # The first waits for the reader. The second has its row then, and waits for the first's commit.
             await rig.on_leader("UPDATE busy.hot SET n = n + 1")
             await rig.on_leader("INSERT INTO busy.parent VALUES (1, 1)")
-            await until(lambda: not follower.database.replica.parallel)
+            await until(lambda: not follower.database.applier.parallel)
             assert (await reader.query("SELECT * FROM busy.parent LOCK IN SHARE MODE")).rows == []
         await assert_equal_without_a_clone(rig)
 

@@ -35,13 +35,13 @@ from wolfscale.mysql.transport import PacketStream
 from wolfscale.replication.feed.dump import FeedDump, FeedStatistics, Gate
 from wolfscale.replication.feed.session import FeedSession, ReplicaGone
 from wolfscale.replication.lifecycle.lost_rows import pass_lost_rows
-from wolfscale.replication.lifecycle.replica_health import failure
 from wolfscale.replication.log.group_reader import LoggedGroup
+from wolfscale.replication.mariadb.applier import Applier
 from wolfscale.replication.mariadb.children import spawn
 from wolfscale.replication.mariadb.data_directory import password_hash
 from wolfscale.replication.mariadb.managed import ManagedServer
 from wolfscale.replication.mariadb.process import Account, LogTail, excerpt, open_connection
-from wolfscale.replication.mariadb.replica_threads import ReplicaThreads
+from wolfscale.replication.mariadb.replica_threads import ReplicaThreads, Source, failure
 from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA, own_account_statements
 from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID, managed_arguments
 
@@ -288,11 +288,11 @@ async def _heartbeat_time(connection: Connection) -> bytes | None:
 
 async def _carry_out(found: Replay, connection: Connection, account: Account) -> None:
     """Act as the temporary server's primary until it has applied all wanted transactions."""
-    threads = ReplicaThreads(connection.query)
+    applier = Applier(ReplicaThreads(connection.query))
     await connection.query(f"SET GLOBAL gtid_slave_pos = {literal(str(found.first))}")
     errors: list[WolfScaleError | OSError] = []
     [listener] = await trio.open_tcp_listeners(0, host=HOST)
-    async with listener, trio.open_nursery() as nursery:
+    async with listener, applier.running(), trio.open_nursery() as nursery:
 
         async def run(part: Callable[[], Awaitable[None]]) -> None:
             try:
@@ -303,11 +303,9 @@ async def _carry_out(found: Replay, connection: Connection, account: Account) ->
 
         nursery.start_soon(run, partial(_serve, found, listener, account))
         host, port = listener.socket.getsockname()
-        await run(partial(_follow, found, threads, connection, host, port, account))
+        await run(partial(_follow, found, applier, connection, host, port, account))
     if errors:
         raise errors[0]
-    await threads.stop()
-    await threads.reset()
 
 
 async def _serve(found: Replay, listener: trio.SocketListener, account: Account) -> None:
@@ -337,17 +335,18 @@ async def _serve(found: Replay, listener: trio.SocketListener, account: Account)
 
 
 async def _follow(
-    found: Replay, threads: ReplicaThreads, connection: Connection, host: str, port: int, account: Account
+    found: Replay, applier: Applier, connection: Connection, host: str, port: int, account: Account
 ) -> None:
-    """Start the server's replica threads, and wait until they have applied everything."""
-    await threads.start(host=host, port=port, user=account.user, password=account.password)
+    """Start the server's replica threads, and stop them when they have applied everything."""
+    await applier.attach(Source(host=host, port=port, user=account.user, password=account.password))
     applied = found.first
     while found.has_more or applied.sequence < found.last.sequence:
         await trio.sleep(POLL_SECONDS)
-        status = await threads.status()
+        status = await applier.status()
         errno, message = failure(status)
         [applied] = parse_gtid_position((await connection.query("SELECT @@gtid_slave_pos")).value or "")
-        if errno and not await pass_lost_rows(connection.query, threads, status):
+        if errno and not await pass_lost_rows(connection.query, applier, status):
             raise ArchiveUnusable(
                 f"the archive could be executed up to {applied} only (error {errno}: {message})"
             )
+    await applier.detach()

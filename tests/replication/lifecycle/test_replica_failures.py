@@ -3,8 +3,8 @@
 import pytest
 
 from wolfscale.mysql.error_numbers import Errno
-from wolfscale.replication.lifecycle.replica_health import failure, passes
-from wolfscale.replication.mariadb.replica_threads import ReplicaStatus
+from wolfscale.replication.lifecycle.replica_health import passes
+from wolfscale.replication.mariadb.replica_threads import ReplicaStatus, failure
 
 DIFFERENT_ERRORS = (
     "Query caused different errors on master and slave.     Error on master: message (format)='Table "

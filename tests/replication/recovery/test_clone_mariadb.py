@@ -16,6 +16,7 @@ from wolfscale.mysql.binlog.gtid import parse_gtid
 from wolfscale.node import Credentials
 from wolfscale.node.peers.tls import HOSTNAME
 from wolfscale.replication.feed.feed import Feed
+from wolfscale.replication.mariadb.process import Account
 from wolfscale.replication.recovery import boot as recovery
 from wolfscale.replication.recovery import clone as clone_module
 from wolfscale.replication.recovery.backup_programs import RunningServer, send_files
@@ -72,12 +73,12 @@ async def _replicating(node: Node) -> AsyncIterator[None]:
         before_not_plain=settler.before_not_plain,
         after_not_plain=settler.after_not_plain,
     )
-    async with trio.open_nursery() as nursery:
+    async with node.database.applier.running(), trio.open_nursery() as nursery:
         nursery.start_soon(feed.run)
         host, port = await feed.wait_listening()
-        await node.database.replica.start(host=host, port=port, user="feed", password="secret")
+        await node.database.attach(host, port, Account(user="feed", password="secret"))
         yield
-        await node.database.replica.stop()
+        await node.database.applier.detach()
         nursery.cancel_scope.cancel()
 
 

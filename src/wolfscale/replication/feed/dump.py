@@ -25,7 +25,7 @@ from wolfscale.replication.feed.preparation import Preparation
 from wolfscale.replication.feed.session import FEED_SERVER_ID, FEED_VERSION, ReplicaGone
 from wolfscale.replication.feed.until import UntilCondition
 from wolfscale.replication.log.group_reader import GroupSource, LoggedGroup
-from wolfscale.replication.mariadb.replica_threads import ReplicaThreads
+from wolfscale.replication.mariadb.applier import Applier
 
 HEARTBEAT_SECONDS = 10.0
 """The feed sends an idle replica a heartbeat this often, unless the replica sets its own period."""
@@ -72,7 +72,7 @@ class Gate:
     Attributes:
         pending: the GTID and log index of the last group that passed and is not known to be settled.
         preparation: prepares the replica's tables for the groups that have passed.
-        threads: the replica's threads, if they may apply in parallel. Worker threads are never given a
+        applier: the replica's applier, if it may apply in parallel. Worker threads are never given a
             non-transactional group.
         waits_for_sql_thread: true if a non-transactional group is next and the worker threads have applied
             everything before it.
@@ -83,7 +83,7 @@ class Gate:
     def __init__(self, before: NotPlainHook | None, after: NotPlainHook | None) -> None:
         self.pending: tuple[Gtid, int] | None = None
         self.preparation: Preparation | None = None
-        self.threads: ReplicaThreads | None = None
+        self.applier: Applier | None = None
         self.waits_for_sql_thread = False
         self.changes = Changes()
         self.holds = Holds()
@@ -94,7 +94,7 @@ class Gate:
     @property
     def parallel(self) -> bool:
         """Return whether the replica may be applying groups in parallel."""
-        return self.threads is not None and self.threads.parallel
+        return self.applier is not None and self.applier.parallel
 
     @property
     def in_use(self) -> bool:
@@ -142,9 +142,9 @@ class Gate:
         Raises:
             ReplicaGone: the replica's server does not respond.
         """
-        if self.threads is not None and gtid is not None:
+        if self.applier is not None and gtid is not None:
             try:
-                await self.threads.wait_applied(gtid.sequence)
+                await self.applier.threads.wait_applied(gtid.sequence)
             except (ServerError, ConnectionLost) as error:
                 raise ReplicaGone(str(error)) from error
 

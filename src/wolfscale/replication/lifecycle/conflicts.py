@@ -67,20 +67,20 @@ class Conflicts:
             WolfScaleError, OSError: the server or its disk failed.
         """
         context = self._context
-        await context.database.replica.stop()
-        reader, groups = await self._next_groups()
-        if not groups:
-            raise stop
-        report = partial(self._report, stop, groups[0].gtid.sequence)
-        try:
-            await _Batch(context, reader, groups, self._saved, report).run()
-        except ServerError as error:
-            if error.errno not in PASSING_ERRNOS:
-                raise
-            if times := self._repetition.times(error.errno):
-                log.warning("replica stopped, trying again", errno=error.errno, times=times)
-            await trio.sleep(RETRY_SECONDS)
-        await context.database.replica.restart()
+        applier = context.database.applier
+        async with applier.stopped():
+            reader, groups = await self._next_groups()
+            if not groups:
+                raise stop
+            report = partial(self._report, stop, groups[0].gtid.sequence)
+            try:
+                await _Batch(context, reader, groups, self._saved, report).run()
+            except ServerError as error:
+                if error.errno not in PASSING_ERRNOS or not applier.is_attached:
+                    raise
+                if times := self._repetition.times(error.errno):
+                    log.warning("replica stopped, trying again", errno=error.errno, times=times)
+                await trio.sleep(RETRY_SECONDS)
 
     async def _report(
         self, stop: ReplicaBroken, sequence: int, cause: Cause, tables: Collection[TableName] | None
@@ -150,7 +150,7 @@ class _Batch:
                     "INSERT INTO mysql.gtid_slave_pos SELECT 0, IFNULL(MAX(sub_id), 0) + 1, "
                     f"{last.server_id}, {last.sequence} FROM mysql.gtid_slave_pos"
                 )
-            with _undivided():
+            with _undivided(), context.database.applier.moving():
                 for statement in (_XA_END + xid, b"XA PREPARE " + xid) if xid else (b"COMMIT",):
                     await session.query(statement)
                 await session.aclose()  # this hands a prepared transaction over to the server

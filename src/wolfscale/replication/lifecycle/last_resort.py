@@ -11,6 +11,7 @@ data will therefore do if the log is complete from its position on; the best dat
 
 import re
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import nullcontext
 from enum import Enum
 from typing import NamedTuple, Self
 
@@ -19,11 +20,12 @@ import trio
 from wolfscale import logs
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.error_numbers import Errno
-from wolfscale.replication.lifecycle.replica_health import RETRY_SECONDS, ReplicaBroken, failure, passes
+from wolfscale.replication.lifecycle.replica_health import RETRY_SECONDS, ReplicaBroken, passes
 from wolfscale.replication.log.fragments import Fragment, decode_fragment
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.positions import newest_group
 from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.mariadb.replica_threads import ReplicaStatus, failure
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import Doubt, Salvage, Soundness
 from wolfscale.replication.members.steps import DatabaseState
@@ -31,8 +33,6 @@ from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, Po
 from wolfscale.replication.recovery.node_record import NodeRecord
 
 log = logs.logger("wolfscale.replication.last_resort")
-
-CHECK_SECONDS = 0.1
 
 ALREADY_DONE = frozenset(
     {
@@ -197,32 +197,22 @@ async def replay_tolerantly(
         ReplicaBroken: the replica met an error that does not mean "already done".
         ServerError, ConnectionLost: the server returned an error or is gone.
     """
-    if force:
-        await database.replica.stop()
-        # In this mode an existing row is overwritten, and a missing row is ignored.
-        await database.query("SET GLOBAL slave_exec_mode='IDEMPOTENT'")
-        await database.replica.restart()
-    while True:
-        position = await database.position()
-        sequence = position.sequence if position else 0
-        if sequence >= until:
-            await database.query("SET GLOBAL slave_exec_mode='STRICT'")
-            return
-        status = await database.replica.status()
-        errno, message = failure(status)
-        if errno and passes(status):
+    applier = database.applier
+
+    async def get_past(status: ReplicaStatus, position: int) -> bool:
+        if passes(status):
             await trio.sleep(RETRY_SECONDS)
-            await database.replica.stop()
-            await database.replica.restart()
-        elif errno:
-            found = _group(replicated_log, sequence + 1)
-            following = found[0] if found else None
-            done = errno in ALREADY_DONE and following is not None and not following.plain
-            if following is None or not (done or force):
-                raise ReplicaBroken(errno, message)
-            await database.replica.stop()
-            exists = done and errno == Errno.TABLE_EXISTS_ERROR
-            leftover = created_object(status.unredacted_sql_error) if exists else None
+            await applier.restart()
+            return True
+        errno, message = failure(status)
+        found = _group(replicated_log, position + 1)
+        following = found[0] if found else None
+        done = errno in ALREADY_DONE and following is not None and not following.plain
+        if following is None or not (done or force):
+            raise ReplicaBroken(errno, message)
+        exists = done and errno == Errno.TABLE_EXISTS_ERROR
+        leftover = created_object(status.unredacted_sql_error) if exists else None
+        async with applier.stopped():
             if leftover is not None:
                 log.warning("making again what may be half done", gtid=following.gtid, error=message)
                 await database.drop_leftover(*leftover)
@@ -234,8 +224,12 @@ async def replay_tolerantly(
                     "a transaction cannot be applied, going on behind it", gtid=following.gtid, reason=message
                 )
                 await place(following.gtid)
-            await database.replica.restart()
-        await trio.sleep(CHECK_SECONDS)
+        return True
+
+    async with applier.lenient() if force else nullcontext():
+        if force:
+            await applier.restart()  # a group may have failed in strict mode
+        await applier.apply_until(until, get_past)
 
 
 _NAME = r"(?:`((?:[^`]|``)+)`|([\w$]+))"

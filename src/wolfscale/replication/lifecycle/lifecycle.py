@@ -364,7 +364,7 @@ class Lifecycle:
         Raises:
             InvariantError: WolfScale has a bug; the node must stop.
         """
-        async with trio.open_nursery() as nursery:
+        async with self._database.applier.running(), trio.open_nursery() as nursery:
             nursery.start_soon(self._leader_choice.run)
             nursery.start_soon(self._settings_keeper.run)
             for part in (self.findings, self.concerns, self.corruption, self.verifier, self._arbiter):
@@ -414,15 +414,15 @@ class Lifecycle:
         """
         database, condition = self._database, self._condition
         if condition.tenure is None and condition.state is DatabaseState.REPLICA:
-            try:
-                await database.replica.stop()
-                position = await database.position()
-                index = self._cluster.log.find_sequence(position.sequence) if position else None
-                await database.replica.reset()
-                if await stop_in_order(
-                    database, self._context.records, Position(gtid=position, index=index or 0)
-                ):
-                    return
-            except (WolfScaleError, OSError) as error:
-                log.warning("MariaDB could not be stopped in good order", reason=str(error))
+            async with database.applier.running():
+                try:
+                    await database.applier.detach()
+                    position = await database.position()
+                    index = self._cluster.log.find_sequence(position.sequence) if position else None
+                    if await stop_in_order(
+                        database, self._context.records, Position(gtid=position, index=index or 0)
+                    ):
+                        return
+                except (WolfScaleError, OSError) as error:
+                    log.warning("MariaDB could not be stopped in good order", reason=str(error))
         await database.kill()

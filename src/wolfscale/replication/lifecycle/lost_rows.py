@@ -16,16 +16,15 @@ from wolfscale.mysql.client import Result
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
-from wolfscale.replication.log.gtid_position import parse_position
+from wolfscale.replication.mariadb.applier import Applier
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.replica_threads import ReplicaStatus, ReplicaThreads
+from wolfscale.replication.mariadb.replica_threads import ReplicaStatus
 from wolfscale.replication.recovery.open_intents import OpenIntents
 
 log = logs.logger("wolfscale.replication.memory_tables")
 
 _ERRNOS: Final = frozenset({Errno.KEY_NOT_FOUND, Errno.DUP_ENTRY})
 """A replica stops with these errors if it lacks a row, or has one that a new primary lost and reinserted."""
-_WAIT_SECONDS: Final = 1
 _MEMORY_TABLES: Final = "engine = 'MEMORY' AND table_type = 'BASE TABLE'"
 """The condition finds MEMORY tables in information_schema, whose own tables are of type SYSTEM VIEW."""
 
@@ -94,7 +93,7 @@ class EmptiedTables:
 
 
 async def pass_lost_rows(
-    query: Callable[[str], Awaitable[Result]], threads: ReplicaThreads, status: ReplicaStatus
+    query: Callable[[str], Awaitable[Result]], applier: Applier, status: ReplicaStatus
 ) -> bool:
     """Apply, in idempotent mode, a group that stopped the replica on the rows of a MEMORY table.
 
@@ -103,7 +102,7 @@ async def pass_lost_rows(
 
     Args:
         query: runs a statement on the server.
-        threads: the server's replica threads.
+        applier: the owner of the server's replica threads.
         status: the threads' status, with the error that stopped them.
 
     Returns:
@@ -118,15 +117,12 @@ async def pass_lost_rows(
     )
     if not of_memory.rows:
         return False
-    position = parse_position((await query("SELECT @@GLOBAL.gtid_slave_pos")).value)
-    following = position.sequence + 1 if position is not None else 1
-    await query("SET GLOBAL slave_exec_mode = 'IDEMPOTENT'")
-    try:
-        await threads.restart()
-        while (await query(f"SELECT MASTER_GTID_WAIT('0-1-{following}', {_WAIT_SECONDS})")).value != "0":
-            if (await threads.status()).sql_errno:
-                break
-    finally:
-        with trio.CancelScope(shield=True):
-            await query("SET GLOBAL slave_exec_mode = 'STRICT'")
+    following = await applier.threads.applied_sequence() + 1
+    async with applier.lenient():
+        await applier.start()
+        await applier.apply_until(following, _while_sql_thread_runs)
     return True
+
+
+async def _while_sql_thread_runs(status: ReplicaStatus, _position: int) -> bool:
+    return not status.sql_errno

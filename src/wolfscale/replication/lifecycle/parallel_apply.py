@@ -48,7 +48,7 @@ class ParallelApply:
             tracker: follows the server's applied position.
         """
         self._database = database
-        self._threads = database.replica
+        self._applier = database.applier
         self._feed = feed
         self._tracker = tracker
         self._starts, self._errors = logs.Repetition(), logs.Repetition()
@@ -63,20 +63,18 @@ class ParallelApply:
         """
         if self._database.apply_threads == 1 or not can_apply_in_parallel(self._database.version):
             return
-        gate, threads = self._feed.gate, self._threads
-        gate.threads = threads
-        if threads.switching:
-            await threads.switch(0)
+        gate, applier = self._feed.gate, self._applier
+        gate.applier = applier
         while True:
-            if threads.parallel:
+            if applier.parallel:
                 pause = await self._watch_workers()
-                await threads.switch(0, unless=lambda: not threads.parallel)
+                await applier.switch(parallel=False)
                 # The worker threads stay configured if something else has stopped the replica threads.
-                await trio.sleep(BEHIND_SECONDS if threads.parallel else pause)
+                await trio.sleep(BEHIND_SECONDS if applier.parallel else pause)
             else:
                 self._serial_speed = await self._wait_behind()
-                await threads.switch(self._database.apply_threads, unless=lambda: gate.in_use)
-                if threads.parallel and (times := self._starts.times("")):
+                await applier.switch(parallel=True, unless=lambda: gate.in_use)
+                if applier.parallel and (times := self._starts.times("")):
                     log.info("MariaDB is behind, applying in parallel", times=times)
 
     @property
@@ -109,7 +107,7 @@ class ParallelApply:
         gate, tracker = self._feed.gate, self._tracker
         behind_at = trio.current_time()
         progress: deque[int] = deque(maxlen=TRIAL_POLLS)
-        while self._threads.parallel and trio.current_time() < behind_at + CURRENT_SECONDS:
+        while self._applier.parallel and trio.current_time() < behind_at + CURRENT_SECONDS:
             sent, applied = self._sent, tracker.applied_sequence
             with trio.move_on_after(BEHIND_SECONDS):
                 await gate.changes.wait_until(lambda: gate.waits_for_sql_thread)
@@ -127,13 +125,13 @@ class ParallelApply:
         return 0.0
 
     async def _are_stuck(self) -> bool:
-        if error := (await self._threads.status()).worker_error:
+        if error := (await self._applier.status()).worker_error:
             if times := self._errors.times(error):
                 log.warning("a worker thread stopped, going on without them", reason=error, times=times)
             return True
         # MariaDB detects no deadlock when one worker thread waits for a session, the session for a second
         # worker thread, and the second for the commit of the first.
-        for worker in await self._threads.busy_worker_ids():
+        for worker in await self._database.replica.busy_worker_ids():
             if await lock_holders(self._database.query, worker) is not None:
                 return True
         return False

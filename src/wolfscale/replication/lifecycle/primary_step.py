@@ -139,6 +139,7 @@ class PrimaryStep:
                 with context.database.waits.on(
                     "its first commit waits for a majority, or for a session's lock"
                 ):
+                    await context.database.applier.detach()
                     await role.promote(nursery)
                 watching.cancel_scope.cancel()
         await self._settings.apply()
@@ -155,7 +156,7 @@ class PrimaryStep:
         """Wait until the replica has applied every committed group; no new one can arrive in this term."""
         database, committed_log = self._context.database, self._context.cluster.log
         # A backup may have stopped the SQL thread (`mariadb-backup --safe-slave-backup`).
-        await database.replica.restart()
+        await database.applier.start()
         newest = newest_group(committed_log, committed_log.commit_index)
         if newest is not None:
             with database.waits.on("it applies what was committed before it takes writes"):

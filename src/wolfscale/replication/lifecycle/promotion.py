@@ -59,7 +59,7 @@ async def become_primary(
     """Promote a replica that has applied all earlier terms to a primary whose binlog is captured.
 
     Args:
-        database: the server, whose replica threads have applied the whole log.
+        database: the server, which has applied the whole log and is detached.
         records: the node's record, to which the term is written before the server changes its role.
         committed_log: the node's log.
         term: the Raft term, which becomes the server id.
@@ -72,8 +72,6 @@ async def become_primary(
     Raises:
         ServerError: MariaDB refused a step.
     """
-    await database.replica.stop()
-    await database.replica.reset()
     position = await database.position()
     # From here on the data can only be trusted after a recovery.
     await begin_tenure(database, records, term, committed_log)

@@ -153,7 +153,7 @@ class RepairStep:
         context, term = self._context, self._context.cluster.term
         self._condition.become(DatabaseState.RECOVERING, "repairing")
         requested = self._orders.take_requested()
-        await context.database.replica.stop()
+        await context.database.applier.detach()
         names = {*requested, *self._wrong()}
         repairing = Repairing(scope=Scope.of(names), since=_sequence(await context.database.position()))
         try:
@@ -161,7 +161,7 @@ class RepairStep:
         except (BeyondRepair, ReaderLost) as error:
             if isinstance(error, BeyondRepair) and names:
                 await self._give_up(error, repairing)
-            if context.records.current.repair is not None:
+            if context.records.current.repair is not None or not context.database.applier.is_attached:
                 raise
             log.warning("a repair was given up", reason=str(error))
             self._outcome = RepairOutcome(error=str(error))

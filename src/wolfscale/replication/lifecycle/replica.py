@@ -82,8 +82,7 @@ class Replica:
         self._condition.tracker = tracker
         await context.database.set_server_id(RESERVED_SERVER_ID + context.cluster.number)
         host, port = await context.feed.wait_listening()
-        login = context.feed_login
-        await context.database.replica.start(host=host, port=port, user=login.user, password=login.password)
+        await context.database.attach(host, port, context.feed_login)
 
     @asynccontextmanager
     async def running(self, *, watch: bool = True, parallel: bool = True) -> AsyncIterator[AppliedTracker]:

@@ -19,7 +19,7 @@ from wolfscale.replication.lifecycle.lost_rows import pass_lost_rows
 from wolfscale.replication.mariadb.applied import AppliedTracker
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.filesystem import has_room
-from wolfscale.replication.mariadb.replica_threads import ReplicaStatus
+from wolfscale.replication.mariadb.replica_threads import ReplicaStatus, failure
 
 log = logs.logger("wolfscale.replication.replica")
 
@@ -122,8 +122,7 @@ class Retries:
         self.count += 1
         await trio.sleep(RETRY_SECONDS)
         # With both threads stopped, the relay logs are discarded and filled again from the feed.
-        await self._database.replica.stop()
-        await self._database.replica.restart()
+        await self._database.applier.restart()
         return True
 
     def _may_be_the_table(self, errno: int, message: str) -> bool:
@@ -147,13 +146,11 @@ async def watch_replica(
         ReplicaBroken: a thread stopped on an error that only a repair or a clone ends.
         DatabaseUnavailable: the server does not respond.
     """
-    # A change of role may have cancelled a task between its STOP SLAVE and its START SLAVE.
-    await database.replica.resume()
     pause = CHECK_SECONDS
     lost_rows = logs.Repetition()
     with database.waits.on() as wait:
         while True:
-            status = await database.replica.status()
+            status = await database.applier.status()
             errno, message = failure(status)
             if errno == 0:
                 retries.on_progress(tracker.applied_sequence)
@@ -162,7 +159,7 @@ async def watch_replica(
                 wait.say(f"its replica threads stopped and are tried again (error {errno}: {message})")
                 if not await retries.retry(status, tracker.applied_sequence):
                     raise ReplicaBroken(errno, message)
-            elif await pass_lost_rows(database.query, database.replica, status):
+            elif await pass_lost_rows(database.query, database.applier, status):
                 if times := lost_rows.times(""):
                     log.warning(
                         "a MEMORY table lacks rows that were lost when MariaDB was started, going on without",
@@ -239,16 +236,3 @@ def passes(status: ReplicaStatus) -> bool:
             or _NO_ROOM_FOR_INDEX in message
         )
     return errno != Errno.MASTER_FATAL_ERROR_READING_BINLOG  # the feed lacks the replica's position
-
-
-def failure(status: ReplicaStatus) -> tuple[int, str]:
-    """Return the number and message of the error that stopped a replica thread, or (0, "")."""
-    if status.sql_errno:
-        return status.sql_errno, status.sql_error
-    if status.sql_error and not status.sql_running:
-        # "Query caused different errors on master and slave" carries the replica's own error number, which
-        # may be 0.
-        return Errno.UNKNOWN_ERROR, status.sql_error
-    if status.io_errno:
-        return status.io_errno, status.io_error
-    return 0, ""

@@ -9,14 +9,12 @@ from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass
 
-import trio
-
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.row_changes import RowChange
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno, is_corruption
-from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.lifecycle.displaced_rows import DisplacedRows
 from wolfscale.replication.lifecycle.replica_health import OF_THE_TABLE, PASSING_ERRNOS, ReplicaBroken
 from wolfscale.replication.mariadb.database import Database
@@ -31,7 +29,6 @@ _CONFLICTS = _DUPLICATES | {
     Errno.NO_REFERENCED_ROW_2,
     Errno.ROW_IS_REFERENCED_2,
 }
-_SET_SECONDS = 10.0
 
 Report = Callable[[Cause, Collection[TableName]], Awaitable[None]]
 """This function records a concern about tables, before they are changed."""
@@ -134,14 +131,8 @@ class RowApplier:
             raise
 
     async def _overwrite(self, insertion: RowChange) -> None:
-        try:
-            # If cancelled, the statement could reach the server after the one that undoes it.
-            with trio.move_on_after(_SET_SECONDS, shield=True):
-                await self._session.query("SET GLOBAL slave_exec_mode='IDEMPOTENT'")
+        async with self._database.applier.lenient():
             await self._session.query(insertion.statement)
-        finally:
-            with trio.move_on_after(_SET_SECONDS, shield=True), suppress(ConnectionLost):
-                await self._database.query("SET GLOBAL slave_exec_mode='STRICT'")
 
     async def _fits(self, change: RowChange, expected: Collection[int]) -> bool:
         try:

@@ -12,13 +12,12 @@ therefore sends no DDL while the index exists.
 """
 
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from typing import Final
 
 import trio
 
 from wolfscale import logs
-from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.feed.barriers import FeedBarriers
@@ -46,7 +45,6 @@ restored backup.
 """
 _INDEXED_ROWS_A_SECOND: Final = 200_000
 """An index is assumed to build at this speed; the node waits that much longer in case the scan finishes."""
-_END_SECONDS: Final = 10.0
 _MAX_COLUMNS: Final = 16
 _INNODB_KEY_BYTES: Final = 3072
 _MYISAM_KEY_BYTES: Final = 1000
@@ -199,14 +197,10 @@ class RowSearches:
         """Stop the replica, add the indexes, and reapply the transaction that follows `position`."""
         self._barriers.hold_ddl()
         self._indexed_after = position
-        await self._database.replica.stop()
-        try:
+        # Afterwards the relay logs are discarded and filled again from the feed, without DDL.
+        async with self._database.applier.stopped():
             for table in tables:
                 await self._make_index(table, _INNODB_KEY_BYTES)
-        finally:
-            with trio.move_on_after(_END_SECONDS, shield=True), suppress(ServerError, ConnectionLost):
-                # The relay logs are discarded and filled again from the feed, without DDL.
-                await self._database.replica.restart()
 
     async def _make_index(self, table: tuple[str, str], key_bytes: int) -> None:
         log.info("making an index: the table has no key to find rows by", table=".".join(table))

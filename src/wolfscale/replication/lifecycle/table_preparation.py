@@ -50,7 +50,7 @@ class TablePreparation:
             found.add(parts)
         if found.defines:
             self.forget()
-        return self._database.replica.analyzes is is_analyze(found.statement) and all(
+        return self._database.applier.has_limits(analyzes=is_analyze(found.statement)) and all(
             table in self._with_room and searches.rows < SCANS_FOR_AN_INDEX
             for table, searches in found.tables.items()
         )
@@ -69,8 +69,7 @@ class TablePreparation:
             if previous is not None:
                 await self._database.replica.wait_applied(previous.sequence)
             await self._row_searches.drop_used_indexes()
-            if self._database.replica.analyzes is not (analyzes := is_analyze(found.statement)):
-                await self._database.replica.set_limits(analyzes=analyzes)
+            await self._database.applier.set_limits(analyzes=is_analyze(found.statement))
             for table, searches in found.tables.items():
                 if table not in self._with_room:
                     await self._make_room(table)

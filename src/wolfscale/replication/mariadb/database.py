@@ -11,7 +11,7 @@ from pathlib import Path
 import trio
 
 from wolfscale import logs
-from wolfscale.mariadb_versions import NEWEST_TRIED, is_untried, shown
+from wolfscale.mariadb_versions import NEWEST_TRIED, can_apply_in_parallel, is_untried, shown
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.client import Connection, Result
 from wolfscale.mysql.error_numbers import Errno
@@ -19,11 +19,12 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.replication.log.file_names import BINLOG_PREFIX
 from wolfscale.replication.log.gtid_position import parse_position
+from wolfscale.replication.mariadb.applier import Applier
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.client_sessions import ClientSessions, make_room
 from wolfscale.replication.mariadb.password_rules import exempt_from_expiry
 from wolfscale.replication.mariadb.process import Account, Server, open_connection, program_version
-from wolfscale.replication.mariadb.replica_threads import ReplicaThreads
+from wolfscale.replication.mariadb.replica_threads import ReplicaThreads, Source
 from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
 from wolfscale.replication.mariadb.schema import MARKER_TABLE, POSITION_TABLE, SCHEMA, schema_statements
 from wolfscale.replication.mariadb.settings import Boot
@@ -83,6 +84,8 @@ class Database:
         """The node inspects and kills the server's client sessions through this object."""
         self.replica = ReplicaThreads(self.query)
         """The replica threads replicate from the node's binlog server, the feed."""
+        self.applier = Applier(self.replica)
+        """Only the applier starts, stops and configures the replica threads."""
         self.events = ScheduledEvents(self.query, self.connect)
         """The node controls the server's event scheduler through this object."""
         self.marker_connection_id = 0
@@ -117,6 +120,7 @@ class Database:
 
     async def start(self, boot: Boot) -> None:
         """Start the server as a replica with its replica threads stopped; see `Server.start`."""
+        self.applier.forget()
         await self._drop_idle()
         await self.server.start(boot)
         await exempt_from_expiry(self.query, self.account.user)
@@ -149,6 +153,7 @@ class Database:
     async def kill(self) -> None:
         """Make sure that no server runs; see `Server.kill`."""
         await self.server.kill()
+        self.applier.forget()
         await self._drop_idle()
 
     async def wait_exit(self) -> None:
@@ -193,6 +198,13 @@ class Database:
         return (await self.query(sql)).value
 
     # ------------------------------------------------------------------ positions
+
+    async def attach(self, host: str, port: int, login: Account) -> None:
+        """Have the applier start replication from a binlog server on this machine; see `Applier.attach`."""
+        workers = max(self.apply_threads, 2) if can_apply_in_parallel(self.version) else 0
+        await self.applier.attach(
+            Source(host=host, port=port, user=login.user, password=login.password, workers=workers)
+        )
 
     async def position(self) -> Gtid | None:
         """Return the GTID that the replica threads have applied (`gtid_slave_pos`), or None.

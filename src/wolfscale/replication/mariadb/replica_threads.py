@@ -5,18 +5,22 @@ In parallel replication the SQL thread hands the transactions to worker threads,
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 import trio
 
+from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Result
-from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.literals import literal
 from wolfscale.mysql.redaction import redact
+from wolfscale.replication.log.gtid_position import parse_position
 from wolfscale.replication.mariadb.applier_limits import lift_limits
 
 _WAIT_SECONDS = 0.1
-_SET_SECONDS = 10.0
+_APPLY_SECONDS = 0.05
+_SPARE_WORKERS = 2
+"""The pool has this many worker threads that the default connection never takes."""
 _THREADS = "information_schema.processlist WHERE user='system user'"
 _APPLIERS = f"{_THREADS} AND command IN ('Slave_SQL', 'Slave_worker')"
 _BUSY_WORKERS = (
@@ -27,6 +31,21 @@ _BUSY_WORKERS = (
 A worker thread that is killed while it waits for a backup's lock may commit in spite of the lock
 (`wait_for_prior_commit2` in sql/sql_class.cc).
 """
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Source:
+    """A source is a binlog server on this machine, and the login to it.
+
+    Attributes:
+        workers: the number of worker threads that may apply its groups; 0 if none ever do.
+    """
+
+    host: str
+    port: int
+    user: str
+    password: str = field(repr=False)
+    workers: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,150 +78,105 @@ class ReplicaStatus:
     worker_error: str = ""
 
 
+def failure(status: ReplicaStatus) -> tuple[int, str]:
+    """Return the number and message of the error that stopped a replica thread, or (0, "")."""
+    if status.sql_errno:
+        return status.sql_errno, status.sql_error
+    if status.sql_error and not status.sql_running:
+        # "Query caused different errors on master and slave" carries the replica's own error number, which
+        # may be 0.
+        return Errno.UNKNOWN_ERROR, status.sql_error
+    if status.io_errno:
+        return status.io_errno, status.io_error
+    return 0, ""
+
+
 class ReplicaThreads:
-    """The node starts, stops and inspects one server's replica threads; query errors propagate.
+    """These statements and queries concern one server's replica threads; query errors propagate.
+
+    Only the `Applier` changes the threads.
 
     Args:
         query: runs a statement on the server.
-
-    Attributes:
-        parallel: whether worker threads may be running; they must be given only transactional groups.
-        switching: whether `switch` has begun and not ended; if it was cancelled, the threads may be stopped.
-        analyzes: whether the SQL thread has the limits for ANALYZE TABLE; None if that is not known.
     """
 
     def __init__(self, query: Callable[[str], Awaitable[Result]]) -> None:
-        self.parallel = False
-        self.switching = False
-        self.analyzes: bool | None = False
         self._query = query
-        self._lock = trio.Lock()
-        self._stop_begun = False
-        self._workers_stopped = False
-        """Until the next start, the server shows the error of a worker thread that `stop` has killed."""
 
-    async def start(self, *, host: str, port: int, user: str, password: str) -> None:
-        """Start replicating from the feed at `gtid_slave_pos`, replacing any earlier primary.
+    async def configure(self, source: Source) -> None:
+        """Set a stopped server up to replicate serially from a source at `gtid_slave_pos`.
 
-        TLS, which replicas require by default since MariaDB 11.4, is turned off because the feed is on this
-        machine.
-
-        Args:
-            host: the feed's address on this machine.
-            port: the feed's port.
-            user: the user name for the feed.
-            password: the password for the feed.
+        The pool of worker threads can be sized only while no connection replicates. TLS, which replicas
+        require by default since MariaDB 11.4, is turned off because the source is on this machine.
         """
-        await self.stop()
-        await self.set_limits(analyzes=False)
+        if source.workers:
+            await self._query(
+                "SET GLOBAL slave_parallel_mode='none', "
+                f"slave_parallel_threads={source.workers + _SPARE_WORKERS}, "
+                f"slave_domain_parallel_threads={source.workers}"
+            )
         await self._query(
-            f"CHANGE MASTER TO MASTER_HOST={literal(host)}, MASTER_PORT={port}, MASTER_USER={literal(user)}, "
-            f"MASTER_PASSWORD={literal(password)}, MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=1, "
-            "MASTER_HEARTBEAT_PERIOD=5, MASTER_SSL=0"
+            f"CHANGE MASTER TO MASTER_HOST={literal(source.host)}, MASTER_PORT={source.port}, "
+            f"MASTER_USER={literal(source.user)}, MASTER_PASSWORD={literal(source.password)}, "
+            "MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=1, MASTER_HEARTBEAT_PERIOD=5, MASTER_SSL=0"
         )
-        await self.restart()
-        self.switching = False
+
+    async def set_mode(self, *, parallel: bool) -> None:
+        """Choose whether the default connection, which must be stopped, uses worker threads."""
+        await self._query(f"SET GLOBAL slave_parallel_mode='{'optimistic' if parallel else 'none'}'")
+
+    async def set_lenient(self, *, lenient: bool) -> None:
+        """Switch the idempotent mode on or off, for the replica threads and for BINLOG statements."""
+        await self._query(f"SET GLOBAL slave_exec_mode='{'IDEMPOTENT' if lenient else 'STRICT'}'")
 
     async def set_limits(self, *, analyzes: bool) -> None:
-        """Give an idle or stopped SQL thread the limits of `lift_limits`, and leave the I/O thread alone."""
-        async with self._lock:
-            self.analyzes = None
-            await self._query(f"SET GLOBAL init_slave={literal(lift_limits(analyzes=analyzes))}")
-            if (await self._status()).sql_running:
-                # Nothing else starts a thread that has stopped without an error.
-                with trio.move_on_after(_SET_SECONDS, shield=True) as limit:
-                    await self._restart_sql_thread()
-                if limit.cancelled_caught:
-                    await self._restart_sql_thread()
-            self.analyzes = analyzes
+        """Choose the limits of `lift_limits` with which the next SQL thread starts."""
+        await self._query(f"SET GLOBAL init_slave={literal(lift_limits(analyzes=analyzes))}")
 
-    async def restart(self) -> None:
+    async def start(self) -> None:
         """Start the replica threads that have stopped."""
-        async with self._lock:
-            await self._restart()
-
-    async def stop(self) -> None:
-        """Stop the replica threads, if any are running; they will restart without worker threads."""
-        async with self._lock:
-            await self._stop()
-
-    async def resume(self) -> None:
-        """Start the threads if the node has stopped them; a stop by a backup or an administrator stays."""
-        async with self._lock:
-            if self._stop_begun:
-                # A cancelled STOP SLAVE may still be waiting for a rollback.
-                await self._stop()
-                await self._restart()
-
-    async def switch(self, workers: int, *, unless: Callable[[], bool] = lambda: False) -> None:
-        """Restart replication with this many worker threads; unapplied groups are fetched again.
-
-        Nothing changes if something else has stopped the threads, or if the SQL thread has stopped on an
-        error.
-
-        Args:
-            workers: the number of worker threads; 0 for the SQL thread alone.
-            unless: cancels the switch if it returns True; no other task runs between the call and the setting
-                of `parallel`.
-        """
-        async with self._lock:
-            status = await self._status()
-            if not (status.sql_running or status.worker_error or self.switching) or unless():
-                return
-            self.switching = True
-            if workers:
-                self.parallel = True
-                await self._query("STOP SLAVE")
-                # If cancelled, the statement could reach the server after a later one that turns the worker
-                # threads off.
-                with trio.move_on_after(_SET_SECONDS, shield=True):
-                    await self._query(
-                        f"SET GLOBAL slave_parallel_threads={workers}, slave_parallel_mode='optimistic', "
-                        "slave_domain_parallel_threads=0"
-                    )
-            else:
-                await self._stop()
-            await self._restart()
-            self.switching = False
-
-    async def _restart_sql_thread(self) -> None:
-        await self._query("STOP SLAVE SQL_THREAD")
-        await self._query("START SLAVE SQL_THREAD")
-
-    async def _restart(self) -> None:
         await self._query("START SLAVE")
-        self._stop_begun = self._workers_stopped = False
 
-    async def _stop(self) -> None:
-        self._stop_begun = True
-        if not self.parallel:
-            await self._query("STOP SLAVE")
-            return
-        self._workers_stopped = True
-        failure: ServerError | ConnectionLost | None = None
+    async def restart_sql_thread(self) -> None:
+        """Stop and start the SQL thread, if it is running."""
+        if (await self.status()).sql_running:
+            await self._query("STOP SLAVE SQL_THREAD")
+            await self._query("START SLAVE SQL_THREAD")
+
+    async def stop(self, *, interrupt_workers: bool = False) -> None:
+        """Stop the replica threads, if any are running."""
+        refusal: WolfScaleError | OSError | None = None
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._interrupt_workers)
+            if interrupt_workers:
+                nursery.start_soon(self._interrupt_workers)
             try:
                 await self._query("STOP SLAVE")
-            except (ServerError, ConnectionLost) as error:
-                failure = error  # the nursery would wrap it
+            except (WolfScaleError, OSError) as error:
+                refusal = error  # the nursery would wrap it
             nursery.cancel_scope.cancel()
-        if failure is not None:
-            raise failure
-        await self._query("SET GLOBAL slave_parallel_threads=0")
-        self.parallel = False
+        if refusal is not None:
+            raise refusal
 
     async def _interrupt_workers(self) -> None:
         """Interrupt busy worker threads, since STOP SLAVE waits for every transaction they have begun."""
         while True:
             await trio.sleep(_WAIT_SECONDS)
-            with suppress(ServerError, ConnectionLost):
+            with suppress(WolfScaleError, OSError):
                 for connection_id in await self.busy_worker_ids():
                     await self._query(f"KILL QUERY {connection_id}")
 
+    async def applied_sequence(self) -> int:
+        """Return the GTID sequence number that the replica has applied, or 0."""
+        position = parse_position((await self._query("SELECT @@GLOBAL.gtid_slave_pos")).value)
+        return position.sequence if position is not None else 0
+
+    async def applies_soon(self, sequence: int, seconds: float = _APPLY_SECONDS) -> bool:
+        """Wait briefly for the group with this GTID sequence number, and return whether it is applied."""
+        return (await self._query(f"SELECT MASTER_GTID_WAIT('0-1-{sequence}', {seconds})")).value == "0"
+
     async def wait_applied(self, sequence: int) -> None:
         """Wait until the replica has applied the group with this GTID sequence number."""
-        while (await self._query(f"SELECT MASTER_GTID_WAIT('0-1-{sequence}', {_WAIT_SECONDS})")).value != "0":
+        while not await self.applies_soon(sequence, _WAIT_SECONDS):
             pass
 
     async def reset(self) -> None:
@@ -210,16 +184,12 @@ class ReplicaThreads:
         await self._query("RESET SLAVE ALL")
 
     async def status(self) -> ReplicaStatus:
-        """Return the status of the replica threads."""
-        async with self._lock:
-            return await self._status()
-
-    async def _status(self) -> ReplicaStatus:
+        """Return the server's own report; `Applier.status` tells worker threads' errors apart."""
         rows = (await self._query("SHOW SLAVE STATUS")).mappings()
         if not rows:
             return ReplicaStatus()
         row = {name: value or "" for name, value in rows[0].items()}
-        status = ReplicaStatus(
+        return ReplicaStatus(
             configured=True,
             io_running=row["Slave_IO_Running"] == "Yes",
             sql_running=row["Slave_SQL_Running"] == "Yes",
@@ -230,10 +200,6 @@ class ReplicaThreads:
             unredacted_sql_error=row["Last_SQL_Error"],
             received=row["Gtid_IO_Pos"],
         )
-        if self.parallel or self._workers_stopped:
-            error = "" if self._workers_stopped else status.sql_error
-            return replace(status, sql_errno=0, sql_error="", unredacted_sql_error="", worker_error=error)
-        return status
 
     async def is_blocked(self) -> bool:
         """Return whether an applier thread waits for a session to release a table's metadata lock."""

@@ -229,12 +229,15 @@ async def place(database: Database, store: RecordStore, position: Gtid | None) -
 async def move(database: Database, store: RecordStore, position: Gtid) -> None:
     """Set the GTID position from which a replica continues; its threads must be stopped.
 
+    If this fails or is cancelled, the server is detached, and must be recovered.
+
     Raises:
         ServerError, ConnectionLost: the server refused or is gone.
         OSError: the record cannot be written.
     """
-    await place(database, store, position)
-    await store.update(placed=None, recovering=False)
+    with database.applier.moving():
+        await place(database, store, position)
+        await store.update(placed=None, recovering=False)
 
 
 async def begin_tenure(
