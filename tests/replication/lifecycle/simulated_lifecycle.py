@@ -1,17 +1,20 @@
 """Members' lifecycles around the real Raft core, in simulated time, with the promise of a quick failover.
 
-What decides is the product's: `next_step`, `Succession`, the ranking and `Backlog`. Only the time that
-MariaDB takes for a recovery, a clone, a statement or a promotion is made up, by the seed.
+What decides is the product's: `next_step`, `Succession`, the ranking, `Backlog` and `ApplierState`. Only
+the time that MariaDB takes for a recovery, a clone, a statement or a promotion is made up, by the seed.
 
     python -m tests.replication.lifecycle.simulated_lifecycle SEED
 """
 
 import random
 import sys
+from collections import Counter
 from dataclasses import dataclass
 
+from tests.replication.lifecycle.simulated_applier import BrokenRule, SimulatedApplier
 from tests.support.raft.simulator import Cluster
 from wolfscale.raft import NodeId, RaftError, Suffrage
+from wolfscale.replication.mariadb.applier_state import ApplierState
 from wolfscale.replication.members.backlog import Applied, Backlog
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import MemberNotice
@@ -60,6 +63,8 @@ class Member:
         self.standing: object = None
         self.due_at = 0.0
         self.succession = self.world.succession()
+        self.step = Step.WAIT
+        self.applier = SimulatedApplier(self.world.applier_random, self.world.applier(), self.world.seen)
         self.backlog = Backlog(lambda sequence: self.world.groups[sequence - 1].logged_seconds)
 
     @property
@@ -105,6 +110,12 @@ class Member:
                 tenure=self.tenure,
             )
         )
+        if step is not self.step:
+            self.step = step
+            self.applier.end_role()
+            if step is Step.PROMOTE:
+                self.applier.state.start()
+        has_run = self.applier.tick(is_primary=self.state is DatabaseState.PRIMARY)
         if step is Step.FENCE:
             self.kill_server()
         elif step is Step.RECOVER:
@@ -113,19 +124,19 @@ class Member:
             if any(peer.notice.state.name in ("REPLICA", "PRIMARY") for peer in self._peers()):
                 self.state, self.step_ends = DatabaseState.CLONING, now + chance.choice((2, 30, 90))
         elif self.state is DatabaseState.REPLICA:
-            self._apply(promotes=step is Step.PROMOTE)
+            self._apply(promotes=step is Step.PROMOTE, has_run=has_run)
         elif self.state is DatabaseState.PRIMARY:
             self.applied = self.committed
-        elif now >= self.step_ends:
+        elif now >= self.step_ends and self.applier.state.is_reached:
             self._end_step()
 
-    def _apply(self, *, promotes: bool) -> None:
+    def _apply(self, *, promotes: bool, has_run: bool) -> None:
         now = self.world.now
         if promotes:
             self.backup_ends = min(self.backup_ends, now + OBSTACLE_SECONDS)
         if now < self.hangs_until:
             return
-        if now >= self.backup_ends:
+        if has_run and now >= self.backup_ends:
             self.worked += TICK_SECONDS / self.slowness
         while self.applied < self.committed and self.worked >= self.world.groups[self.applied].seconds:
             self.worked -= self.world.groups[self.applied].seconds
@@ -135,10 +146,13 @@ class Member:
             if promotes and self._look(is_ready=True):
                 self.state, self.tenure = DatabaseState.PROMOTING, self.raft.term
                 self.step_ends = max(now, self.backup_ends) + PROMOTION_SECONDS
+                self.applier.detach()
 
     def _end_step(self) -> None:
         if self.state is DatabaseState.RECOVERING:
             self.state = DatabaseState.CLONE_NEEDED if self.needs_clone else DatabaseState.REPLICA
+            if not self.needs_clone:
+                self.applier.attach()
         elif self.state is DatabaseState.CLONING:
             self.state, self.needs_clone, self.applied = DatabaseState.STOPPED, False, self.committed
         elif self.state is DatabaseState.PROMOTING:
@@ -150,6 +164,7 @@ class Member:
         if self.has_database:
             self.state, self.tenure, self.worked = DatabaseState.STOPPED, None, 0.0
             self.backup_ends = self.hangs_until = 0.0
+            self.applier.on_kill()
 
     def _peers(self) -> list[Peer]:
         return [
@@ -209,8 +224,11 @@ class Member:
 class World:
     """A cluster under writes, in which a seed lets things go wrong."""
 
-    def __init__(self, seed: int, succession: type[Succession] = Succession) -> None:
+    def __init__(
+        self, seed: int, succession: type[Succession] = Succession, applier: type[ApplierState] = ApplierState
+    ) -> None:
         self.seed, self.succession, self.random = seed, succession, random.Random(seed)
+        self.applier, self.applier_random, self.seen = applier, random.Random(seed), Counter()
         voters, witnesses = self.random.choice(((3, 0), (3, 0), (5, 0), (2, 1), (4, 1)))
         self.cluster = Cluster(seed, voters=voters, witnesses=witnesses, max_append_bytes=1 << 16, sync=True)
         self.now = self.promised_since = 0.0
@@ -245,7 +263,11 @@ class World:
                 if (sender, receiver) not in self.cluster.blocked and sender in self.cluster.running:
                     self.members[receiver].heard[sender] = self.now, notice
             for member in self.running:
-                member.tick()
+                try:
+                    member.tick()
+                except BrokenRule as error:
+                    error.add_note(f"seed {self.seed}: {member.id} at {self.now}, {member.applier.server}")
+                    raise
             self._check()
         return self
 
