@@ -53,7 +53,7 @@ test-fast: .venv/installed
 	@$(BIN)/pytest -q -n 3 --dist loadfile -m "not ($(SLOW) or image or compat)"
 
 test-packages: older-mariadb
-	@docker/install-packages chromium docker-compose e2fsprogs nftables sysbench systemd
+	@docker/install-packages chromium docker-compose e2fsprogs nftables percona-toolkit sysbench systemd
 
 check: export WOLFSCALE_HYPOTHESIS ?= brief
 check: lint types imports test-fast ## The gate for each commit: format, lint, types, imports, fast tests with fewer examples

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.statuses import follower, member, node
+from tests.support.statuses import altering, follower, member, node
 from wolfscale.api.dashboard_models import Event, Finding, History, HistorySeries, Severity
 from wolfscale.api.findings.checks import CHECKS, findings
 from wolfscale.api.findings.seen import Seen
@@ -341,6 +341,13 @@ ROWS: list[tuple[str, NodeStatus, Severity, str, str]] = [
         WARNING,
         "MariaDB on node-3 is 45 s and 1 transaction behind",
         "long-running statements",
+    ),
+    (
+        "lag of a schema change",
+        altering(with_member(3, applied=AppliedStatus(sequence=50, lag_groups=9, lag_seconds=45.0))),
+        WARNING,
+        "MariaDB on node-3 is 45 s and 9 transactions behind while it changes the schema of shop.orders",
+        "catches up",
     ),
     (
         "no successor",

@@ -13,7 +13,7 @@ import trio
 from rich.console import Console
 
 from tests.support.paths import ROOT
-from tests.support.statuses import follower, member, node
+from tests.support.statuses import altering, follower, member, node
 from wolfscale.api.client import Access, Diagnosis
 from wolfscale.api.dashboard_models import Finding, Severity
 from wolfscale.api.errors import NodeUnreachableError
@@ -160,6 +160,19 @@ def test_status_ends_with_what_a_failover_would_take(
     out = capsys.readouterr().out
     assert "2 (0.2 s)" in out
     assert out.rstrip().endswith(expected)
+
+
+def test_status_shows_each_members_progress_in_a_schema_change(
+    answering: dict[str, NodeStatus], capsys: pytest.CaptureFixture[str]
+) -> None:
+    answering["http://x:1"] = altering(node(), "shop.[red]a\x1b[2J\nb")
+    assert run("status", "--endpoint", "http://x:1") == 0
+    assert capsys.readouterr().out.splitlines()[-4:] == [
+        "schema change of shop.[red]a?[2J?b",
+        "  node-1: done",
+        "  node-2: not begun",
+        "  node-3: copying rows, 57% (began 3 minutes ago)",
+    ]
 
 
 def test_status_shows_what_is_wrong_and_what_to_do(

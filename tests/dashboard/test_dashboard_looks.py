@@ -8,6 +8,7 @@ from tests.dashboard.dashboard_values import NOW, WORRIES, data, healthy_members
 from tests.dashboard.page_inspection import contrasts, overflow
 from tests.dashboard.page_node import FakeNode
 from tests.support.browser.chromium import Chromium
+from tests.support.statuses import altering
 from wolfscale.api.dashboard_models import Event, Finding, Severity
 
 pytestmark = pytest.mark.browser
@@ -19,7 +20,7 @@ LONG = "a-very-long-name-of-a-node-in-a-data-centre-far-away.example.com"
 
 @pytest.mark.parametrize("dark", [False, True], ids=["light", "dark"])
 async def test_contrast_is_enough_in_every_state(chromium: Chromium, node: FakeNode, dark: bool) -> None:
-    node.data = data(findings=WORRIES)
+    node.data = data(altering(healthy_node()), findings=WORRIES)
     async with chromium.open_page(dark=dark) as page:
         async with node.served():
             await page.goto(node.url)
@@ -48,7 +49,7 @@ async def test_nothing_sticks_out_at_any_width(chromium: Chromium, node: FakeNod
     )
     status = healthy_node().model_copy(update={"name": LONG, "members": members, "term": 10**9})
     node.data = data(
-        status,
+        altering(status, "t" * 129),
         findings=[Finding(severity=Severity.ERROR, what="x" * 300, next_step="y" * 300)],
         events=[Event(time=NOW - 10**6, kind="refusal", text="z" * 300, fields={"name": "v" * 300})],
     )

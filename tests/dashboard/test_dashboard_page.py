@@ -9,6 +9,7 @@ from tests.dashboard.dashboard_values import NOW, WORRIES, data, healthy_members
 from tests.dashboard.page_inspection import foreign_requests
 from tests.dashboard.page_node import FakeNode
 from tests.support.browser.chromium import Chromium, Page
+from tests.support.statuses import altering
 from wolfscale.api.dashboard_models import Event, Finding, Severity
 from wolfscale.api.models import CloneStatus, DatabaseState, DatabaseStatus, FailoverStatus, RaftRole
 
@@ -162,6 +163,21 @@ async def test_members_show_silence_clones_learners_and_witnesses(chromium: Chro
         assert {len(row) for row in rows} == {7}
 
 
+async def test_schema_change_is_shown_while_it_runs(chromium: Chromium, node: FakeNode) -> None:
+    node.data = data(altering(healthy_node()))
+    async with shown(chromium, node) as page:
+        assert await page.text("#schema h3") == "shop.orders"
+        assert [row.split("\n")[:2] for row in await page.texts("#schema li li")] == [
+            ["node-1", "done"],
+            ["node-2", "not begun"],
+            ["node-3", "copying rows, 57% (began 3 min ago)"],
+        ]
+        bars = "Array.from(document.querySelectorAll('progress:not([hidden])'), (bar) => bar.value)"
+        assert await page.evaluate(bars) == [57.8]
+        node.data = data()
+        await page.wait_until("document.querySelector('#schema').hidden")
+
+
 async def test_page_follows_the_data_without_a_reload(chromium: Chromium, node: FakeNode) -> None:
     async with shown(chromium, node) as page:
         await page.evaluate("window.same = true")
@@ -212,7 +228,7 @@ async def test_texts_of_others_never_become_markup(chromium: Chromium, node: Fak
         for member in healthy_members()
     )
     node.data = data(
-        healthy_node().model_copy(update={"name": evil, "members": members}),
+        altering(healthy_node(), evil).model_copy(update={"name": evil, "members": members}),
         findings=[Finding(severity=Severity.ERROR, what=evil, next_step=evil)],
         events=[Event(time=NOW, kind=evil, text=evil, fields={evil: evil})],
     )
@@ -221,6 +237,7 @@ async def test_texts_of_others_never_become_markup(chromium: Chromium, node: Fak
         assert await page.evaluate("document.querySelectorAll('a[href^=javascript]').length") == 0
         assert evil in await page.text("#findings")
         assert evil in await page.text("#members")
+        assert evil in await page.text("#schema")
         assert evil in await page.text("#events")
 
 

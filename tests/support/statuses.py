@@ -12,6 +12,8 @@ from wolfscale.api.models import (
     NodeStatus,
     ProcessStatus,
     RaftRole,
+    SchemaChangeStatus,
+    SchemaProgressStatus,
 )
 
 LEADER = LeaderStatus(id="node-1.aa", name="node-1", address="127.0.0.1:7400")
@@ -66,6 +68,17 @@ def node(
         process=ProcessStatus(process_id=1, version="0", uptime_seconds=1.0),
         failover=FailoverStatus(spare_leaders=2, successor="node-2", seconds=0.1) if leader else None,
     )
+
+
+def altering(status: NodeStatus, table: str = "shop.orders") -> NodeStatus:
+    """The same node while node-1 has finished a schema change, node-2 has not begun, and node-3 runs it."""
+    members = (
+        SchemaProgressStatus(name="node-1", phase="done"),
+        SchemaProgressStatus(name="node-2", phase="not begun"),
+        SchemaProgressStatus(name="node-3", phase="copying rows", seconds=180.0, percent=57.8),
+    )
+    change = SchemaChangeStatus(tables=(table,), members=members)
+    return status.model_copy(update={"schema_changes": (change,)})
 
 
 def follower(number: int = 2) -> NodeStatus:

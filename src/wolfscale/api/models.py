@@ -322,6 +322,35 @@ class VerificationStatus(Shown):
     differing: tuple[DifferingStatus, ...] = ()
 
 
+class SchemaProgressStatus(Shown):
+    """This status shows how far one member is with a schema change.
+
+    Attributes:
+        name: the member's name.
+        phase: "not begun", "waiting for a lock", "copying rows", "building indexes", "altering in place",
+            "waiting for the leader", "running", "done" or "unknown"; later releases may have others.
+        seconds: the time for which the member has been running the statement; None unless it is running it.
+        percent: MariaDB's estimate of how much of the phase is done; None if it has none.
+    """
+
+    name: str
+    phase: str
+    seconds: float | None = None
+    percent: float | None = None
+
+
+class SchemaChangeStatus(Shown):
+    """At least one member has been altering, indexing or optimizing a table for a second or more.
+
+    Attributes:
+        tables: the table, as `database.table`; OPTIMIZE TABLE may name several.
+        members: the progress of each member that has a MariaDB.
+    """
+
+    tables: tuple[str, ...]
+    members: tuple[SchemaProgressStatus, ...]
+
+
 class NodeStatus(Shown):
     """`GET /status` returns this complete status of one node.
 
@@ -334,6 +363,7 @@ class NodeStatus(Shown):
         flow_control_share: the share of the last ten seconds for which the leader kept commits waiting, so
             that its followers catch up; from 0 to 1.
         verification: what the comparisons of the members' data have found; None if no member compares.
+        schema_changes: the schema changes that are running on any member.
     """
 
     id: str
@@ -354,6 +384,7 @@ class NodeStatus(Shown):
     failover: FailoverStatus | None = None
     flow_control_share: float = 0.0
     verification: VerificationStatus | None = None
+    schema_changes: tuple[SchemaChangeStatus, ...] = ()
 
 
 class ClusterStatus(Shown):

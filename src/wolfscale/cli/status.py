@@ -1,6 +1,7 @@
 """`wolfscale status` shows the cluster as one node sees it."""
 
 import time
+from collections.abc import Iterator
 from contextlib import nullcontext
 from typing import Annotated
 
@@ -13,7 +14,7 @@ from rich.text import Text
 from wolfscale.api.client import Access, Diagnosis, fetch_diagnosis, fetch_status
 from wolfscale.api.dashboard_models import Severity
 from wolfscale.api.errors import ApiError
-from wolfscale.api.findings.wording import duration
+from wolfscale.api.findings.wording import duration, schema_progress, schema_tables
 from wolfscale.api.health import cluster_summary, health, spare_voters
 from wolfscale.api.models import NodeStatus
 from wolfscale.cli.configuration import ConfigOption
@@ -46,7 +47,8 @@ def command(
 ) -> None:
     """Show the cluster's members: role, state, term, log, commit, applied, lag and MariaDB's state.
 
-    Below them it says how long a failover would take, what is wrong, if anything, and what to do.
+    Below them it says how long a failover would take, how far each member is with a running schema change,
+    what is wrong, if anything, and what to do.
 
     Exits with 0 when the node that answers can serve clients, 1 when it cannot, 3 when none answers, 4 when
     it wants a token.
@@ -89,7 +91,15 @@ def _shown(diagnosis: Diagnosis) -> Group:
             Text(f"  next: {finding.next_step}"),
         )
     ]
-    return Group(member_table(diagnosis.status), Text(_summary(diagnosis.status)), *lines)
+    status = diagnosis.status
+    return Group(member_table(status), Text(_summary(status)), *_schema_changes(status), *lines)
+
+
+def _schema_changes(status: NodeStatus) -> Iterator[Text]:
+    for change in status.schema_changes:
+        yield Text(f"schema change of {schema_tables(change)}", style="bold")
+        for member in change.members:
+            yield Text(f"  {member.name}: {schema_progress(member)}")
 
 
 def _summary(status: NodeStatus) -> str:

@@ -72,7 +72,7 @@ def changed_tables(
     readings = [tokenize(text, LexerMode(*quoting, server_version)) for quoting in quotings]
     tables: set[TableName] = set()
     for reading in [each for each in readings if each.complete and is_legible] or readings:
-        tokens = _without_settings(reading.tokens)
+        tokens = without_settings(reading.tokens)
         changes_rows = _changes_rows([token.word for token in tokens[:_HEAD_WORDS]])
         if changes_rows is False:
             continue
@@ -87,7 +87,8 @@ def changed_tables(
     return frozenset(tables)
 
 
-def _without_settings(tokens: Sequence[Token]) -> Sequence[Token]:
+def without_settings(tokens: Sequence[Token]) -> Sequence[Token]:
+    """Return a statement's tokens without a leading SET STATEMENT ... FOR."""
     words = [token.word for token in tokens]
     has_settings = words[:2] == ["SET", "STATEMENT"] and "FOR" in words
     return tokens[words.index("FOR") + 1 :] if has_settings else tokens

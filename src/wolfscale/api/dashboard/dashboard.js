@@ -7,6 +7,7 @@ import { clock, duration } from "./format.js";
 import { showMembers, showNodes } from "./members.js";
 import { showEvents, showNode, showStatements } from "./panels.js";
 import { Plots } from "./plots.js";
+import { showSchemaChanges } from "./schema_changes.js";
 import { announce, showFindings, showNothing, showSilence, showVerdict } from "./summary.js";
 
 const part = (id) => document.getElementById(id);
@@ -31,6 +32,7 @@ function onData(answer) {
   showVerdict(data);
   showFindings(data.findings);
   showMembers(data.status);
+  showSchemaChanges(data.status.schema_changes);
   showNodes(data.status);
   plots.update(data.history);
   showStatements(data.statements);

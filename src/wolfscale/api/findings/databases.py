@@ -11,6 +11,7 @@ from wolfscale.api.findings.wording import (
     error,
     info,
     names,
+    schema_tables,
     warning,
 )
 from wolfscale.api.models import DatabaseState, MemberStatus
@@ -168,6 +169,13 @@ def lagging_replicas(seen: Seen) -> Iterator[Finding]:
         if member.database.state is DatabaseState.REPLICA and is_far:
             age = "" if seconds is None else f"{duration(seconds)} and "
             count = "1 transaction" if lag == 1 else f"{lag} transactions"
+            if tables := _being_changed(seen, member):
+                yield warning(
+                    f"MariaDB on {member.name} is {age}{count} behind while it changes the schema of "
+                    f"{tables}",
+                    "wait: it catches up afterwards. Reads there wait or go to the leader meanwhile",
+                )
+                continue
             trend = ""
             if member.id == seen.status.id:
                 trend = _trend(seen.history.series.lag_groups)
@@ -176,6 +184,15 @@ def lagging_replicas(seen: Seen) -> Iterator[Finding]:
                 "reads there wait or go to the leader meanwhile; look for long-running statements that hold "
                 "locks, for tables without a primary key, and at the disk",
             )
+
+
+def _being_changed(seen: Seen, member: MemberStatus) -> str:
+    """Return the tables of the schema change that a member is running, or an empty string."""
+    for change in seen.status.schema_changes:
+        for each in change.members:
+            if each.name == member.name and each.seconds is not None:
+                return schema_tables(change)
+    return ""
 
 
 def _trend(lags: Sequence[float | None]) -> str:

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from wolfscale.api.dashboard_models import Finding, Severity
-from wolfscale.api.models import CloneStatus
+from wolfscale.api.models import CloneStatus, SchemaChangeStatus, SchemaProgressStatus
 
 
 def error(what: str, next_step: str) -> Finding:
@@ -40,6 +40,18 @@ def clone_amount(clone: CloneStatus) -> str:
 def clone_time_left(clone: CloneStatus) -> str:
     """Format a clone's time left as the end of a sentence, which is empty if the time is unknown."""
     return "" if clone.seconds_left is None else f", {duration(clone.seconds_left)} left"
+
+
+def schema_tables(change: SchemaChangeStatus) -> str:
+    """Format the tables of a schema change, without the control characters that a terminal would obey."""
+    return "".join(each if each.isprintable() else "?" for each in names(change.tables))
+
+
+def schema_progress(progress: SchemaProgressStatus) -> str:
+    """Format a member's progress in a schema change: `copying rows, 40% (began 3 minutes ago)`."""
+    percent = "" if progress.percent is None else f", {int(progress.percent)}%"
+    began = "" if progress.seconds is None else f" (began {duration(progress.seconds)} ago)"
+    return f"{progress.phase}{percent}{began}"
 
 
 def duration(seconds: float) -> str:

@@ -29,6 +29,7 @@ from wolfscale.api.models import (
     RaftRole,
     VerificationStatus,
 )
+from wolfscale.app.http.schema_changes import schema_changes
 from wolfscale.app.node.cluster import FRESH_SECONDS
 from wolfscale.app.node.partitions import Partitions
 from wolfscale.node.node import Node
@@ -135,6 +136,7 @@ class NodeStatusSource:
             failover=failover_status(leader.id, members, notices) if leader else None,
             flow_control_share=leading.pace.flow_control_share,
             verification=_verification(notices.values()),
+            schema_changes=schema_changes(members, notices),
         )
 
 

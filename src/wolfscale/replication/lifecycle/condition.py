@@ -231,6 +231,7 @@ class Condition:
             process_id=process_id,
             lock=context.held_up.notice(),
             apply_retries=context.retries.count,
+            schema_changes=context.schema_changes.notice(),
             verification=context.findings.current,
             concerns=context.concerns.reported,
             soundness=context.concerns.soundness,

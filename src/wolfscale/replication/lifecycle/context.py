@@ -17,6 +17,7 @@ from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.demand import Demand
 from wolfscale.replication.mariadb.held_up import HeldUp
 from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.mariadb.schema_changes import SchemaChanges
 from wolfscale.replication.members.cluster import Cluster
 from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
 from wolfscale.replication.recovery.node_record import RecordStore
@@ -44,6 +45,7 @@ class DatabaseContext:
         statistics: the lifecycle's counters.
         applied_demand: the demand that tasks renew when they wait for the server to apply a group.
         held_up: the session whose lock keeps the server from writing.
+        schema_changes: the schema changes that the server is running.
         retries: restarts the replica threads after transient errors.
         findings: what the comparisons of the members' data have found.
         concerns: what this member has seen against its own data.
@@ -67,6 +69,7 @@ class DatabaseContext:
     statistics: LifecycleStatistics
     applied_demand: Demand
     held_up: HeldUp
+    schema_changes: SchemaChanges
     retries: Retries
     findings: Findings
     concerns: Concerns

@@ -46,6 +46,7 @@ from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.held_up import HeldUp
 from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.mariadb.schema_changes import SchemaChanges
 from wolfscale.replication.members.cluster import Cluster
 from wolfscale.replication.members.notice import MemberNotice, Soundness
 from wolfscale.replication.members.steps import DatabaseState, Situation, Step, next_step
@@ -180,6 +181,7 @@ class Lifecycle:
             statistics=self.statistics,
             applied_demand=self.applied_demand,
             held_up=HeldUp(),
+            schema_changes=SchemaChanges(database.query, self._may_change_schema),
             retries=Retries(database),
             findings=findings,
             concerns=self.concerns,
@@ -352,6 +354,10 @@ class Lifecycle:
             state=lambda: self.state,
         )
 
+    def _may_change_schema(self) -> bool:
+        """Return whether the server may be running a schema change, of a client or of the log."""
+        return self.open_intents.count > 0 or self._context.feed.gate.in_use
+
     async def _count_uploads(self) -> int:
         # The callback is looked up late, because the proxies start after this object is created.
         return await self.count_uploads()
@@ -370,6 +376,7 @@ class Lifecycle:
             for part in (self.findings, self.concerns, self.corruption, self.verifier, self._arbiter):
                 nursery.start_soon(part.run)
             nursery.start_soon(self._publish_damage)
+            nursery.start_soon(self._context.schema_changes.run, lambda: self.state)
             nursery.start_soon(self._versions.watch, self._condition.publish)
             while True:
                 step = self._choice.next()

@@ -143,6 +143,35 @@ class LockNotice(msgspec.Struct, frozen=True, kw_only=True):
     seconds: float = 0.0
 
 
+class SchemaPhase(StrEnum):
+    """A running schema change is in one of these phases, which the status shows in these words."""
+
+    LOCKED = "waiting for a lock"
+    COPYING = "copying rows"
+    INDEXING = "building indexes"
+    IN_PLACE = "altering in place"
+    AHEAD = "waiting for the leader"
+    """A replica that runs the statement beside the primary has done its work, and awaits the commit."""
+    RUNNING = "running"
+    """The statement is in any other phase."""
+
+
+class SchemaChange(msgspec.Struct, frozen=True, kw_only=True):
+    """A member reports a schema change that its MariaDB is running, without the statement's text.
+
+    Attributes:
+        tables: the tables that the statement names; only OPTIMIZE TABLE has several.
+        phase: a `SchemaPhase`; later releases may have others.
+        seconds: the time for which the statement has run on this member.
+        percent: MariaDB's estimate of how much of the phase is done; None if it has none.
+    """
+
+    tables: tuple[TableName, ...]
+    phase: str
+    seconds: float
+    percent: float | None = None
+
+
 class Soundness(IntEnum):
     """The data of a member is graded by what is known against it; higher is better."""
 
@@ -290,6 +319,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         lock: the session whose lock blocks the server's writes, or on a replica its applier; None if no
             session does.
         apply_retries: the times in a row that the replica has failed to apply the same group.
+        schema_changes: the running schema changes, oldest first; None if an old version does not report them.
         verification: the findings of the comparisons; None for a witness, and for an old version, which
             cannot be compared.
         concerns: what the member has seen against its own data.
@@ -331,6 +361,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     process_id: int = 0
     lock: LockNotice | None = None
     apply_retries: int = 0
+    schema_changes: tuple[SchemaChange, ...] | None = None
     verification: Verification | None = None
     concerns: tuple[Concern, ...] = ()
     soundness: Soundness = Soundness.SOUND
