@@ -14,6 +14,7 @@ DIFFERENT_ERRORS = (
 """MariaDB 10.11.19's, whose Last_SQL_Errno is 0."""
 NO_ROOM = "Error 'Got error 28 \"No space left on device\" from storage engine Aria' on query."
 NO_FILE = "Error 'Got error 194 \"Tablespace is missing for a table\" from storage engine InnoDB' on query."
+NO_FILE_TO_REBUILD = "Error 'Got error 41 \"Unknown error 41\" from storage engine InnoDB' on query."
 NO_ROOM_FOR_INDEX = (
     "Error 'Got error 59 'Temp file write failure' from InnoDB' on query. Default database: 'd'. Query: "
     "'ALTER TABLE t ADD INDEX (v), ALGORITHM=COPY'"
@@ -55,6 +56,7 @@ def test_failure_is_the_error_that_stopped_a_thread(status: ReplicaStatus, expec
         (ReplicaStatus(configured=True, io_running=True, sql_error=DIFFERENT_ERRORS), False),
         (ReplicaStatus(configured=True, sql_errno=1030, sql_error=NO_ROOM), True),
         (ReplicaStatus(configured=True, sql_errno=1030, sql_error=NO_FILE), False),
+        (ReplicaStatus(configured=True, sql_errno=1030, sql_error=NO_FILE_TO_REBUILD), False),
     ],
     ids=[
         "relay log",
@@ -71,6 +73,7 @@ def test_failure_is_the_error_that_stopped_a_thread(status: ReplicaStatus, expec
         "without a number",
         "no room",
         "no file",
+        "no file to rebuild",
     ],
 )
 def test_only_what_speaks_of_the_data_costs_a_copy(status: ReplicaStatus, expected: bool) -> None:

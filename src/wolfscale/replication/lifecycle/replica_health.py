@@ -64,6 +64,8 @@ _NO_ROOM_FOR_INDEX = "'Temp file write failure' from InnoDB"
 
 TABLESPACE_MISSING = "Got error 194 "
 """InnoDB gives this message (`GET_ERRNO`) for a table whose tablespace is missing; retrying cannot help."""
+_TABLESPACE_NOT_FOUND = re.compile(r"Got error 41 .* InnoDB")
+"""An ALTER TABLE in place gives InnoDB's own number for the same (storage/innobase/include/db0err.h)."""
 
 
 class ReplicaBroken(WolfScaleError):
@@ -227,7 +229,7 @@ def passes(status: ReplicaStatus) -> bool:
     from the replica's position.
     """
     errno, message = failure(status)
-    if TABLESPACE_MISSING in message:
+    if TABLESPACE_MISSING in message or _TABLESPACE_NOT_FOUND.search(message):
         return False
     if status.sql_errno or (status.sql_error and not status.sql_running):
         return (
