@@ -33,6 +33,10 @@ PROMISES = {
         "cluster/test_quick_failover.py",
         "cluster/test_switch_over.py",
     ],
+    "A long ALTER costs neither failover nor fresh reads": [
+        "faults/test_long_alter.py::test_generated",
+        "faults/test_long_alter.py::test_new_term",
+    ],
     "The proxy behaves like MariaDB": [
         "proxy/session/test_same_packets.py",
         "proxy/session/test_session.py",

@@ -72,6 +72,11 @@ def can_apply_in_parallel(text: str) -> bool:
     return version >= _PARALLEL_SINCE.get(version[:2], (12, 1, 2))
 
 
+def can_alter_in_two_phases(text: str) -> bool:
+    """Return whether a version has `binlog_alter_two_phase`, and the worker threads that a replica needs."""
+    return can_apply_in_parallel(text) and (series_of(text) or ()) >= (10, 8)
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Trait:
     """A trait is a feature or behaviour that only some MariaDB versions have.

@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.facts.facts_on_a_cluster import FactCluster, error_of, rows, run_all, until
+from tests.facts.facts_on_a_cluster import error_of, rows, run_all, until
 from tests.support.mariadb import ScratchMariaDB
 
 TABLE = ("CREATE OR REPLACE TABLE t35 (id INT PRIMARY KEY)", "INSERT INTO t35 VALUES (1)")
@@ -44,25 +44,3 @@ def test_fact_35_start_alter_of_a_dead_primary_holds_its_table_until_the_replica
             rows(writer, "STOP SLAVE")
             rows(writer, "INSERT INTO t35 VALUES (2)")
             assert rows(writer, "SELECT * FROM t35") == [(1,), (2,)]
-
-
-@pytest.mark.cluster
-def test_fact_35_alter_whose_start_alone_is_in_the_log_runs_on_the_next_leader(cluster: FactCluster) -> None:
-    """The proxy cannot rewrite a SET in a function that is older than the cluster."""
-    leader, follower = cluster.leader(), cluster.follower()
-    if not cluster.on_server(leader, HAS_TWO_PHASES):
-        pytest.skip("this version logs every ALTER TABLE as one group")
-    client, holder = cluster.client(follower), cluster.client(leader)
-    run_all(client, TABLE)
-    body = "BEGIN SET binlog_alter_two_phase = ON; RETURN 1; END"
-    cluster.on_server(leader, f"CREATE OR REPLACE FUNCTION demo.sets35() RETURNS INT DETERMINISTIC {body}")
-    rows(client, "DO sets35()")
-    rows(client, "INSERT INTO t35 VALUES (1 + @@binlog_alter_two_phase)")
-    run_all(holder, HOLD)
-    with ThreadPoolExecutor() as threads:
-        response = threads.submit(error_of, client, ALTER)
-        until(lambda: bool(cluster.on_server(leader, WAITING)), "the ALTER to wait")
-        cluster.kill(leader)
-        assert response.result() == (0, "")
-    cluster.launch(leader)
-    assert cluster.same_everywhere("SELECT * FROM demo.t35") == ((1, None), (2, None))

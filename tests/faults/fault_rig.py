@@ -73,6 +73,7 @@ class Member:
         self.clone_reasons: list[str] = []
         self.notice = MemberNotice()
         self.alive = False
+        self.two_phase_alter = True
         self._scope = trio.CancelScope()
         self._ended = trio.Event()
         self._make_parts()
@@ -81,7 +82,7 @@ class Member:
         """Forget everything that is only in memory."""
         self.view = LogView(self.rig.log, self.number)
         server = ManagedServer(self.directory, account=NODE_ACCOUNT, options=OPTIONS)
-        self.database = HeldDatabase(server, self.rig.log, self.number)
+        self.database = HeldDatabase(server, self.rig.log, self.number, two_phase_alter=self.two_phase_alter)
         self.records = RecordStore.open(self.directory / "record")
         self.intent_mark = DurableIntentMark(self.records)
         self.feed = Feed(

@@ -13,7 +13,9 @@ from tests.faults import fault_backlog
 from tests.faults.fault_cluster import DiskCluster, disk_cluster
 from tests.faults.fault_rig import until
 from tests.faults.fault_workload import SCHEMA, Workload
+from tests.support import held_alters
 from tests.support.loop_disk import why_unavailable
+from tests.support.mariadb import ScratchMariaDB
 from tests.support.seeds import CHAOS, chance_from
 from wolfscale.demo.writers import connect
 from wolfscale.mysql.error_numbers import Errno
@@ -47,6 +49,36 @@ async def test_power_cuts_of_leader_and_follower_under_load_lose_nothing() -> No
             await _cut_everybody(disks, workload, chance)
         # Nothing but plain transactions was under way, so that recovery was exact each time.
         assert disks.clones() == []
+
+
+@held_alters.NEEDS_TWO_PHASES
+async def test_power_cuts_during_and_after_a_long_alter_leave_the_tables_of_a_plain_server() -> None:
+    moments = list(itertools.product(("follower", "leader", "all"), (False, True)))
+    alters = itertools.cycle(
+        ("ADD INDEX by_{} (n)", "ADD c{} INT DEFAULT 1, ALGORITHM = COPY", "FORCE, COMMENT '{}'")
+    )
+    done = []
+    async with disk_cluster() as disks:
+        cluster = disks.cluster
+        await cluster.on_writable(held_alters.SCHEMA)
+        with ScratchMariaDB() as plain:
+            for turn, (who, has_ended) in enumerate(moments):
+                leader = await cluster.wait_writable()
+                others = [number for number in cluster.numbers if number != leader]
+                victims = {"follower": others[:1], "leader": [leader], "all": cluster.numbers}[who]
+                alter = f"ALTER TABLE t {next(alters).format(turn)}"
+                async with held_alters.altering(cluster, alter) as held:
+                    if has_ended:
+                        assert await held.finish() == 0
+                    await disks.cut_power(*victims)
+                    await disks.restore_power(*victims)
+                    if who == "follower" and not has_ended:
+                        assert await held.finish() == 0
+                await disks.all_serve()
+                write = f"DELETE FROM shop.up WHERE id = {turn}"
+                await cluster.on_writable([write])
+                done += [alter, write] if has_ended or who == "follower" else [write]
+                await held_alters.assert_like_plain(cluster, plain, *done)
 
 
 @fault_backlog.NEEDS_WORKERS

@@ -232,8 +232,8 @@ class HeldStream(NonblockingStream):
 class HeldDatabase(Database):
     """A member's database: what its server dumps to the capture can be held back."""
 
-    def __init__(self, server: Server, log: SharedLog, member: int) -> None:
-        super().__init__(server)
+    def __init__(self, server: Server, log: SharedLog, member: int, two_phase_alter: bool = True) -> None:
+        super().__init__(server, two_phase_alter=two_phase_alter)
         self._log = log
         self._member = member
 

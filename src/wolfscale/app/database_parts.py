@@ -56,7 +56,9 @@ def build_database_parts(
     if server is None:
         return None
     announcement.directories.append(server.data_directory)
-    database = Database(server, apply_threads=config.database.apply_threads)
+    database = Database(
+        server, apply_threads=config.database.apply_threads, two_phase_alter=config.database.two_phase_alter
+    )
     records = RecordStore.open(config.data_dir / RECORD_FILE)
     login = Account(user=FEED_USER, password=secrets.token_hex(16))
 

@@ -260,6 +260,11 @@ class DatabaseConfig(Section):
         description="How many threads of MariaDB apply transactions while this node is behind; 1: never in "
         "parallel. See docs/sizing.md.",
     )
+    two_phase_alter: bool = Field(
+        default=True,
+        description="Followers run a long `ALTER TABLE` or `CREATE INDEX` beside the leader. `false` on any "
+        "member: they run it afterwards. See docs/migrations.md.",
+    )
     snapshot_isolation: bool | None = Field(
         default=None,
         description="`true`: a transaction gets error 1020 when it changes a row that has changed since its "

@@ -97,27 +97,3 @@ async def test_import_with_checks_off_keeps_the_same_rows_everywhere(
 
         await proxy.run(client)
     servers.primary.execute("DROP TABLE demo.imported", "DROP PROCEDURE demo.checks_off")
-
-
-@pytest.mark.mariadb
-@pytest.mark.parametrize(
-    "statements",
-    [
-        ["SET {} = 0", "SET {} = 1"],
-        ["SET @on = 'ON'", "SET @@session.{} = @on"],
-        ["SET STATEMENT {0} = ON FOR SELECT @@{0} INTO @seen"],
-        ["SET sql_mode = ORACLE", "BEGIN {0} := 1; SET @seen = @@{0}; END"],
-        ["EXECUTE IMMEDIATE CONCAT('SET {}', ' = ?') USING 1"],
-        ["BEGIN NOT ATOMIC EXECUTE IMMEDIATE CONCAT('SET {}', ' = 1'); END"],
-        ["SET GLOBAL {} = ON"],
-    ],
-)
-async def test_two_phase_alter_is_accepted_and_stays_off(servers: Pair, statements: list[str]) -> None:
-    name = "binlog_alter_two_phase"
-    servers.need((10, 8), name)
-    async with cluster(servers) as proxy:
-        with await proxy.run(proxy.connect) as connection:
-            for sql in statements:
-                await proxy.run(rows, connection, sql.format(name))
-            query = f"SELECT @@{name}, @@global.{name}, @seen IS TRUE FOR UPDATE"
-            assert await proxy.run(rows, connection, query) == [(0, 0, 0)]

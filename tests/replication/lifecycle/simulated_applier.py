@@ -33,6 +33,7 @@ class Server:
     stopped_from_outside: bool = False
     parallel: bool = False
     lenient: bool = False
+    alters: bool = False
     init_slave: Action | None = None
     limits: Action | None = None
 
@@ -40,8 +41,9 @@ class Server:
         match action:
             case Action.STOP_ALL | Action.STOP:
                 self.running = self.connected = self.stopped_from_outside = False
+                self.alters &= action is Action.STOP
             case Action.ATTACH | Action.DETACH:
-                require(not self.connected, "the source is changed under running threads")
+                require(not (self.connected or self.alters), "the source is changed under running threads")
                 self.attached, self.parallel = action is Action.ATTACH, False
             case Action.SERIAL | Action.PARALLEL:
                 require(not self.connected, "the mode is changed under running threads")
@@ -160,8 +162,10 @@ class SimulatedApplier:
             is_wanted = self.is_replica and not (self.asked["stopped"] or server.stopped_from_outside)
             require(server.running or not is_wanted, "a replica's threads are left stopped")
             require(self.is_replica or not server.connected, "a detached server's threads run")
-        if state.is_applying:
-            require(server.connected and not server.lenient, "a server is said to apply, and does not")
+            require(
+                not server.alters or state.allows_others, "an ALTER runs on a server that is to be stopped"
+            )
+        server.alters |= state.allows_others
 
     def _reach(self):
         while not self.state.is_reached:

@@ -43,7 +43,7 @@ async def test_caller_that_is_cancelled_at_any_point_leaves_the_threads_running_
         while await _is_cancelled_after(notifications, applier):
             assert await node.database.value("SELECT @@slave_exec_mode") == "STRICT"
             assert (await applier.status()).sql_running
-            assert applier.is_applying
+            assert applier.allows_others
             await applier.switch(parallel=False)
             notifications += 1
         assert notifications > 10

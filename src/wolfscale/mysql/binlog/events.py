@@ -32,10 +32,12 @@ MAX_STATEMENT_BYTES = 64 * 1024
 _CLIENT_COLLATION = re.compile(rb"(?:\x00.{4}|\x01.{8}|\x06\x03std|\x03.{4})*\x04(..)", re.DOTALL)
 """In a Query event, the flags, sql_mode, catalog and auto_increment settings precede the character sets."""
 
+QUERY_HEADER = struct.Struct("<IIBHH")
+"""A Query event begins with its thread, run time, database length, error and status variables' length."""
+
 _ROTATE = struct.Struct("<Q")
 _GTID = struct.Struct("<QIB")
 _GTID_LIST_ENTRY = struct.Struct("<IIQ")
-_QUERY = struct.Struct("<IIBHH")
 _UINT32 = struct.Struct("<I")
 _GTID_LIST_UNTIL_REACHED = 1 << 28
 _GTID_LIST_COUNT_MASK = 0x0FFFFFFF
@@ -58,7 +60,7 @@ class GroupFlag(IntFlag):
     COMPLETED_XA = 0x80
 
 
-class _MoreFlag(IntFlag):
+class MoreFlag(IntFlag):
     """These extra flags announce the optional fields at the end of a Gtid event."""
 
     ENGINES = 0x01
@@ -100,8 +102,8 @@ def parse_gtid_event(event: bytes | bytearray | memoryview, server_id: int) -> G
     return GtidEvent(gtid=Gtid(domain=domain, server_id=server_id, sequence=sequence), flags2=flags2)
 
 
-def _read_flags(body: PacketBuffer) -> tuple[int, int]:
-    """Read a Gtid event from its flags2 to its `_MoreFlag` bits, and return both."""
+def read_gtid_flags(body: PacketBuffer) -> tuple[int, int]:
+    """Read a Gtid event from its flags2 to its `MoreFlag` bits, and return both."""
     flags2 = body.uint8()
     if flags2 & GroupFlag.GROUP_COMMIT_ID:
         body.take(8)
@@ -111,23 +113,6 @@ def _read_flags(body: PacketBuffer) -> tuple[int, int]:
     return flags2, body.uint8() if body.remaining else 0
 
 
-def is_uncommitted_alter(event: bytes | bytearray | memoryview) -> bool:
-    """Return whether a group is the START or ROLLBACK of a two-phase ALTER, neither of which changes a table.
-
-    Args:
-        event: the group's Gtid event with its checksum.
-
-    Raises:
-        BinlogError: the event is truncated.
-    """
-    end = parse_header(event).length - CHECKSUM_BYTES
-    try:
-        _, more = _read_flags(PacketBuffer(event[HEADER_BYTES + _GTID.size - 1 : end]))
-    except RemoteProtocolError as error:
-        raise BinlogError(f"a Gtid event cannot be read: {error}") from error
-    return bool(more & (_MoreFlag.START_ALTER | _MoreFlag.ROLLBACK_ALTER))
-
-
 def thread_of_group(event: bytes | bytearray | memoryview) -> int | None:
     """Return the id of the connection that wrote a group, or None if the id is not logged.
 
@@ -135,7 +120,7 @@ def thread_of_group(event: bytes | bytearray | memoryview) -> int | None:
     follows the Gtid event.
 
     After flags2 come the group commit id and the XA transaction's name, each if there is one, then a byte of
-    `_MoreFlag` bits and the fields that they announce.
+    `MoreFlag` bits and the fields that they announce.
 
     Args:
         event: the group's Gtid event with its checksum, and the events that follow it.
@@ -147,12 +132,12 @@ def thread_of_group(event: bytes | bytearray | memoryview) -> int | None:
     end = length - CHECKSUM_BYTES
     body = PacketBuffer(event[HEADER_BYTES + _GTID.size - 1 : end])
     try:
-        flags2, more = _read_flags(body)
-        if more & _MoreFlag.ENGINES:
+        flags2, more = read_gtid_flags(body)
+        if more & MoreFlag.ENGINES:
             body.take(1)
-        if more & (_MoreFlag.COMMIT_ALTER | _MoreFlag.ROLLBACK_ALTER):
+        if more & (MoreFlag.COMMIT_ALTER | MoreFlag.ROLLBACK_ALTER):
             body.take(8)
-        if more & _MoreFlag.THREAD:
+        if more & MoreFlag.THREAD:
             return body.uint32()
     except RemoteProtocolError as error:
         raise BinlogError(f"a Gtid event cannot be read: {error}") from error
@@ -178,11 +163,11 @@ def seconds_of_ddl(events: bytes | bytearray | memoryview) -> int:
 
 def _query_header(events: bytes | bytearray | memoryview, start: int) -> tuple[int, ...] | None:
     """Return the thread id, execution time and lengths of the Query event at `start`, or None if none is."""
-    if len(events) < start + HEADER_BYTES + _QUERY.size:
+    if len(events) < start + HEADER_BYTES + QUERY_HEADER.size:
         return None
     if parse_header(events, start).type not in (EventType.QUERY, EventType.QUERY_COMPRESSED):
         return None
-    return _QUERY.unpack_from(events, start + HEADER_BYTES)
+    return QUERY_HEADER.unpack_from(events, start + HEADER_BYTES)
 
 
 def parse_rotate(event: bytes | bytearray | memoryview, *, checksum: bool = True) -> str:
@@ -289,7 +274,7 @@ def parse_query(event: bytes | bytearray | memoryview, *, end: int, compressed: 
     return Statement(
         database=database.decode(errors="replace"),
         sql=sql[:MAX_STATEMENT_BYTES].decode(errors="replace"),
-        is_utf8=_is_utf8(bytes(event[HEADER_BYTES + _QUERY.size : start - len(database) - 1])),
+        is_utf8=_is_utf8(bytes(event[HEADER_BYTES + QUERY_HEADER.size : start - len(database) - 1])),
     )
 
 
@@ -305,10 +290,10 @@ def query_text(event: bytes | bytearray | memoryview, end: int) -> bytes:
 
 def _query_parts(event: bytes | bytearray | memoryview, end: int) -> tuple[bytes, int]:
     """Return a Query event's default database, and the offset at which its statement begins."""
-    if end < HEADER_BYTES + _QUERY.size:
+    if end < HEADER_BYTES + QUERY_HEADER.size:
         raise BinlogError(f"a Query event of {len(event)} bytes is too short")
-    _, _, database_length, _, variables_length = _QUERY.unpack_from(event, HEADER_BYTES)
-    start = HEADER_BYTES + _QUERY.size + variables_length
+    _, _, database_length, _, variables_length = QUERY_HEADER.unpack_from(event, HEADER_BYTES)
+    start = HEADER_BYTES + QUERY_HEADER.size + variables_length
     if start + database_length + 1 > end:
         raise BinlogError(f"a Query event of {len(event)} bytes is shorter than the lengths in it")
     return bytes(event[start : start + database_length]), start + database_length + 1

@@ -32,7 +32,7 @@ from wolfscale.proxy.errors import (
 from wolfscale.proxy.execution.connections import Connections, Phase
 from wolfscale.proxy.execution.exchange import Exchange
 from wolfscale.proxy.rules.global_variables import is_default, variable_name
-from wolfscale.proxy.rules.statement import Effect, Kind, Statement
+from wolfscale.proxy.rules.statement import Effect, Kind, Statement, Trait
 from wolfscale.proxy.sql.set_statement import Scope
 from wolfscale.proxy.state.tracking import SettingsTracker
 from wolfscale.proxy.state.transaction.response import Response, is_half_rolled_back
@@ -248,6 +248,9 @@ class Outcomes:
         """
         if not is_interruption(error) and statement.one_result and not statement.intent:
             return  # the statement was refused at its start or rolled back at its end
+        is_alone = statement.one_result and not self._transaction.state.dies_with_connection
+        if is_alone and Trait.ALTERS in statement.traits:
+            return  # its last GTID may be that of ROLLBACK ALTER
         try:
             [gtid] = await writer.ask(select("@@last_gtid"))
         except (ConnectionLost, ServerError) as lost:

@@ -233,7 +233,6 @@ class UserVariableReads:
         # The program may have escaped `rewrites.fixed_variables`.
         values = {name: f"@@{name}" for name in names} | {"unique_checks": "1"}
         force_report = b"SET " + ", ".join(map("=".join, values.items())).encode()
-        force_report += b" /*M!100801 , binlog_alter_two_phase=0 */"
         queries = [list_query(), force_report]
         if misreports := not writer.reports_each_option:
             queries.append(ASK_MISREPORTED)

@@ -1,11 +1,8 @@
-"""The proxy rewrites each assignment to three variables, so that they keep their values (pure).
+"""The proxy rewrites each assignment to two variables, so that they keep their values (pure).
 
 With `unique_checks` and `foreign_key_checks` off, as in every dump, InnoDB fills an empty table in bulk.
 After a duplicate or a bad row it then discards the earlier rows, which the binary log keeps. The variable
 only permits an engine to skip checks, so no statement with valid data depends on it.
-
-With `binlog_alter_two_phase`, a leader that dies during an ALTER TABLE leaves it unfinished in the log. The
-variable changes only when replicas begin the statement.
 
 Without `session_track_schema`, the proxy would not learn of a USE, and the session's two servers would use
 different schemas.
@@ -27,8 +24,6 @@ _ROW_CHANGES = frozenset({"UPDATE", "INSERT", "REPLACE", "LOAD"})
 _END_OF_LIST = frozenset({";", "FOR"})
 _BEFORE_STATEMENT = frozenset({";", "BEGIN", "THEN", "ELSE", "LOOP"})
 _CONSTANTS = {"0": "0", "OFF": "0", "FALSE": "0", "1": "1", "ON": "1", "TRUE": "1", "DEFAULT": ""}
-_ABSORBING = {"0": "AND", "1": "OR"}
-"""With each value on its left, this operator gives that value whatever is on its right."""
 
 
 def mentions_fixed_variables(sql: bytes) -> bool:
@@ -84,15 +79,15 @@ def _edits(text: str, mode: LexerMode) -> list[Edit]:
 
 def _fixing(value: Sequence[Token], fixed: str) -> list[Edit]:
     """Return the edits that give an expression the fixed value."""
-    start, end, operator = value[0].start, value[-1].end, _ABSORBING[fixed]
+    start, end = value[0].start, value[-1].end
     constant = _CONSTANTS.get(value[0].value.upper()) if len(value) == 1 else None
-    is_rewritten = [token.value.upper() for token in value[:3]] == [fixed, operator, "("]
+    is_rewritten = [token.value.upper() for token in value[:3]] == [fixed, "OR", "("]
     if constant == fixed or (is_rewritten and value[-1].word == ")"):
         return []
     if constant is not None:
         return [(start, end, f"{fixed} " if value[0].kind is TokenKind.STRING else fixed)]
     # The expression stays, since it may have parameters.
-    return [(start, start, f"{fixed} {operator} ("), (end, end, ")")]
+    return [(start, start, f"{fixed} OR ("), (end, end, ")")]
 
 
 def _declares(tokens: Sequence[Token], name: str) -> bool:

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement, other_statement
 from wolfscale.proxy.sql.set_statement import Assignment, Scope
 
-FIXED_VALUES = {"UNIQUE_CHECKS": "1", "BINLOG_ALTER_TWO_PHASE": "0", "SESSION_TRACK_SCHEMA": "1"}
-"""These variables keep their values whatever a client assigns; `rewrites.fixed_variables` says why."""
+FIXED_VALUES = {"UNIQUE_CHECKS": "1", "SESSION_TRACK_SCHEMA": "1"}
+"""These variables stay on whatever a client assigns; `rewrites.fixed_variables` says why."""
 _SHARED_SCOPES = frozenset({Scope.SESSION, Scope.CHARACTER_SET, Scope.ROLE, Scope.TRANSACTION})
 _ISOLATION = frozenset({b"tx_isolation", b"transaction_isolation"})
 """Session tracking may report the isolation level under either of these names."""

@@ -81,7 +81,7 @@ REFUSED_FAMILIES: tuple[tuple[str, str], ...] = (
 """Global variables that start with these prefixes are refused for the given reasons."""
 
 ALLOWED = frozenset({"BINLOG_ANNOTATE_ROW_EVENTS", "BINLOG_ROW_METADATA", "BINLOG_ALTER_TWO_PHASE"})
-"""These variables are allowed despite their prefix; two serve binlog readers, and the last is kept off."""
+"""These variables are allowed despite their prefix: two serve binlog readers, the node resets the last."""
 
 NESTED = (
     "SET GLOBAL here would change one server only and be lost with the next leader; send it by the MySQL "

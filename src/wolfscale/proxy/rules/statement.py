@@ -87,6 +87,8 @@ class Trait(Enum):
     DELETE = auto()
     IGNORE = auto()
     ON_DUPLICATE_KEY = auto()
+    ALTERS = auto()
+    """The statement is ALTER TABLE, CREATE INDEX or DROP INDEX, which may be logged in two phases."""
     USES_FILE = auto()
     READS_INSERT_ID = auto()
     SETS_INSERT_ID = auto()

@@ -112,6 +112,9 @@ def with_traits(statement: Statement, tokens: Sequence[Token]) -> Statement:
     )
 
 
+_ALTERED = {"ALTER": "TABLE", "CREATE": "INDEX", "DROP": "INDEX"}
+
+
 def _of_verb(words: Sequence[str], start: int) -> Iterator[Trait]:
     """Yield the traits that follow from the first words of a statement."""
     match words[start : start + 3]:
@@ -124,6 +127,8 @@ def _of_verb(words: Sequence[str], start: int) -> Iterator[Trait]:
         case ["EXPLAIN" | "DESCRIBE" | "DESC" | "ANALYZE", *_] if not start:
             if next((word for word in words if word == "SELECT" or word in WRITE_WORDS), "") != "SELECT":
                 yield Trait.USES_TABLES
+        case ["ALTER" | "CREATE" | "DROP" as verb, *rest] if not start and _ALTERED[verb] in rest:
+            yield Trait.ALTERS
         case ["COMMIT" | "ROLLBACK", *rest] if "TO" not in rest:
             yield Trait.ENDS_TRANSACTION
         case ["SAVEPOINT", *_] if words[start - 1] not in ("TO", "RELEASE"):

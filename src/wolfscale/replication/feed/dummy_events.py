@@ -8,10 +8,10 @@ filters do not apply to ALTER EVENT.
 from wolfscale.mysql.binlog.events import query_text
 from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, HEADER_BYTES, EventType, build_event, parse_header
 from wolfscale.mysql.binlog.selection import split_events
+from wolfscale.mysql.binlog.two_phase_alter import DUMMY
 from wolfscale.replication.mariadb.scheduled_events import ENABLED_AT_PROMOTION
 
-_COMMENT = b"# Dummy event: the new leader enables an event"
-"""MariaDB begins its own replacements with these two words (sql/log_event.cc), so readers ignore them."""
+_COMMENT = DUMMY + b": the new leader enables an event"
 
 
 def with_dummy_events(group: bytes) -> bytes:

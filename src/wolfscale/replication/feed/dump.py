@@ -5,7 +5,9 @@ from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from math import isinf
+from typing import TypeVar
 
+import msgspec
 import trio
 
 from wolfscale.changes import Changes
@@ -15,13 +17,14 @@ from wolfscale.mysql.binlog.events import build_gtid_list
 from wolfscale.mysql.binlog.format import BinlogFormat, build_format_description
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import parse_header
+from wolfscale.mysql.binlog.two_phase_alter import build_dummy
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.results import Eof, build_eof, build_error
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.replication.feed.files import FeedFiles, Files
 from wolfscale.replication.feed.holds import Holds
 from wolfscale.replication.feed.joining import joined
-from wolfscale.replication.feed.preparation import Preparation
+from wolfscale.replication.feed.preparation import BegunAlters, Preparation
 from wolfscale.replication.feed.session import FEED_SERVER_ID, FEED_VERSION, ReplicaGone
 from wolfscale.replication.feed.until import UntilCondition
 from wolfscale.replication.log.group_reader import GroupSource, LoggedGroup
@@ -36,6 +39,8 @@ AHEAD_BYTES = 64 << 20
 
 Whenever its worker threads start or stop, all unapplied events are sent again.
 """
+
+_T = TypeVar("_T")
 
 NotPlainHook = Callable[[Gtid, int], Awaitable[None]]
 """A hook receives a non-transactional group's GTID and the log index of its last fragment."""
@@ -78,6 +83,7 @@ class Gate:
             everything before it.
         changes: notified when `waits_for_sql_thread` becomes true.
         holds: the holds that keep groups of any kind back.
+        alters: commits the ALTER that the replica has begun beside the leader.
     """
 
     def __init__(self, before: NotPlainHook | None, after: NotPlainHook | None) -> None:
@@ -87,6 +93,7 @@ class Gate:
         self.waits_for_sql_thread = False
         self.changes = Changes()
         self.holds = Holds()
+        self.alters: BegunAlters | None = None
         self._before = before
         self._after = after
         self._entering = False
@@ -294,7 +301,7 @@ class FeedDump:
             await self._with_heartbeats(partial(self._gate.enter, last.gtid, last.index, before))
             for group in part:
                 await self._prepare(group)
-                await self._send_group(group)
+                await self._send_group(await self._unless_begun(group))
             await self._flush()
             self._statistics.not_plain += sum(not group.plain for group in part)
             self._on_served(last.gtid)
@@ -308,6 +315,16 @@ class FeedDump:
         if not (group.plain or tables is None or tables.is_ready(group)):
             await self._flush()
             await self._with_heartbeats(partial(tables.prepare, self._reader.bodies(group), self._last_sent))
+
+    async def _unless_begun(self, group: LoggedGroup) -> LoggedGroup:
+        """Return the group to send, which is a dummy if the replica has committed the ALTER that it began."""
+        alters = self._gate.alters
+        if alters is None or group.alter is None or group.plain or not alters.end(group.alter.start):
+            return group
+        await self._flush()
+        if await self._with_heartbeats(partial(alters.commit, group, self._last_sent)):
+            return msgspec.structs.replace(group, bodies=(build_dummy(group.gtid),))
+        return group
 
     async def _send_group(self, group: LoggedGroup) -> None:
         self._last_sent = group.gtid
@@ -352,12 +369,12 @@ class FeedDump:
         if first and self._position is not None:
             self._queue_event(build_gtid_list(self._position, server_id=FEED_SERVER_ID))
 
-    async def _with_heartbeats(self, wait: Callable[[], Awaitable[None]]) -> None:
+    async def _with_heartbeats(self, wait: Callable[[], Awaitable[_T]]) -> _T:
         """Await a slow operation, and send the replica heartbeats meanwhile."""
-        done = trio.Event()
+        done, results = trio.Event(), []
 
         async def await_it() -> None:
-            await wait()
+            results.append(await wait())
             done.set()
 
         async with trio.open_nursery() as nursery:
@@ -368,6 +385,7 @@ class FeedDump:
                 if not done.is_set():
                     # The send is not cancelled midway, since half a packet would break the connection.
                     await self._send_heartbeat()
+        return results[0]
 
     async def _send_heartbeat(self) -> None:
         self._begin()

@@ -22,3 +22,20 @@ class Preparation(Protocol):
         Raises:
             ReplicaGone: the replica's server refused a statement, or is gone.
         """
+
+
+class BegunAlters(Protocol):
+    """The replica may have begun an ALTER while it ran on the leader; the feed reports each COMMIT ALTER."""
+
+    def end(self, start: int) -> bool:
+        """Note that the ALTER with this START ALTER must not begin any more; return whether it ever has."""
+
+    def seconds_before(self, sequence: int) -> float:
+        """Return how long the ALTER has been running that this group commits; 0 for any other group."""
+
+    async def commit(self, group: LoggedGroup, previous: Gtid | None) -> bool:
+        """Commit a begun ALTER after the group `previous`; return False if it was rolled back instead.
+
+        Raises:
+            ReplicaGone: the replica's server refused a statement, or is gone.
+        """

@@ -1,6 +1,5 @@
 """The node tracks its MariaDB's state, the reason for that state and its lag, and reports them to peers."""
 
-import functools
 import time
 from collections.abc import Callable
 
@@ -42,7 +41,7 @@ class ReplicaLag:
         self._context = context
         self._committed = committed
         self._applied_sequence = applied_sequence
-        self._backlog = Backlog(functools.partial(seconds_on_leader, context.cluster.log))
+        self._backlog = Backlog(self._seconds_of_ddl)
         record = context.records.current
         if (settled := parse_position(record.settled.gtid)) is not None and record.settled_at:
             away = max(0.0, time.time() - record.settled_at)
@@ -70,6 +69,12 @@ class ReplicaLag:
             round(self._backlog.lag_seconds(now, applied.sequence), 3),
             round(self._backlog.catch_up_seconds(now, applied, entries), 3),
         )
+
+    def _seconds_of_ddl(self, sequence: int) -> float:
+        """Return how long a group's DDL ran on the leader, less the time that it has run beside it here."""
+        alters = self._context.feed.gate.alters
+        head_start = alters.seconds_before(sequence) if alters is not None else 0.0
+        return max(0.0, seconds_on_leader(self._context.cluster.log, sequence) - head_start)
 
     def _applied(self) -> Applied | None:
         sequence, log = self._applied_sequence(), self._context.cluster.log
@@ -236,6 +241,8 @@ class Condition:
             concerns=context.concerns.reported,
             soundness=context.concerns.soundness,
             heir=self.transfer.unsound_heir,
+            two_phase_alter=database.two_phase_alter,
+            open_alters=context.open_alters.announced,
         )
 
     def _explanation(self) -> str:

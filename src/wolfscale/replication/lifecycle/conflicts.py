@@ -173,6 +173,8 @@ class _Batch:
             await displaced.close()
 
     async def _apply_group(self, group: LoggedGroup, session: Connection, rows: RowApplier) -> None:
+        if group.alter is not None:
+            return  # its phase changes nothing
         table_maps = {}
         for event in whole_events(self._reader.bodies(group)):
             kind, sql = event[4], _sql(event)

@@ -11,6 +11,7 @@ from wolfscale.replication.lifecycle.ddl_throttle import DdlThrottle
 from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.lost_rows import EmptiedTables
+from wolfscale.replication.lifecycle.open_alters import OpenAlters
 from wolfscale.replication.lifecycle.replica_health import Retries
 from wolfscale.replication.lifecycle.statistics import LifecycleStatistics
 from wolfscale.replication.mariadb.database import Database
@@ -38,6 +39,7 @@ class DatabaseContext:
         intent_mark: the DDL-in-progress marker on disk.
         intents: the sessions for which that marker is set.
         definitions: the throttle that makes DDL wait for the followers.
+        open_alters: the long ALTER statements that the primary is running.
         not_plain_captured: the notifier for each non-transactional group, before it is acknowledged.
         emptied_tables: the MEMORY tables whose rows were lost when the server started.
         settings: global variables that clients have set for the cluster.
@@ -62,6 +64,7 @@ class DatabaseContext:
     intent_mark: DurableIntentMark
     intents: OpenIntents
     definitions: DdlThrottle
+    open_alters: OpenAlters
     not_plain_captured: Changes
     emptied_tables: EmptiedTables
     settings: GlobalSettings

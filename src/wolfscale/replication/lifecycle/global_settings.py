@@ -28,7 +28,7 @@ from wolfscale.mysql.literals import identifier, literal
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.hardening import SHOW_WATCHED, WATCHED, hardening_of
 from wolfscale.replication.mariadb.schema import GLOBAL_SETTINGS, SCHEMA
-from wolfscale.replication.mariadb.settings import SNAPSHOT_ISOLATION
+from wolfscale.replication.mariadb.settings import SNAPSHOT_ISOLATION, TWO_PHASE_ALTER
 from wolfscale.replication.recovery.open_intents import OpenIntents
 
 log = logs.logger("wolfscale.replication.global_settings")
@@ -149,6 +149,20 @@ class GlobalSettings:
                 await self._set(SNAPSHOT_ISOLATION, wanted)
             self._configured[SNAPSHOT_ISOLATION] = wanted
 
+    async def follow_members(self, two_phase_alter: bool, *, complete: bool) -> None:
+        """Set `binlog_alter_two_phase`, which no client can change for the cluster.
+
+        Args:
+            two_phase_alter: whether all known members can run an ALTER beside the leader.
+            complete: whether all members are known; if not, the variable is only ever switched off.
+        """
+        wanted = Value("ON" if two_phase_alter else "OFF", quoted=False)
+        async with self._lock:
+            is_due = not self._started and self._configured.get(TWO_PHASE_ALTER, wanted) != wanted
+            if is_due and (complete or not two_phase_alter):
+                await self._set(TWO_PHASE_ALTER, wanted)
+                self._configured[TWO_PHASE_ALTER] = wanted
+
     async def assign(self, values: Mapping[str, str]) -> None:
         """Set global variables on this server alone, in one statement; `values` has trusted SQL by name."""
         if not values:
@@ -171,6 +185,8 @@ class GlobalSettings:
             defaults: the variables to reset to their configured values.
             user: the user who set them.
         """
+        if own := [name for name in names if name.lower() == TWO_PHASE_ALTER]:
+            names, defaults = [name for name in names if name not in own], [*defaults, *own]
         async with self._lock:
             for name in defaults:
                 await self._reset(name.lower())
@@ -222,7 +238,9 @@ class GlobalSettings:
             if error.errno in _NO_SUCH_TABLE:
                 return {}
             raise
-        return {name or "": Value(text, quoted == "1") for name, text, quoted in rows}
+        return {
+            name or "": Value(text, quoted == "1") for name, text, quoted in rows if name != TWO_PHASE_ALTER
+        }
 
     async def _values(self, names: Sequence[str] | None = None) -> dict[str, Value]:
         chosen = _ALL

@@ -34,6 +34,7 @@ from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.leader_choice import LeaderChoice
 from wolfscale.replication.lifecycle.leadership_transfer import LeadershipTransfer
 from wolfscale.replication.lifecycle.lost_rows import EmptiedTables
+from wolfscale.replication.lifecycle.open_alters import OpenAlters
 from wolfscale.replication.lifecycle.primary_step import PrimaryStep
 from wolfscale.replication.lifecycle.promotion import no_uploads
 from wolfscale.replication.lifecycle.recovery_step import RecoveryStep
@@ -174,6 +175,7 @@ class Lifecycle:
             intent_mark=intent_mark,
             intents=self.open_intents,
             definitions=self.definitions,
+            open_alters=OpenAlters(),
             not_plain_captured=self.not_plain_captured,
             emptied_tables=EmptiedTables(database, self.open_intents),
             settings=self.settings,
@@ -356,7 +358,9 @@ class Lifecycle:
 
     def _may_change_schema(self) -> bool:
         """Return whether the server may be running a schema change, of a client or of the log."""
-        return self.open_intents.count > 0 or self._context.feed.gate.in_use
+        return (
+            self.open_intents.count > 0 or self._context.feed.gate.in_use or self._replica.alters.is_running
+        )
 
     async def _count_uploads(self) -> int:
         # The callback is looked up late, because the proxies start after this object is created.
@@ -375,6 +379,7 @@ class Lifecycle:
             nursery.start_soon(self._settings_keeper.run)
             for part in (self.findings, self.concerns, self.corruption, self.verifier, self._arbiter):
                 nursery.start_soon(part.run)
+            nursery.start_soon(self._replica.alters.run)
             nursery.start_soon(self._publish_damage)
             nursery.start_soon(self._context.schema_changes.run, lambda: self.state)
             nursery.start_soon(self._versions.watch, self._condition.publish)
@@ -390,7 +395,7 @@ class Lifecycle:
 
     async def _publish_damage(self) -> None:
         publish = self._condition.publish
-        with self.concerns.changes.calling(publish):
+        with self.concerns.changes.calling(publish), self._context.open_alters.changes.calling(publish):
             while True:
                 await self.findings.changes.wait()
                 publish()

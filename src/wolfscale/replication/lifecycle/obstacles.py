@@ -68,8 +68,16 @@ async def _obstacles(database: Database) -> list[LockHolder]:
     in_its_way = await lock_holders(database.query, applier) if applier else None
     clients = [holder for holder in in_its_way or () if holder.user != database.account.user]
     # Clones and `wolfscale backup` use the node's account; the node's own sessions take no such locks.
-    backups = [*await _sessions(database, _WAITING_BACKUPS), *await _sessions(database, _BLOCKING_BACKUPS)]
-    return list(dict.fromkeys([*clients, *backups]))
+    return list(dict.fromkeys([*clients, *await backups(database)]))
+
+
+async def backups(database: Database) -> list[LockHolder]:
+    """Return the sessions that block DDL with a backup's lock, or wait for that lock.
+
+    Raises:
+        ServerError, ConnectionLost: the server refused a query, or is gone.
+    """
+    return [*await _sessions(database, _WAITING_BACKUPS), *await _sessions(database, _BLOCKING_BACKUPS)]
 
 
 async def _sessions(database: Database, query: str) -> list[LockHolder]:

@@ -12,6 +12,7 @@ import trio
 
 from wolfscale.changes import Changes
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
+from wolfscale.mysql.binlog.two_phase_alter import Phase
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.capture.capture import Capture
 from wolfscale.replication.capture.flow_control import FlowControl
@@ -22,6 +23,7 @@ from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.first_database import create_missing
 from wolfscale.replication.lifecycle.promotion import become_primary, drain
 from wolfscale.replication.lifecycle.sequence_marks import SequenceMarks
+from wolfscale.replication.log.group_reader import short_group
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.client_sessions import OpenTransaction
 from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
@@ -104,6 +106,8 @@ class PrimaryRole:
         self._capture: Capture | None = None
         self._flow_control: FlowControl | None = None
         self._progress: Progress | None = None
+        self._newest_start: Gtid | None = None
+        """This START ALTER has changed nothing, so it need not be settled at once."""
         self._settled_sequence = 0
         self._settled_at = float("-inf")
 
@@ -155,6 +159,7 @@ class PrimaryRole:
         )
         nursery.start_soon(self._progress.run)
         nursery.start_soon(context.intents.sweep)
+        nursery.start_soon(context.open_alters.run)
         nursery.start_soon(self._enabled_events.run)
         await context.emptied_tables.empty_everywhere()
         await self._sequence_marks.catch_up()
@@ -244,6 +249,12 @@ class PrimaryRole:
         return Settled(gtid=str(group.gtid), index=group.index, binlog=end)
 
     def _on_not_plain(self, group: CapturedGroup) -> None:
+        logged = short_group(self._context.cluster.log, group.gtid.sequence) if group.is_ddl else None
+        if logged is not None and logged.alter is not None:
+            self._context.open_alters.note(logged.alter)
+            if logged.alter.phase is Phase.START:
+                self._newest_start = group.gtid
+                return
         self._context.definitions.note(group.index, is_ddl=group.is_ddl)
         if group.statement is not None:
             self._sequence_marks.note_definition(group.statement.sql)
@@ -254,7 +265,7 @@ class PrimaryRole:
         Settling takes as long as the statement itself and keeps the disk busy, so a burst of DDL, as from a
         schema file, shares one round.
         """
-        if gtid.sequence <= self._settled_sequence:
+        if gtid.sequence <= self._settled_sequence or gtid == self._newest_start:
             return
         await trio.sleep_until(self._settled_at + BURST_SECONDS)
         assert self._capture is not None

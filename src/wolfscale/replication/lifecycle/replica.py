@@ -14,6 +14,7 @@ from wolfscale.replication.errors import DatabaseUnavailable, Superseded
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.conflicts import Conflicts
 from wolfscale.replication.lifecycle.context import DatabaseContext
+from wolfscale.replication.lifecycle.follower_alters import FollowerAlters
 from wolfscale.replication.lifecycle.parallel_apply import ParallelApply
 from wolfscale.replication.lifecycle.replica_health import watch_replica, watch_responses
 from wolfscale.replication.lifecycle.row_searches import RowSearches
@@ -25,6 +26,7 @@ from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.lock_waits import lock_holders
 from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID
 from wolfscale.replication.members.candidates import newest_lineage
+from wolfscale.replication.members.notice import Soundness
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.settler import Settler, replica_position
 
@@ -47,7 +49,17 @@ class Replica:
         self._condition = condition
         self._settings = settings
         self._row_searches = RowSearches(context.database, context.barriers)
+        self.alters = FollowerAlters(context, self._may_alter)
+        """The follower runs the leader's long ALTER statements through this object."""
         context.feed.gate.preparation = TablePreparation(context.database, self._row_searches)
+        context.feed.gate.alters = self.alters
+        context.database.applier.stop_others = self.alters.stop
+
+    def _may_alter(self) -> bool:
+        is_sound = self._context.concerns.soundness is Soundness.SOUND
+        return (
+            self._condition.state is DatabaseState.REPLICA and is_sound and not self._row_searches.has_indexes
+        )
 
     async def drop_used_indexes(self) -> None:
         """Drop the indexes that only this server has, which a primary must not show to DDL.
@@ -93,7 +105,7 @@ class Replica:
         context.barriers.settle_by(role.settler)
         condition.changes.notify()
         try:
-            async with role.running(self.applied_changes, watch=watch, parallel=parallel):
+            async with role.running(self.applied_changes, self.alters, watch=watch, parallel=parallel):
                 yield role.tracker
         finally:
             context.barriers.settle_by(None)
@@ -129,11 +141,14 @@ class ReplicaRole:
         self._parallel_apply = ParallelApply(database, context.feed, self.tracker)
 
     @asynccontextmanager
-    async def running(self, applied: Changes, *, watch: bool, parallel: bool) -> AsyncIterator[None]:
+    async def running(
+        self, applied: Changes, alters: FollowerAlters, *, watch: bool, parallel: bool
+    ) -> AsyncIterator[None]:
         """Keep the replica's background tasks running inside the context.
 
         Args:
             applied: notified when the replica has applied more groups.
+            alters: runs the leader's long ALTER statements, and may find that the server must be killed.
             watch: whether an error that stops the replica's threads ends the role.
             parallel: whether a backlog may be applied in parallel.
 
@@ -149,6 +164,7 @@ class ReplicaRole:
             nursery.start_soon(self._row_searches.run, self.tracker.is_behind)
             nursery.start_soon(watch_process, self._database)
             nursery.start_soon(watch_responses, self._database)
+            nursery.start_soon(alters.watch)
             if watch:
                 nursery.start_soon(self._ask_for_vote)
                 nursery.start_soon(

@@ -31,6 +31,7 @@ class SettingsKeeper:
         await self._settings.apply()
         versions, complete = self._versions.known()
         await self._settings.follow_versions(versions, complete=complete)
+        await self._settings.follow_members(self._versions.two_phase_alter(), complete=complete)
 
     async def run(self) -> None:
         """Follow the cluster's settings, and publish the server's security variables, until cancelled."""
@@ -51,7 +52,7 @@ class SettingsKeeper:
         seen: tuple[object, ...] = ()
         while True:
             await sleep_aligned(POLL_SECONDS)
-            now = self._condition.applied_sequence, self._versions.known()
+            now = self._condition.applied_sequence, self._versions.known(), self._versions.two_phase_alter()
             if now == seen or self._condition.reported_state not in SERVING:
                 continue
             with contextlib.suppress(ServerError, ConnectionLost):

@@ -49,6 +49,11 @@ class VersionRules:
         versions = [self._database.version, *(peer.notice.server_version for peer in peers)]
         return versions, sum(peer.votes for peer in peers) >= self._cluster.votes_elsewhere
 
+    def two_phase_alter(self) -> bool:
+        """Return whether all known members can run an ALTER beside the leader."""
+        peers = [peer.notice for peer in self._cluster.peers() if peer.notice.server_version]
+        return self._database.two_phase_alter and all(notice.two_phase_alter for notice in peers)
+
     def donor(self, failed: Sequence[str] = ()) -> Peer | None:
         """Choose a donor whose data this server's version can open, or return None."""
         return donor(self._cluster.peers(), self._database.version, failed)

@@ -1,4 +1,8 @@
-"""This module reads complete, committed event groups from the log, in order and in limited memory."""
+"""This module reads complete, committed event groups from the log, in order and in limited memory.
+
+An ALTER that was logged in two phases is read as one: COMMIT ALTER as the plain statement, and START ALTER
+and ROLLBACK ALTER as comments, which count as transactional.
+"""
 
 from collections.abc import Iterator
 from typing import Protocol
@@ -6,14 +10,17 @@ from typing import Protocol
 import msgspec
 
 from wolfscale.errors import InvariantError
+from wolfscale.mysql.binlog.events import GroupFlag
 from wolfscale.mysql.binlog.format import BinlogFormat
 from wolfscale.mysql.binlog.gtid import Gtid
+from wolfscale.mysql.binlog.two_phase_alter import LoggedAlter, Phase, read_alter
 from wolfscale.replication.log.fragments import Fragment, decode_fragment
 from wolfscale.replication.log.interface import EVENTS, ReplicatedLog
 
 READ_BYTES = 1 << 20
 KEPT_BYTES = 4 << 20
 """A group of several fragments is kept in memory up to this size, and read a second time beyond it."""
+_STANDALONE = int(GroupFlag.STANDALONE)
 
 
 class LoggedGroup(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -28,6 +35,7 @@ class LoggedGroup(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         bodies: the group's slices; None if the group is too large to keep, see `GroupReader.bodies`.
         file: the primary's binlog file; empty if unknown.
         end_position: the group's end offset in that file.
+        alter: the phase of an ALTER that the group was logged as, if any.
     """
 
     gtid: Gtid
@@ -38,6 +46,7 @@ class LoggedGroup(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     bodies: tuple[bytes | memoryview, ...] | None
     file: str = ""
     end_position: int = 0
+    alter: LoggedAlter | None = None
 
 
 class GroupSource(Protocol):
@@ -82,16 +91,19 @@ class GroupReader:
         """Return whether the log has committed entries that have not been read."""
         return self._log.commit_index >= self.next_index
 
-    def read(self) -> list[LoggedGroup]:
+    def read(self, last: int | None = None) -> list[LoggedGroup]:
         """Read about 1 MiB of further committed entries, and return the groups that they complete.
 
         The list is empty if there are no more entries, or only parts of groups; see `has_more`.
+
+        Args:
+            last: the index of the last entry to read, which must be committed; by default the commit index.
 
         Raises:
             FragmentDamaged: an entry is not a fragment.
             InvariantError: the fragments are out of order.
         """
-        last = self._log.commit_index
+        last = self._log.commit_index if last is None else last
         if last < self.next_index:
             return []
         groups = []
@@ -131,7 +143,7 @@ class GroupReader:
         if self._last is not None and self._last.sequence >= gtid.sequence:
             raise InvariantError(f"log entry {index} completes {gtid} behind {self._last}")
         self._last = gtid
-        return LoggedGroup(
+        group = LoggedGroup(
             gtid=gtid,
             plain=fragment.plain,
             format=binlog_format,
@@ -141,6 +153,10 @@ class GroupReader:
             file=fragment.file,
             end_position=fragment.end_position,
         )
+        if fragment.flags2 & _STANDALONE and (alter := read_alter(self.bodies(group))) is not None:
+            plain = alter.phase is not Phase.COMMIT
+            return msgspec.structs.replace(group, plain=plain, bodies=(alter.in_one_phase,), alter=alter)
+        return group
 
     def _add(self, index: int, fragment: Fragment) -> _Open:
         """Add a fragment to a group that consists of several fragments, and return the open group."""
@@ -161,3 +177,12 @@ class GroupReader:
             if opened.size > KEPT_BYTES:
                 opened.bodies = None
         return opened
+
+
+def short_group(log: ReplicatedLog, sequence: int) -> LoggedGroup | None:
+    """Return a committed group by its GTID sequence number; None if it is gone or has several fragments."""
+    index = log.find_sequence(sequence)
+    if index is None or not log.first_index <= index <= log.commit_index:
+        return None
+    [entry] = log.read(index, index, 1)
+    return None if decode_fragment(entry.data).number else GroupReader(log, index).read(last=index)[0]

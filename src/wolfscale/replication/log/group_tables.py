@@ -11,6 +11,7 @@ from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, EventType, parse_header
 from wolfscale.mysql.binlog.row_estimates import mapped_table
 from wolfscale.mysql.binlog.selection import split_events
+from wolfscale.mysql.binlog.two_phase_alter import is_dummy
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.errors import ReplicationError
 from wolfscale.replication.log.group_reader import GroupReader
@@ -95,6 +96,8 @@ def group_tables(gtid: Gtid, slices: Iterable[bytes | memoryview]) -> GroupTable
         else:
             end = min(len(event), header.length - CHECKSUM_BYTES)
             statement = parse_query(event, end=end, compressed=header.type == EventType.QUERY_COMPRESSED)
+            if is_dummy(statement.sql.encode()):
+                return GroupTables(gtid=gtid, tables=frozenset(), is_statement=False, is_xa=False)
             named = statement.changed_tables
             known &= named is not None
             tables.update(name for name in named or () if name.is_valid)

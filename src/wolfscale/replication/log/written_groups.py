@@ -3,7 +3,7 @@
 import trio
 
 from wolfscale.mysql.binlog.commit_marker import is_marker, thread_of_marker
-from wolfscale.mysql.binlog.events import is_uncommitted_alter, thread_of_group
+from wolfscale.mysql.binlog.events import thread_of_group
 from wolfscale.mysql.binlog.rows import WrittenGroup
 from wolfscale.mysql.binlog.selection import split_events
 from wolfscale.replication.log.group_reader import GroupReader, LoggedGroup
@@ -60,14 +60,14 @@ async def groups_written(
     found = []
     while reader.has_more and log.term_at(reader.next_index) <= term:
         for group in reader.read():
-            if group.gtid.server_id != term:
+            if group.gtid.server_id != term or (group.alter is not None and group.plain):
                 continue
             writer = thread_of_group(next(reader.bodies(group)))
             if writer is None and not definition:
                 writer = await _marked_thread(reader, group)
             if not thread_id or (writer is None and not (marked or (definition and group.plain))):
                 return None
-            if writer == thread_id and not is_uncommitted_alter(next(reader.bodies(group))):
+            if writer == thread_id:
                 bodies = group.bodies or ()
                 short = sum(map(len, bodies)) <= MAX_EVENTS
                 found.append(

@@ -35,11 +35,13 @@ class Applier:
     Attributes:
         threads: the statements and queries; other tasks use only the queries.
         changes: notified when something is asked for, and when an action ends.
+        stop_others: returns when no other replication connection is left.
     """
 
     def __init__(self, threads: ReplicaThreads) -> None:
         self.threads = threads
         self.changes = Changes()
+        self.stop_others: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
         self._state = ApplierState()
         self._actions = 0
         self._action_scope = trio.CancelScope()
@@ -51,12 +53,9 @@ class Applier:
         return self._state.source is not None
 
     @property
-    def is_applying(self) -> bool:
-        """Return whether the server is attached, started and strict, and nobody wants anything else.
-
-        An error, a backup or an administrator may have stopped the threads since; `status` shows that.
-        """
-        return self._state.is_applying
+    def allows_others(self) -> bool:
+        """Return whether another connection may replicate, until `stop_others` is called."""
+        return self._state.allows_others
 
     @property
     def parallel(self) -> bool:
@@ -238,6 +237,8 @@ class Applier:
         threads = self.threads
         match action:
             case Action.STOP_ALL | Action.STOP:
+                if action is Action.STOP_ALL:
+                    await self.stop_others()  # first, since the SQL thread may be waiting for their locks
                 await threads.stop(interrupt_workers=self._state.may_have_workers)
             case Action.DETACH:
                 await threads.reset()

@@ -117,9 +117,10 @@ class ApplierState:
         return self.is_reached and not self._stops
 
     @property
-    def is_applying(self) -> bool:
-        """Return whether the server is attached, started and strict, and nobody wants anything else."""
-        return self.is_steady and self.source is not None and not self._leniencies
+    def allows_others(self) -> bool:
+        """Return whether another connection may replicate; a restart of the default one does not end that."""
+        is_changing = {Action.STOP_ALL, Action.ATTACH} & {*self._due, self.current}
+        return self.source is not None and not (self._stops or is_changing)
 
     @property
     def may_have_workers(self) -> bool:

@@ -11,7 +11,13 @@ from pathlib import Path
 import trio
 
 from wolfscale import logs
-from wolfscale.mariadb_versions import NEWEST_TRIED, can_apply_in_parallel, is_untried, shown
+from wolfscale.mariadb_versions import (
+    NEWEST_TRIED,
+    can_alter_in_two_phases,
+    can_apply_in_parallel,
+    is_untried,
+    shown,
+)
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.client import Connection, Result
 from wolfscale.mysql.error_numbers import Errno
@@ -72,7 +78,7 @@ class Database:
     unreachable. A cancelled operation may or may not have taken effect.
     """
 
-    def __init__(self, server: Server, *, apply_threads: int = 8) -> None:
+    def __init__(self, server: Server, *, apply_threads: int = 8, two_phase_alter: bool = True) -> None:
         self.server = server
         self.apply_threads = apply_threads
         """A lagging replica applies transactions with this many worker threads."""
@@ -90,6 +96,7 @@ class Database:
         """The node controls the server's event scheduler through this object."""
         self.marker_connection_id = 0
         """The newest heartbeat row was written on the connection with this id."""
+        self._two_phase_alter = two_phase_alter
         self._idle: list[Connection] = []
         self._generation = 0
 
@@ -117,6 +124,11 @@ class Database:
     def process_id(self) -> int:
         """Return the server's process id, or 0 when it is not running."""
         return self.server.process_id
+
+    @property
+    def two_phase_alter(self) -> bool:
+        """Return whether the configuration and the server's version allow an ALTER beside the leader's."""
+        return self._two_phase_alter and can_alter_in_two_phases(self.version)
 
     async def start(self, boot: Boot) -> None:
         """Start the server as a replica with its replica threads stopped; see `Server.start`."""

@@ -17,6 +17,9 @@ from wolfscale.mysql.redaction import redact
 from wolfscale.replication.log.gtid_position import parse_position
 from wolfscale.replication.mariadb.applier_limits import lift_limits
 
+BESIDE = "/* beside the leader */ "
+"""The ALTER of the second replication connection begins with this comment; see `alter_connection`."""
+
 _WAIT_SECONDS = 0.1
 _APPLY_SECONDS = 0.05
 _SPARE_WORKERS = 2
@@ -24,7 +27,8 @@ _SPARE_WORKERS = 2
 _THREADS = "information_schema.processlist WHERE user='system user'"
 _APPLIERS = f"{_THREADS} AND command IN ('Slave_SQL', 'Slave_worker')"
 _BUSY_WORKERS = (
-    f"{_THREADS} AND command='Slave_worker' AND state NOT REGEXP '^(Commit|Waiting for (work|prior|backup))'"
+    f"{_THREADS} AND command='Slave_worker' AND state NOT REGEXP '^(Commit|Waiting for (work|prior|backup))' "
+    f"AND IFNULL(info, '') NOT LIKE '{BESIDE}%'"
 )
 """The condition matches the worker threads that have not begun to commit.
 

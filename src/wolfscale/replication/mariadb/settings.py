@@ -18,6 +18,7 @@ RESERVED_SERVER_ID = 0x80000000
 """A server that is not primary uses this server id plus its member number; no such id ever writes."""
 
 SNAPSHOT_ISOLATION = "innodb_snapshot_isolation"
+TWO_PHASE_ALTER = "binlog_alter_two_phase"
 
 RELAY_LOG = "relay-wolfscale"
 
@@ -135,10 +136,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(name="binlog_checksum", value="CRC32", reason="capture and feed check every event"),
     _off("log_bin_compress", "the node's log compresses whole batches, which is better and done once"),
     _off("encrypt_binlog", "the node reads the end of the binlog after a crash", dynamic=False),
-    _off(
-        "binlog_alter_two_phase",
-        "an ALTER is one event group, not a beginning and an end with others between them",
-    ),
+    _off(TWO_PHASE_ALTER, "the node switches it on while all members can run an ALTER beside the leader"),
     Setting(name="expire_logs_days", value="0", shown=("0", "0.000000"), reason="the node purges binlogs"),
     _off(
         "log_slave_updates",

@@ -325,6 +325,8 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         concerns: what the member has seen against its own data.
         soundness: the grade of the member's data, from its concerns and the verdicts.
         heir: the id of a member that is not sound, and that a switchover has named to lead nevertheless.
+        two_phase_alter: whether the member can and may run an ALTER beside the leader.
+        open_alters: the GTID sequence numbers of the START ALTER of each long ALTER that the primary runs.
         api_url: the URL of the member's HTTP API; empty when it has none.
         leader: the id of the leader; empty when the member knows none; None if an old version does not report
             it.
@@ -366,6 +368,8 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     concerns: tuple[Concern, ...] = ()
     soundness: Soundness = Soundness.SOUND
     heir: str = ""
+    two_phase_alter: bool = False
+    open_alters: tuple[int, ...] = ()
     api_url: str = ""
     leader: str | None = None
     mysql_address: str = ""

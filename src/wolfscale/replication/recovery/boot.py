@@ -39,6 +39,7 @@ from wolfscale.replication.mariadb.filesystem import sync_file_system
 from wolfscale.replication.mariadb.running_servers import remove_orphans
 from wolfscale.replication.mariadb.schema import SCHEMA
 from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID, Boot
+from wolfscale.replication.recovery.alter_leftovers import drop_alter_leftovers
 from wolfscale.replication.recovery.clone_files import CLONE_DIRECTORY, discard, empty, move_in
 from wolfscale.replication.recovery.decision import Position, Recovery
 from wolfscale.replication.recovery.node_record import (
@@ -152,6 +153,7 @@ async def _recover_unclean(database: Database, store: RecordStore, number: int) 
     if store.current.tenure is not None:
         # The boot has redone what a power cut took from the files.
         traces = await trio.to_thread.run_sync(find_traces, directory, store.current.settled_at)
+    await drop_alter_leftovers(database)
     recovery = Recovery(
         last_binlog=store.current.last_binlog,
         replicated=await database.position(),

@@ -1,0 +1,56 @@
+"""This module drops the copies of tables that a killed server was altering.
+
+MariaDB would drop them from its DDL log, but the boot with `--tc-heuristic-recover` deletes that log unread.
+Such a copy may be as large as its table, and has its foreign keys. It never holds the only rows: the old
+table is kept, under another name, until the copy has taken its place.
+"""
+
+from pathlib import Path
+
+import trio
+
+from wolfscale import logs
+from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.literals import identifier, literal
+from wolfscale.replication.mariadb.database import Database
+
+log = logs.logger("wolfscale.replication.orphans")
+
+_FILE_NAME = "#mysql50#"
+"""MariaDB takes the rest of a name with this prefix as the name of a file."""
+
+
+async def drop_alter_leftovers(database: Database) -> None:
+    """Drop the copies on a server that has just booted, and so runs no ALTER.
+
+    Raises:
+        ServerError, ConnectionLost: the server refused a query, or is gone.
+        OSError: a file cannot be read or deleted.
+    """
+    copies = await trio.to_thread.run_sync(_copies, database.data_directory)
+    for (directory, name), paths in copies.items():
+        log.info("dropping the copy of an ALTER that did not finish", path=paths[0])
+        async with await database.connect() as connection:
+            # A prepared XA transaction may hold a lock on a table that a foreign key refers to.
+            await connection.query("SET sql_log_bin=0, foreign_key_checks=0, innodb_lock_wait_timeout=1")
+            try:
+                decoded = f"SELECT CONVERT(_filename {literal(directory.encode())} USING utf8mb4)"
+                schema = (await connection.query(decoded)).value or ""
+                await connection.query(
+                    f"DROP TABLE IF EXISTS {identifier(schema)}.{identifier(_FILE_NAME + name)}"
+                )
+            except ServerError as error:
+                log.warning("the copy stays until the next recovery", path=paths[0], reason=str(error))
+        # InnoDB does not know a file whose creation it had not logged yet.
+        known = f"SUBSTRING_INDEX(name, '#P#', 1) = {literal(f'{directory}/{name}')}"
+        if not await database.value(f"SELECT 1 FROM information_schema.innodb_sys_tables WHERE {known}"):
+            for path in paths:
+                await trio.Path(path).unlink(missing_ok=True)
+
+
+def _copies(directory: Path) -> dict[tuple[str, str], list[Path]]:
+    """Return the files of each copy, by its schema's directory and its name."""
+    copies: dict[tuple[str, str], list[Path]] = {}
+    for path in directory.glob("*/#sql-alter-*"):
+        copies.setdefault((path.parent.name, path.stem.partition("#P#")[0]), []).append(path)
+    return copies
