@@ -25,7 +25,11 @@ SETUP = (
 
 KINDS: dict[str, tuple[str, ...]] = {
     "CREATE TABLE": ("CREATE TABLE app.fresh (id INT)",),
-    "ALTER TABLE": ("ALTER TABLE app.altered ADD COLUMN more INT DEFAULT 7",),
+    # A held commit would otherwise be that of START ALTER, which changes nothing.
+    "ALTER TABLE": (
+        "/*M!100801 SET binlog_alter_two_phase = OFF */",
+        "ALTER TABLE app.altered ADD COLUMN more INT DEFAULT 7",
+    ),
     "DROP TABLE": ("DROP TABLE app.dropped",),
     "TRUNCATE": ("TRUNCATE app.truncated",),
     "CREATE SELECT": ("CREATE TABLE app.copied ENGINE=InnoDB SELECT * FROM app.t",),

@@ -18,6 +18,7 @@ from tests.support.held_alters import (
     SCHEMA,
     held_alter,
 )
+from tests.support.hold import Stage
 from tests.support.seeds import CHAOS, chance_from
 from tests.support.single_server import until_true
 from wolfscale.mysql.error_numbers import Errno
@@ -255,6 +256,27 @@ async def test_new_term_ends_an_open_alter_and_keeps_a_committed_one(is_committe
         assert ("`n` bigint" in shown) is is_committed
         assert await runs(heir) - before == 1
         assert [await alter_thread(member) for member in rig.alive] == [None] * 3
+
+
+async def test_alter_whose_leader_dies_before_the_acknowledgement_of_its_commit_is_kept():
+    async with shop_rig() as (rig, heir):
+        old = rig.leader
+        async with altering(rig, COPY) as held:
+            rig.log.hold(Stage.COMMITTED)
+            await held.release()
+
+            async def has_committed():
+                return "`n` bigint" in (await heir.database.query("SHOW CREATE TABLE shop.t")).rows[0][1]
+
+            await until_true(has_committed)
+            old.kill()
+            rig.log.depose()
+            await old.wait_dead()
+        rig.log.release()
+        rig.log.elect(heir.number)
+        old.start()
+        await assert_equal(rig, repaired=[old])
+        assert await has_committed()
 
 
 @pytest.mark.parametrize("is_killed", [False, True], ids=["stopped", "killed"])

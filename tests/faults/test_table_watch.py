@@ -81,15 +81,16 @@ async def test_table_is_unchanged_unless_a_commit_reaches_it(monkeypatch):
         statements, before = RecentStatements(member.log), rig.log.newest_sequence()
         assert await unchanged("ALTER TABLE app.aria ENGINE=InnoDB", "DELETE FROM app.aria") == set()
         assert await unchanged() == INNODB | {"aria"}
-        assert statements.newest() == before + 1
+        altered = statements.newest()
+        assert altered == before + 1 + member.database.two_phase_alter
         assert statements.named_after(before) == {TableName("app", "aria")}
-        assert statements.named_after(before + 1) == set()
+        assert statements.named_after(altered) == set()
 
         monkeypatch.setattr(recent_changes, "MAX_ENTRIES", 0)
         skipped = ("ALTER TABLE app.aria ENGINE=Aria", "INSERT INTO app.aria VALUES (1)")
         assert await unchanged(*skipped) == set()
         assert await unchanged() == INNODB
-        assert statements.named_after(before + 1) is None
+        assert statements.named_after(altered) is None
 
         monkeypatch.setattr(table_watch, "LOG_SECONDS", 0.01)
         with pytest.raises(ControlLost):

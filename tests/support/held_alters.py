@@ -55,11 +55,15 @@ class HeldAlter:
         self.ended = trio.Event()
         self._reader = reader
 
-    async def finish(self):
-        """Let the ALTER end, and return its error number, or 0."""
+    async def release(self):
+        """Let the ALTER go on."""
         if self.writer is not None:
             await self.writer.query("COMMIT")
         await self._reader.query("COMMIT")
+
+    async def finish(self):
+        """Let the ALTER end, and return its error number, or 0."""
+        await self.release()
         await self.ended.wait()
         return 0 if self.error is None else self.error.errno
 
