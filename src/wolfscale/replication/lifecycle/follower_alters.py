@@ -274,6 +274,8 @@ class FollowerAlters:
                     return self._give_up(attempt.start, "it has used the session's time zone or the clock")
                 is_alive = conflicts is not None and await self._connection.is_alive(conflicts.thread)
                 return "" if is_alive else self._give_up(attempt.start, "it has failed on this server")
+            if conflicts is None and trio.current_time() > attempt.began_at + HANG_SECONDS:
+                return "no worker thread runs it"  # a read lock may have ended it before it was seen
             if reason := await self._why_in_the_way(attempt.start, conflicts):
                 return reason
             with trio.move_on_after(WATCH_SECONDS):
