@@ -119,7 +119,7 @@ class FollowerAlters:
                 attempt.commit = group
                 self._changes.notify()
                 await self._changes.wait_until(lambda: self._attempt is not attempt)
-            return await self._has_applied(group.gtid.sequence)
+            return await self._database.replica.applies_soon(group.gtid.sequence, 0)
         except (ServerError, ConnectionLost) as error:
             raise ReplicaGone(str(error)) from error
 
@@ -218,12 +218,9 @@ class FollowerAlters:
     async def _reach(self, sequence: int, start: int) -> bool:
         """Wait until the server has applied a group; return False if the ALTER is no longer wanted."""
         while self._wanted() == start:
-            if await self._has_applied(sequence, WATCH_SECONDS):
+            if await self._database.replica.applies_soon(sequence, WATCH_SECONDS):
                 return self._wanted() == start
         return False
-
-    async def _has_applied(self, sequence: int, seconds: float = 0) -> bool:
-        return await self._database.value(f"SELECT MASTER_GTID_WAIT('0-1-{sequence}', {seconds})") == "0"
 
     async def _begin(self, attempt: _Attempt, feed: AlterFeed) -> None:
         """Send START ALTER while the position stands still.
@@ -317,7 +314,7 @@ class FollowerAlters:
         assert attempt.gtid is not None
         gtid, attempt.is_committing = attempt.commit.gtid, True
         feed.send(build_phase(gtid, Phase.COMMIT, attempt.gtid.sequence, attempt.execution, comment=BESIDE))
-        while not await self._has_applied(gtid.sequence, WATCH_SECONDS):
+        while not await self._database.replica.applies_soon(gtid.sequence, WATCH_SECONDS):
             status = await self._connection.status()
             if status is None or status.is_stopped or status.error or (feed.is_broken and status.groups < 2):
                 self._give_up(attempt.start, (status and status.error) or _STOPPED)
