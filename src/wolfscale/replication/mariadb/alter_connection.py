@@ -11,11 +11,10 @@ from typing import Final
 import trio
 
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.mysql.literals import literal
 from wolfscale.mysql.redaction import redact
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.process import Account
-from wolfscale.replication.mariadb.replica_threads import BESIDE
+from wolfscale.replication.mariadb.replica_threads import BESIDE, Source, stop_connection
 
 NAME: Final = "wolfscale_alter"
 
@@ -48,11 +47,8 @@ class AlterConnection:
 
     async def open(self, address: tuple[str, int], login: Account) -> None:
         """Start replicating from the feed of one ALTER."""
-        await self._query(
-            f"CHANGE MASTER '{NAME}' TO MASTER_HOST={literal(address[0])}, MASTER_PORT={address[1]}, "
-            f"MASTER_USER={literal(login.user)}, MASTER_PASSWORD={literal(login.password)}, "
-            "MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=1, MASTER_SSL=0"
-        )
+        source = Source(host=address[0], port=address[1], user=login.user, password=login.password)
+        await self._query(f"CHANGE MASTER '{NAME}' TO {source.options}")
         await self._query(f"SET GLOBAL {NAME}.slave_parallel_mode='conservative'")
         await self._query(f"START SLAVE '{NAME}'")
 
@@ -99,17 +95,7 @@ class AlterConnection:
         """
         if await self.status() is None:
             return
-        failure: ServerError | ConnectionLost | None = None
-        async with trio.open_nursery() as nursery:
-            if interrupt:
-                nursery.start_soon(self._interrupt)
-            try:
-                await self._query(f"STOP SLAVE '{NAME}'")
-            except (ServerError, ConnectionLost) as error:
-                failure = error  # the nursery would wrap it
-            nursery.cancel_scope.cancel()
-        if failure is not None:
-            raise failure
+        await stop_connection(self._query, f"STOP SLAVE '{NAME}'", self._interrupt if interrupt else None)
         await self._query(f"RESET SLAVE '{NAME}' ALL")
 
     async def _interrupt(self) -> None:

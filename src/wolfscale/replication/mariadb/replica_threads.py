@@ -51,6 +51,18 @@ class Source:
     password: str = field(repr=False)
     workers: int = 0
 
+    @property
+    def options(self) -> str:
+        """Return the options of CHANGE MASTER that replicate from this source at `gtid_slave_pos`.
+
+        TLS, which replicas require by default since MariaDB 11.4, is turned off on the loopback interface.
+        """
+        return (
+            f"MASTER_HOST={literal(self.host)}, MASTER_PORT={self.port}, MASTER_USER={literal(self.user)}, "
+            f"MASTER_PASSWORD={literal(self.password)}, MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=1, "
+            "MASTER_SSL=0"
+        )
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReplicaStatus:
@@ -95,6 +107,23 @@ def failure(status: ReplicaStatus) -> tuple[int, str]:
     return 0, ""
 
 
+async def stop_connection(
+    query: Callable[[str], Awaitable[Result]], statement: str, interrupt: Callable[[], Awaitable[None]] | None
+) -> None:
+    """Run a STOP SLAVE statement, and until it returns a task that interrupts what it waits for."""
+    refusal: WolfScaleError | OSError | None = None
+    async with trio.open_nursery() as nursery:
+        if interrupt is not None:
+            nursery.start_soon(interrupt)
+        try:
+            await query(statement)
+        except (WolfScaleError, OSError) as error:
+            refusal = error  # the nursery would wrap it
+        nursery.cancel_scope.cancel()
+    if refusal is not None:
+        raise refusal
+
+
 class ReplicaThreads:
     """These statements and queries concern one server's replica threads; query errors propagate.
 
@@ -110,8 +139,7 @@ class ReplicaThreads:
     async def configure(self, source: Source) -> None:
         """Set a stopped server up to replicate serially from a source at `gtid_slave_pos`.
 
-        The pool of worker threads can be sized only while no connection replicates. TLS, which replicas
-        require by default since MariaDB 11.4, is turned off because the source is on this machine.
+        The pool of worker threads can be sized only while no connection replicates.
         """
         if source.workers:
             await self._query(
@@ -119,11 +147,7 @@ class ReplicaThreads:
                 f"slave_parallel_threads={source.workers + _SPARE_WORKERS}, "
                 f"slave_domain_parallel_threads={source.workers}"
             )
-        await self._query(
-            f"CHANGE MASTER TO MASTER_HOST={literal(source.host)}, MASTER_PORT={source.port}, "
-            f"MASTER_USER={literal(source.user)}, MASTER_PASSWORD={literal(source.password)}, "
-            "MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=1, MASTER_HEARTBEAT_PERIOD=5, MASTER_SSL=0"
-        )
+        await self._query(f"CHANGE MASTER TO {source.options}, MASTER_HEARTBEAT_PERIOD=5")
 
     async def set_mode(self, *, parallel: bool) -> None:
         """Choose whether the default connection, which must be stopped, uses worker threads."""
@@ -149,17 +173,8 @@ class ReplicaThreads:
 
     async def stop(self, *, interrupt_workers: bool = False) -> None:
         """Stop the replica threads, if any are running."""
-        refusal: WolfScaleError | OSError | None = None
-        async with trio.open_nursery() as nursery:
-            if interrupt_workers:
-                nursery.start_soon(self._interrupt_workers)
-            try:
-                await self._query("STOP SLAVE")
-            except (WolfScaleError, OSError) as error:
-                refusal = error  # the nursery would wrap it
-            nursery.cancel_scope.cancel()
-        if refusal is not None:
-            raise refusal
+        interrupt = self._interrupt_workers if interrupt_workers else None
+        await stop_connection(self._query, "STOP SLAVE", interrupt)
 
     async def _interrupt_workers(self) -> None:
         """Interrupt busy worker threads, since STOP SLAVE waits for every transaction they have begun."""
