@@ -6,6 +6,7 @@ The leader's server is the oracle: it runs the client's statement as any MariaDB
 from contextlib import asynccontextmanager
 
 import pytest
+import trio
 
 from tests.faults.fault_comparing import compared
 from tests.faults.fault_rig import SERVING, running_rig, until
@@ -24,7 +25,9 @@ from tests.support.single_server import until_true
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.replication.lifecycle import follower_alters, open_alters
 from wolfscale.replication.mariadb import alter_conflicts
+from wolfscale.replication.mariadb.alter_connection import AlterConnection
 from wolfscale.replication.mariadb.lock_waits import lock_holders
+from wolfscale.replication.mariadb.replica_threads import BESIDE
 
 pytestmark = [pytest.mark.faults, NEEDS_TWO_PHASES]
 
@@ -314,6 +317,23 @@ async def test_alter_gives_way_to_a_backup_and_begins_again(statements):
         assert await runs(follower) == before
 
 
+async def test_alter_that_a_read_lock_ends_before_its_thread_is_seen_begins_again(monkeypatch):
+    unlocked, thread = trio.Event(), AlterConnection.thread
+
+    async def late_thread(connection):
+        await unlocked.wait()
+        return await thread(connection)
+
+    monkeypatch.setattr(AlterConnection, "thread", late_thread)
+    async with shop_rig() as (rig, follower), altering(rig, COPY) as held:
+        async with await follower.database.connect() as backup:
+            await backup.query("FLUSH TABLES WITH READ LOCK")
+        unlocked.set()
+        await until_true(lambda: alter_thread(follower))
+        assert await held.finish() == 0
+        await assert_equal(rig)
+
+
 @pytest.mark.parametrize("alter", [COPY, INDEX])
 async def test_member_that_is_cloned_from_a_follower_joins_the_alter(alter):
     async with shop_rig(3) as (rig, follower), altering(rig, alter) as held:
@@ -334,7 +354,9 @@ async def test_alter_that_has_failed_on_the_follower_alone_runs_there_again():
         wide = ("SET innodb_strict_mode = OFF", f"ALTER TABLE t {columns}, ALGORITHM = COPY")
 
         async def has_failed():
-            return await runs(follower) > before and not copies(follower)
+            has_begun = await runs(follower) > before
+            idle = await follower.database.value(f"{PROCESSES} info LIKE '{BESIDE}%' AND state = ''")
+            return has_begun and idle and not copies(follower)
 
         async with held_alter(rig.leader.database.connect, *wide) as held:
             await until_true(has_failed)

@@ -275,7 +275,7 @@ class FollowerAlters:
                 return "no worker thread runs it"  # a read lock may have ended it before it was seen
             if reason := await self._why_in_the_way(attempt.start, conflicts):
                 return reason
-            with trio.move_on_after(WATCH_SECONDS):
+            with trio.move_on_after(POLL_SECONDS if conflicts is None else WATCH_SECONDS):
                 await self._changes.wait_until(lambda: attempt.commit is not None or not self._may_run())
 
     async def _why_in_the_way(self, start: int, conflicts: AlterConflicts | None) -> str:
