@@ -59,6 +59,19 @@ async def test_alter_that_a_new_term_ends_is_run_again_for_the_client(cluster, p
     assert all(map(cluster.keeps_its_data, cluster.followers(leader)))
 
 
+async def test_switchover_interrupts_the_alter_of_a_procedure(cluster, plain):
+    await cluster.on_writable([*SET_UP, f"CREATE DEFINER = {ACCOUNT} PROCEDURE migrate() {COPY}"])
+    leader = await cluster.wait_writable()
+    follower = cluster.followers(leader)[0]
+    async with altering(cluster, "CALL migrate()", through=follower) as held:
+        heir = cluster.node(follower).name
+        await switch_over(cluster.node(leader).endpoint, heir, timeout_seconds=PATIENCE)
+        await held.ended.wait()
+        assert held.error.errno == Errno.QUERY_INTERRUPTED
+    await cluster.wait_serving()
+    await assert_like_plain(cluster, plain)
+
+
 async def test_backup_of_a_follower_during_an_alter_is_whole(cluster, plain, tmp_path):
     await cluster.on_writable(SET_UP)
     follower = cluster.followers(await cluster.wait_writable())[0]

@@ -7,8 +7,10 @@ import sys
 import pytest
 import trio
 
+from tests.support.held_alters import HAS_TWO_PHASES
 from tests.support.mariadb import scratch_directory
 from tests.support.paths import ROOT
+from tests.support.single_server import until_true
 from wolfscale.api.client import fetch_diagnosis
 from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo.accounts import DATABASE
@@ -37,6 +39,13 @@ def write_and_read(port, number):
         cursor.execute("INSERT INTO steps VALUES (%s)", (number,))
         cursor.execute("SELECT MAX(id) FROM steps")
         assert cursor.fetchone() == (number,)
+
+
+def alter(port, number):
+    with connect(port) as client, client.cursor() as cursor:
+        cursor.execute(f"ALTER TABLE steps ADD INDEX plain_{number} (id)")
+        cursor.execute("SET binlog_alter_two_phase = ON")
+        cursor.execute(f"ALTER TABLE steps ADD INDEX phased_{number} (id)")
 
 
 def check_diagnostics(port, cluster, commit):
@@ -73,6 +82,10 @@ async def test_rolling_upgrade_loses_nothing_and_copies_nothing(commit, leader_f
         diagnosis = await fetch_diagnosis(cluster.node(number).endpoint)
         return any("different versions of WolfScale" in finding.what for finding in diagnosis.findings)
 
+    async def logs_two_phases():
+        leader = await cluster.wait_writable()
+        return await cluster.query(leader, "SELECT @@GLOBAL.binlog_alter_two_phase") == ((1,),)
+
     try:
         with monkeypatch.context() as released:
             released.setenv("PYTHONPATH", str(source_of(commit, tmp_path)))
@@ -99,6 +112,11 @@ async def test_rolling_upgrade_loses_nothing_and_copies_nothing(commit, leader_f
                 with trio.fail_after(60):
                     while await warns_of_versions(number) != (number != order[-1]):
                         await trio.sleep(0.1)
+                if number != order[-1]:
+                    assert not await logs_two_phases()
+                elif HAS_TWO_PHASES:
+                    await until_true(logs_two_phases)
+                await trio.to_thread.run_sync(alter, cluster.node(number).mysql_port, number)
             writers.stop()
         await cluster.wait_for(level(*cluster.numbers), "all nodes to be level")
         assert (await compare_servers(cluster, cluster.numbers)).differences == ()

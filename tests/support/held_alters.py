@@ -16,9 +16,9 @@ from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.mariadb.replica_threads import BESIDE
 
+HAS_TWO_PHASES = can_alter_in_two_phases(subprocess.getoutput("PATH=$PATH:/usr/sbin mariadbd --version"))
 NEEDS_TWO_PHASES = pytest.mark.skipif(
-    not can_alter_in_two_phases(subprocess.getoutput("PATH=$PATH:/usr/sbin mariadbd --version")),
-    reason="this MariaDB is too old to run an ALTER beside its primary",
+    not HAS_TWO_PHASES, reason="this MariaDB is too old to run an ALTER beside its primary"
 )
 SCHEMA = (
     "CREATE OR REPLACE DATABASE shop COLLATE utf8mb4_general_ci",
