@@ -116,6 +116,7 @@ async def test_outside_readers_and_archives_get_one_plain_alter(cluster, plain, 
         *SCHEMA,
         f"CHANGE MASTER TO MASTER_HOST='127.0.0.1', MASTER_PORT={port}, MASTER_USER='outside', MASTER_SSL=0, "
         f"MASTER_PASSWORD='secret', MASTER_LOG_FILE='{file}', MASTER_LOG_POS={offset}, MASTER_USE_GTID=no",
+        "SET GLOBAL replicate_wild_ignore_table = 'wolfscale.%'",  # this server lacks the heartbeat table
         "START SLAVE",
     )
     wait = f"SELECT MASTER_POS_WAIT('{last}', {end}, {PATIENCE}) >= 0"

@@ -385,7 +385,8 @@ async def test_one_member_without_the_key_switches_it_off_for_all():
         follower.two_phase_alter = False
         follower.start()
         await until_true(lambda: is_switched(rig.leader, "0"))
-        before = rig.log.newest_sequence()
+        [[file, offset, *_]] = (await rig.leader.database.query("SHOW MASTER STATUS")).rows
         await rig.on_leader("USE shop", COPY)
-        assert rig.log.newest_sequence() == before + 1
+        events = await rig.leader.database.query(f"SHOW BINLOG EVENTS IN '{file}' FROM {offset}")
+        assert [info for *_, info in events.rows if "ALTER" in info] == [f"use `shop`; {COPY}"]
         await assert_equal(rig)
