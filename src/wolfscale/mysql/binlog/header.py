@@ -116,6 +116,19 @@ def build_event(
     return event + _UINT32.pack(zlib.crc32(event)) if checksum else event
 
 
+def with_body(event: bytes, body: bytes) -> bytes:
+    """Return an event with another body, and the length and checksum that belong to it."""
+    header = parse_header(event)
+    return build_event(
+        header.type,
+        body,
+        server_id=header.server_id,
+        flags=header.flags,
+        timestamp=header.timestamp,
+        end_position=header.end_position,
+    )
+
+
 def check_checksum(event: bytes | bytearray | memoryview) -> None:
     """Compare the last four bytes of a whole event with the CRC32 of the rest.
 

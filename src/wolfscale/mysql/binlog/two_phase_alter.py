@@ -13,7 +13,14 @@ import msgspec
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.events import QUERY_HEADER, GroupFlag, MoreFlag, read_gtid_flags
 from wolfscale.mysql.binlog.gtid import Gtid
-from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, HEADER_BYTES, EventType, build_event, parse_header
+from wolfscale.mysql.binlog.header import (
+    CHECKSUM_BYTES,
+    HEADER_BYTES,
+    EventType,
+    build_event,
+    parse_header,
+    with_body,
+)
 from wolfscale.mysql.binlog.row_changes import whole_events
 from wolfscale.mysql.binlog.selection import Slices
 from wolfscale.mysql.buffer import PacketBuffer
@@ -140,7 +147,7 @@ def _read(gtid: bytes, events: list[bytes]) -> LoggedAlter | None:
         phase=phase,
         start=start,
         execution=execution if variables else None,
-        in_one_phase=b"".join((plain_gtid, *context, _with_body(query, QUERY_HEADER.pack(*head) + plain))),
+        in_one_phase=b"".join((plain_gtid, *context, with_body(query, QUERY_HEADER.pack(*head) + plain))),
     )
 
 
@@ -157,7 +164,7 @@ def _gtid_without_phase(event: bytes, phase: Phase) -> tuple[int, bytes]:
     plain += body.take(1 if more & MoreFlag.ENGINES else 0)
     if phase is not Phase.START:
         [start] = _SEQUENCE.unpack(body.take(_SEQUENCE.size))
-    return start, _with_body(event, bytes(plain + body.take(body.remaining)).ljust(len(whole), b"\0"))
+    return start, with_body(event, bytes(plain + body.take(body.remaining)).ljust(len(whole), b"\0"))
 
 
 def _variables(status: bytes) -> dict[int, bytes] | None:
@@ -186,18 +193,6 @@ def _counted(body: PacketBuffer, item_bytes: int = 1) -> bytes:
 
 def _phase_variable(phase: Phase, start: int) -> bytes:
     return bytes((_PHASE, phase)) + (b"" if phase is Phase.START else _SEQUENCE.pack(start))
-
-
-def _with_body(event: bytes, body: bytes) -> bytes:
-    header = parse_header(event)
-    return build_event(
-        header.type,
-        body,
-        server_id=header.server_id,
-        flags=header.flags,
-        timestamp=header.timestamp,
-        end_position=header.end_position,
-    )
 
 
 def build_phase_gtid(gtid: Gtid, phase: Phase, start: int) -> bytes:

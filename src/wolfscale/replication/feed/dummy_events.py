@@ -6,7 +6,7 @@ filters do not apply to ALTER EVENT.
 """
 
 from wolfscale.mysql.binlog.events import query_text
-from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, HEADER_BYTES, EventType, build_event, parse_header
+from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, HEADER_BYTES, EventType, parse_header, with_body
 from wolfscale.mysql.binlog.selection import split_events
 from wolfscale.mysql.binlog.two_phase_alter import DUMMY
 from wolfscale.replication.mariadb.scheduled_events import ENABLED_AT_PROMOTION
@@ -28,11 +28,4 @@ def _replaced(event: bytes) -> bytes:
     header, end = parse_header(event), len(event) - CHECKSUM_BYTES
     if header.type != EventType.QUERY or not ENABLED_AT_PROMOTION.fullmatch(sql := query_text(event, end)):
         return event
-    return build_event(
-        EventType.QUERY,
-        event[HEADER_BYTES : end - len(sql)] + _COMMENT.ljust(len(sql)),
-        server_id=header.server_id,
-        flags=header.flags,
-        timestamp=header.timestamp,
-        end_position=header.end_position,
-    )
+    return with_body(event, event[HEADER_BYTES : end - len(sql)] + _COMMENT.ljust(len(sql)))
