@@ -18,6 +18,7 @@ from tests.support.held_alters import (
     PROCESSES,
     SCHEMA,
     held_alter,
+    is_switched,
 )
 from tests.support.hold import Stage
 from tests.support.seeds import CHAOS, chance_from
@@ -94,10 +95,6 @@ async def shop_rig(members=2):
         await rig.on_leader(*SCHEMA)
         await rig.level()
         yield rig, rig.members[2]
-
-
-async def is_switched(member, value):
-    return await member.database.value("SELECT @@GLOBAL.binlog_alter_two_phase") == value
 
 
 async def alter_thread(member):

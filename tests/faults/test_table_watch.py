@@ -4,6 +4,8 @@ import msgspec
 import pytest
 
 from tests.faults.fault_rig import running_rig
+from tests.support.held_alters import is_switched
+from tests.support.single_server import until_true
 from wolfscale.app.proxies import table_watch
 from wolfscale.app.proxies.table_watch import TableWatch
 from wolfscale.errors import WolfScaleError
@@ -78,6 +80,8 @@ async def test_table_is_unchanged_unless_a_commit_reaches_it(monkeypatch):
         xa = ("XA START 'x'", "DELETE FROM app.low", "XA END 'x'", "XA PREPARE 'x'", "XA COMMIT 'x'")
         assert await unchanged(*xa) == set()
 
+        if member.database.two_phase_alter:
+            await until_true(lambda: is_switched(rig.leader, "1"))
         statements, before = RecentStatements(member.log), rig.log.newest_sequence()
         assert await unchanged("ALTER TABLE app.aria ENGINE=InnoDB", "DELETE FROM app.aria") == set()
         assert await unchanged() == INNODB | {"aria"}

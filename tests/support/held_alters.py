@@ -143,6 +143,11 @@ async def held_alter(connect, *statements, client=None):
         nursery.cancel_scope.cancel()
 
 
+async def is_switched(member, value):
+    """Return whether the server of a rig's member has this value of `binlog_alter_two_phase`."""
+    return await member.database.value("SELECT @@GLOBAL.binlog_alter_two_phase") == value
+
+
 def on_server(cluster, number):
     """Return how to connect to a node's own MariaDB."""
     socket_path, user, password = admin_connection_info(cluster.node(number).data_dir)
