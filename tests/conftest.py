@@ -4,6 +4,7 @@ import functools
 import gc
 import inspect
 import json
+import logging
 import os
 import sys
 from collections import Counter
@@ -94,6 +95,18 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> LoadFileS
 DURATIONS = ROOT / "tests" / "durations.json"
 """This file has the seconds of each test file that takes two or more. `make durations` renews it."""
 _measured: Counter[str] = Counter()
+
+
+class _WithFields(logging.Formatter):
+    """The report of a failed test shows each event's fields, which hold its reason."""
+
+    def formatMessage(self, record: logging.LogRecord) -> str:
+        return f"{super().formatMessage(record)} {getattr(record, 'wolfscale_fields', '')}"
+
+
+def pytest_sessionstart(session: pytest.Session) -> None:
+    report = session.config.pluginmanager.getplugin("logging-plugin").report_handler
+    report.setFormatter(_WithFields("%(asctime)s %(levelname)s %(name)s: %(message)s"))
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
