@@ -101,6 +101,18 @@ async def alter_thread(member):
     return await member.database.value(BESIDE_LEADER) if member.lifecycle.state in SERVING else None
 
 
+async def found(ask):
+    """Ask until there is a result; the process list shows no statement of a thread that it finds busy."""
+    results = []
+
+    async def has_result():
+        results.append(await ask())
+        return results[-1]
+
+    await until_true(has_result)
+    return results[-1]
+
+
 async def runs(member):
     """Return how many ALTER statements a server has begun."""
     return int(float(await member.database.value(RUNS)))
@@ -172,7 +184,7 @@ async def test_alter_outlasts_other_ddl_comparisons_and_restarts_of_the_first_co
     async with shop_rig() as (rig, follower):
         await rig.on_leader("CREATE TABLE demo.aria (id INT) ENGINE = Aria", "CREATE SEQUENCE demo.numbers")
         async with altering(rig, COPY) as held:
-            thread = await alter_thread(follower)
+            thread = await found(lambda: alter_thread(follower))
             await rig.on_leader(
                 "INSERT INTO shop.other VALUES (1)",
                 "INSERT INTO demo.aria VALUES (NEXTVAL(demo.numbers))",
@@ -185,7 +197,7 @@ async def test_alter_outlasts_other_ddl_comparisons_and_restarts_of_the_first_co
             await rig.on_leader("INSERT INTO shop.other VALUES (2, 2)")
             await rig.level()
             await follower.database.applier.restart()
-            assert await alter_thread(follower) == thread
+            assert await found(lambda: alter_thread(follower)) == thread
             before = await runs(follower)
             assert await held.finish() == 0
         await assert_equal(rig)
@@ -226,7 +238,7 @@ async def test_fact_35_follower_begins_an_alter_after_more_rollbacks_than_it_has
     async with shop_rig() as (rig, follower):
         for number in range(int(await follower.database.value("SELECT @@slave_parallel_threads")) + 1):
             async with altering(rig, COPY) as held:
-                [[thread]] = (await rig.leader.database.query(f"{PROCESSES} info = '{COPY}'")).rows
+                thread = await found(lambda: rig.leader.database.value(f"{PROCESSES} info = '{COPY}'"))
                 await rig.leader.database.query(f"KILL QUERY {thread}")
                 await held.ended.wait()
                 assert await held.finish() == Errno.QUERY_INTERRUPTED
@@ -314,6 +326,28 @@ async def test_alter_gives_way_to_a_backup_and_begins_again(statements):
         assert await runs(follower) == before
 
 
+async def test_fact_35_kill_that_has_come_too_late_for_a_worker_thread_fails_no_alter():
+    async with shop_rig() as (rig, follower):
+        before = await runs(follower)
+        for [thread] in (await follower.database.query(f"{PROCESSES} command = 'Slave_worker'")).rows:
+            await follower.database.query(f"KILL QUERY {thread}")
+        async with altering(rig, COPY) as held:
+            assert await held.finish() == 0
+        await assert_equal(rig)
+        assert await runs(follower) - before == 1
+
+
+async def test_fact_37_worker_thread_that_shows_as_killed_is_not_taken_for_a_session():
+    async with shop_rig() as (rig, follower), altering(rig, COPY):
+        database = follower.database
+        await database.query(f"KILL QUERY {await found(lambda: alter_thread(follower))}")
+        async with await database.connect() as waiter, trio.open_nursery() as nursery:
+            nursery.start_soon(waiter.query, "LOCK TABLES shop.t WRITE")
+            await until_true(lambda: database.replica.waits_for_table(waiter.connection_id))
+            assert await lock_holders(database.query, waiter.connection_id, table=("shop", "t")) == []
+            nursery.cancel_scope.cancel()
+
+
 async def test_alter_that_a_read_lock_ends_before_its_thread_is_seen_begins_again(monkeypatch):
     unlocked, thread = trio.Event(), AlterConnection.thread
 
@@ -365,7 +399,7 @@ async def test_alter_that_has_failed_on_the_follower_alone_runs_there_again():
 async def test_fact_35_alter_that_fails_on_the_follower_at_its_commit_costs_a_restart(monkeypatch):
     monkeypatch.setattr(follower_alters, "HANG_SECONDS", 1)
     async with shop_rig() as (rig, follower), altering(rig, INDEX) as held:
-        server, thread = follower.database.process_id, await alter_thread(follower)
+        server, thread = follower.database.process_id, await found(lambda: alter_thread(follower))
         async with await follower.database.connect() as reader:
             for statement in ("BEGIN", "SELECT 1 FROM shop.t LIMIT 1"):
                 await reader.query(statement)

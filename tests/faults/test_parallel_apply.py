@@ -62,7 +62,9 @@ async def start_workers(rig: Rig, member: Member) -> None:
 
     await rig.level()
     if not applier.parallel:
-        await until_true(has_workers)
+        with pytest.MonkeyPatch.context() as patch:
+            keep_workers(patch)  # they may start late, and meet the lock of the next turn
+            await until_true(has_workers)
 
 
 async def write(rig: Rig, chance: random.Random, transactions: int = BACKLOG) -> None:
@@ -93,10 +95,10 @@ async def write_until_busy(rig: Rig, member: Member, chance: random.Random) -> N
 def keep_workers(patch: pytest.MonkeyPatch) -> None:
     """Keep the node from stopping worker threads that it finds waiting for a lock."""
 
-    async def never(self: parallel_apply.ParallelApply) -> bool:
-        return False
+    async def nobody(*_: object) -> None:
+        return None
 
-    patch.setattr(parallel_apply.ParallelApply, "_are_stuck", never)
+    patch.setattr(parallel_apply, "lock_holders", nobody)
 
 
 async def assert_equal_without_a_clone(rig: Rig) -> None:

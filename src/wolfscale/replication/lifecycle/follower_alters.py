@@ -200,6 +200,9 @@ class FollowerAlters:
             return
         if await backups(self._database):
             return
+        if await self._database.replica.has_killed_worker():
+            await self._database.applier.restart()  # the server then has new worker threads
+            return
         zone = await self._database.value("SELECT @@GLOBAL.time_zone") or ""
         if self._wanted() != start:
             return

@@ -34,8 +34,11 @@ _ACCOUNTS = (
 Until all the accounts are changed, no privileges can be looked up, and no process list state shows that wait
 (`LOCK_grant` in sql/sql_acl.cc). With thousands of accounts it takes seconds.
 """
-_NO_WORKER = "p.command <> 'Slave_worker'"
-"""The condition excludes parallel worker threads, which constantly wait for each other and resolve that."""
+_NO_WORKER = "NOT (p.user = 'system user' AND p.command IN ('Slave_worker', 'Killed', 'Busy'))"
+"""The condition excludes parallel worker threads, which constantly wait for each other and resolve that.
+
+One that must give way shows as `Killed`, and any thread as `Busy` while its data is locked (sql/sql_show.cc).
+"""
 _UNKNOWN_TABLE = Errno.UNKNOWN_TABLE
 """A query of METADATA_LOCK_INFO fails with this error when the plugin is not loaded."""
 

@@ -236,6 +236,10 @@ class ReplicaThreads:
         """Return the ids of the worker threads that are in the middle of a transaction."""
         return await self._ids(_BUSY_WORKERS)
 
+    async def has_killed_worker(self) -> bool:
+        """Return whether a KILL has reached an idle worker thread, which makes its next group fail."""
+        return bool(await self._ids(f"{_THREADS} AND command='Killed' AND state LIKE 'Waiting for work%'"))
+
     async def waits_for_table(self, connection_id: int) -> bool:
         """Return whether a session waits for another session to release a table's metadata lock."""
         result = await self._query(
