@@ -50,21 +50,26 @@ async def start_workers(rig: Rig, member: Member) -> None:
     applier = member.database.applier
 
     async def has_workers() -> bool:
-        async with await member.database.connect() as reader:
-            await reader.query("LOCK TABLES busy.done READ")
-            await rig.on_leader("INSERT INTO busy.done VALUES ()")
-            await until_true(member.database.replica.is_blocked)
+        if not applier.parallel:
+            async with await member.database.connect() as reader:
+                await reader.query("LOCK TABLES busy.done READ")
+                await rig.on_leader("INSERT INTO busy.done VALUES ()")
+                await until_true(member.database.replica.is_blocked)
+                await trio.sleep(2 * parallel_apply.BEHIND_SECONDS)
+            await rig.level()
             await trio.sleep(2 * parallel_apply.BEHIND_SECONDS)
-        await rig.level()
-        await trio.sleep(2 * parallel_apply.BEHIND_SECONDS)
+        if not applier.parallel:
+            return False
         await applier.status()  # waits for a switch that has begun
+        # START SLAVE returns while a backup's lock can still stop the SQL thread before its first group.
+        await rig.on_leader("INSERT INTO busy.done VALUES ()")
+        await rig.level()
         return applier.parallel
 
     await rig.level()
-    if not applier.parallel:
-        with pytest.MonkeyPatch.context() as patch:
-            keep_workers(patch)  # they may start late, and meet the lock of the next turn
-            await until_true(has_workers)
+    with pytest.MonkeyPatch.context() as patch:
+        keep_workers(patch)  # they may start late, and meet the lock of the next turn
+        await until_true(has_workers)
 
 
 async def write(rig: Rig, chance: random.Random, transactions: int = BACKLOG) -> None:
