@@ -98,19 +98,8 @@ async def shop_rig(members=2):
 
 
 async def alter_thread(member):
+    """Return the id of the ALTER's thread, or None, also while the process list finds that thread busy."""
     return await member.database.value(BESIDE_LEADER) if member.lifecycle.state in SERVING else None
-
-
-async def found(ask):
-    """Ask until there is a result; the process list shows no statement of a thread that it finds busy."""
-    results = []
-
-    async def has_result():
-        results.append(await ask())
-        return results[-1]
-
-    await until_true(has_result)
-    return results[-1]
 
 
 async def runs(member):
@@ -184,7 +173,7 @@ async def test_alter_outlasts_other_ddl_comparisons_and_restarts_of_the_first_co
     async with shop_rig() as (rig, follower):
         await rig.on_leader("CREATE TABLE demo.aria (id INT) ENGINE = Aria", "CREATE SEQUENCE demo.numbers")
         async with altering(rig, COPY) as held:
-            thread = await found(lambda: alter_thread(follower))
+            thread = await until_true(lambda: alter_thread(follower))
             await rig.on_leader(
                 "INSERT INTO shop.other VALUES (1)",
                 "INSERT INTO demo.aria VALUES (NEXTVAL(demo.numbers))",
@@ -197,7 +186,7 @@ async def test_alter_outlasts_other_ddl_comparisons_and_restarts_of_the_first_co
             await rig.on_leader("INSERT INTO shop.other VALUES (2, 2)")
             await rig.level()
             await follower.database.applier.restart()
-            assert await found(lambda: alter_thread(follower)) == thread
+            assert await until_true(lambda: alter_thread(follower)) == thread
             before = await runs(follower)
             assert await held.finish() == 0
         await assert_equal(rig)
@@ -238,7 +227,7 @@ async def test_fact_35_follower_begins_an_alter_after_more_rollbacks_than_it_has
     async with shop_rig() as (rig, follower):
         for number in range(int(await follower.database.value("SELECT @@slave_parallel_threads")) + 1):
             async with altering(rig, COPY) as held:
-                thread = await found(lambda: rig.leader.database.value(f"{PROCESSES} info = '{COPY}'"))
+                thread = await until_true(lambda: rig.leader.database.value(f"{PROCESSES} info = '{COPY}'"))
                 await rig.leader.database.query(f"KILL QUERY {thread}")
                 await held.ended.wait()
                 assert await held.finish() == Errno.QUERY_INTERRUPTED
@@ -340,7 +329,7 @@ async def test_fact_35_kill_that_has_come_too_late_for_a_worker_thread_fails_no_
 async def test_fact_37_worker_thread_that_shows_as_killed_is_not_taken_for_a_session():
     async with shop_rig() as (rig, follower), altering(rig, COPY):
         database = follower.database
-        await database.query(f"KILL QUERY {await found(lambda: alter_thread(follower))}")
+        await database.query(f"KILL QUERY {await until_true(lambda: alter_thread(follower))}")
         async with await database.connect() as waiter, trio.open_nursery() as nursery:
             nursery.start_soon(waiter.query, "LOCK TABLES shop.t WRITE")
             await until_true(lambda: database.replica.waits_for_table(waiter.connection_id))
@@ -399,7 +388,7 @@ async def test_alter_that_has_failed_on_the_follower_alone_runs_there_again():
 async def test_fact_35_alter_that_fails_on_the_follower_at_its_commit_costs_a_restart(monkeypatch):
     monkeypatch.setattr(follower_alters, "HANG_SECONDS", 1)
     async with shop_rig() as (rig, follower), altering(rig, INDEX) as held:
-        server, thread = follower.database.process_id, await found(lambda: alter_thread(follower))
+        server, thread = follower.database.process_id, await until_true(lambda: alter_thread(follower))
         async with await follower.database.connect() as reader:
             for statement in ("BEGIN", "SELECT 1 FROM shop.t LIMIT 1"):
                 await reader.query(statement)

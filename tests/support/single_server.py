@@ -303,11 +303,12 @@ async def run_until_killed(client: Connection, statement: str) -> None:
         await client.packets.aclose_forcefully()
 
 
-async def until_true(condition: Callable[[], Awaitable[bool]]) -> None:
-    """Poll a question to the server; fails after a minute."""
+async def until_true(condition: Callable[[], Awaitable[object]]) -> object:
+    """Poll a question to the server, and return the first true result; fails after a minute."""
     with trio.fail_after(TIMEOUT_SECONDS):
-        while not await condition():
+        while not (result := await condition()):
             await trio.sleep(0.005)
+    return result
 
 
 _STUCK_STATES = frozenset(
