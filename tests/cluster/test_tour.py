@@ -43,7 +43,7 @@ def installed_from_a_wheel(directory: Path) -> Path:
 def test_tour_of_an_installed_wheel_holds_every_step_and_leaves_nothing(tmp_path: Path) -> None:
     command = installed_from_a_wheel(tmp_path)
     # The demo counts up from each base. These are above both `free_ports` and Linux's ephemeral range.
-    base = 61_000 + os.getpid() % 450 * 10
+    base = 61_000 + os.getpid() % 400 * 10  # the demo takes no base above 65000
     ports = [f"--mysql-port={base}", f"--http-port={base + 3}", f"--peer-port={base + 6}"]
     before = set(Path("/tmp").glob("wolfscale-demo-*"))
     empty = tmp_path / "empty"
