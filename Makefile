@@ -10,7 +10,7 @@ SLOW := slow or mariadb or browser or cluster or faults
 # tests/conftest.py puts the files in their order.
 PYTEST := $(BIN)/pytest -q -n 3 --dist loadfile --no-loadscope-reorder --durations=10 --ignore=tests/compat
 
-.PHONY: help setup packages browser-packages container-packages test-packages older-mariadb fmt lint types imports check test test-all test-fast durations image-test kubernetes-test compat chaos chaos-network debian12 debian13 lowest fuzz fuzz-api bench demo tour screenshots reference clean
+.PHONY: help setup packages browser-packages container-packages test-packages older-mariadb newer-rclone fmt lint types imports check test test-all test-fast durations image-test kubernetes-test compat chaos chaos-network debian12 debian13 lowest fuzz fuzz-api bench demo tour screenshots reference clean
 
 help: ## Show this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -52,7 +52,10 @@ imports: .venv/installed
 test-fast: .venv/installed
 	@$(BIN)/pytest -q -n 3 --dist loadfile -m "not ($(SLOW) or image or compat)"
 
-test-packages: older-mariadb
+newer-rclone:
+	@docker/newer-rclone
+
+test-packages: older-mariadb newer-rclone
 	@docker/install-packages chromium docker-compose e2fsprogs nftables percona-toolkit sysbench systemd
 
 check: export WOLFSCALE_HYPOTHESIS ?= brief

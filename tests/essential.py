@@ -60,6 +60,7 @@ PROMISES = {
     "A new node clones the data and joins": [
         "cluster/test_members.py::test_new_node_joins_a_cluster_with_data"
     ],
+    "Backups run by themselves": ["cluster/test_automatic_backups.py::test_log_that"],
     "A backup becomes a new cluster": ["cluster/test_backup.py::test_backup_under_writers"],
     "HTTP reads and writes": ["api/test_writing_mariadb.py", "cluster/test_http_writes.py"],
     "Outside replicas follow the log": ["cluster/test_outside_replicas.py"],

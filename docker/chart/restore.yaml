@@ -29,9 +29,10 @@ spec:
       containers:
         - name: restore
           image: IMAGE # change
-          args: [restore, /backup/db/TIME] # change: the backup's directory
+          args: [restore, /backup] # change: or backup.target; add --until, "2026-12-21 14:03Z"
           env:
             - { name: WOLFSCALE_NODE_ID, value: restore }
+            - { name: WOLFSCALE_BACKUP_RCLONE_CONFIG, value: /backup/rclone.conf }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -44,6 +45,7 @@ spec:
         - name: data
           persistentVolumeClaim: { claimName: data-restored-0 } # change: as above
         - name: backup
-          persistentVolumeClaim: { claimName: backups } # change: as backup.claim
+          # change: as backup.sharedClaim, or to secret: { secretName: NAME } as backup.rcloneSecret
+          persistentVolumeClaim: { claimName: backups }
         - name: tmp
           emptyDir: {}

@@ -52,15 +52,24 @@ nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 podAnnotations: {}
-# On machines with SELinux, a backup's pod needs the same level as the node whose volume it reads.
+# On machines with SELinux, the pod of the backup's CronJob needs the same level as the node whose volume it reads.
 seLinuxOptions: {}
 
+# The nodes upload backups and the log themselves once target or sharedClaim is set.
 backup:
+  # A remote of rclone, such as store:bucket/db, and a Secret of your own whose key rclone.conf defines it.
+  target: ""
+  rcloneSecret: ""
+  # Or a ReadWriteMany PersistentVolumeClaim of your own, which all nodes mount.
+  sharedClaim: ""
+  everyHours: 24
+  atUtc: "03:00"
+  keepDays: 14
+
+  # With enabled, a CronJob writes backups without the log to a claim. Prefer the keys above.
   enabled: false
-  # The PersistentVolumeClaim of your own that receives the backups.
   claim: ""
   schedule: "0 3 * * *"
-  keepDays: 14
   # A backup that hangs would otherwise prevent all later ones.
   timeoutHours: 20
   resources: {}

@@ -78,3 +78,21 @@ groups:
         expr: increase(wolfscale_proxy_outcomes_unknown_total[15m]) > 0
         annotations:
           summary: 'Clients got error 1180: nobody knows whether their statement was committed.'
+      - alert: WolfScaleNotRestorable
+        expr: time() - max(wolfscale_backup_restorable_to_timestamp_seconds) > 600
+        for: 5m
+        annotations:
+          summary: 'The store lacks the recent log, or has no backup: wolfscale status says why.'
+      - alert: WolfScaleBackupStale
+        expr: max(wolfscale_backup_stale) == 1
+        annotations:
+          summary: 'Scheduled backups have been missed: wolfscale status says why.'
+      - alert: WolfScaleBackupFails
+        expr: max(wolfscale_backup_failing) == 1
+        for: 15m
+        annotations:
+          summary: 'Uploads to the store fail: wolfscale status has the reason.'
+      - alert: WolfScaleArchiveGap
+        expr: max(wolfscale_backup_gaps) > max(min_over_time(wolfscale_backup_gaps[6h]))
+        annotations:
+          summary: 'The archive of the log has a new gap: wolfscale backup list shows the restorable times.'

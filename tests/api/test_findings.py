@@ -9,6 +9,7 @@ from wolfscale.api.findings.seen import Seen
 from wolfscale.api.health import cluster_summary
 from wolfscale.api.models import (
     AppliedStatus,
+    BackupStatus,
     CloneStatus,
     DatabaseState,
     DatabaseStatus,
@@ -71,10 +72,24 @@ def outdated() -> DatabaseStatus:
     )
 
 
+def backed_up(**changes: object) -> NodeStatus:
+    """A healthy cluster whose automatic backups are current but for these changes."""
+    times = {"restorable_to": NOW - 900, "log_stale_at": NOW + 1, "backup_at": NOW - 3 * DAY}
+    backup = BackupStatus(targets={"node-1": "/b"}, keeper="node-2", backup_stale_at=NOW + 1, **times)
+    return node().model_copy(update={"backup": backup.model_copy(update=changes)})
+
+
 LED = HEALTHY[0].id
 ERROR, WARNING, INFO = Severity.ERROR, Severity.WARNING, Severity.INFO
 
 ROWS: list[tuple[str, NodeStatus, Severity, str, str]] = [
+    ("first backup", backed_up(restorable_to=None), INFO, "no backup is known yet", "wait"),
+    ("no backup", backed_up(restorable_to=None, problem="x"), ERROR, "no backup is known:", "store"),
+    ("stale log", backed_up(log_stale_at=NOW - 1), ERROR, "lacks the last 15 minutes", "store"),
+    ("stale backup", backed_up(backup_stale_at=NOW - 1), WARNING, "is 3 days old", "sound data"),
+    ("failing upload", backed_up(problem="full"), WARNING, "fail on node-2: full", "tried again"),
+    ("gap", backed_up(gaps=1), INFO, "has a gap", "backup list"),
+    ("two targets", backed_up(targets={"a": "/b", "b": ""}), WARNING, "a /b, b none", "[backup]"),
     (
         "data differs",
         node().model_copy(
@@ -616,7 +631,7 @@ def test_situation_is_found_with_its_next_step(
     assert next_step in matching[0].next_step
 
 
-@pytest.mark.parametrize("status", [node(), follower()], ids=["leader", "follower"])
+@pytest.mark.parametrize("status", [node(), follower(), backed_up()], ids=["leader", "follower", "backups"])
 def test_healthy_cluster_has_no_finding(status: NodeStatus) -> None:
     assert seen(status) == ()
 

@@ -194,6 +194,20 @@ def test_archive_that_begins_after_the_backup_is_refused(tmp_path: Path) -> None
         found(tmp_path, "0-2-39")
 
 
+def test_replay_takes_overlapping_files_once_and_refuses_a_missing_one(tmp_path: Path) -> None:
+    for number, (after, last) in enumerate([(1, 4), (2, 6), (7, 9)], 1):
+        writer = ArchiveWriter(tmp_path / "new", position=parse_gtid(f"0-3-{after}"))
+        begin(writer)
+        write(writer, range(after + 1, last + 1))
+        writer.close()
+        [file] = writer.written
+        assert (file.after.sequence, file.last.sequence, file.time) == (after, last, 60 * last)
+        file.path.rename(tmp_path / f"archive.{number:06d}")
+    assert found(tmp_path, "0-3-1", Until(gtid=parse_gtid("0-3-6"))) == [2, 3, 4, 5]
+    with pytest.raises(ArchiveUnusable, match="lacks the transactions between 0-3-6 and 0-3-7"):
+        found(tmp_path, "0-3-1")
+
+
 def test_only_one_process_writes(tmp_path: Path) -> None:
     writer = ArchiveWriter(tmp_path)
     with pytest.raises(ArchiveUnusable, match="another `wolfscale archive` writes"):

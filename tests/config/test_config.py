@@ -197,6 +197,10 @@ def test_missing_node_id_is_named(document: str) -> None:
         ("wal", "retention_hours = -1", "at least 0"),
         ("wal", 'fsync = "yes"', 'true or false, not "yes"'),
         ("wal", "fsync = 1", "true or false, not 1"),
+        ("backup", 'target = "backups"', "an absolute path, or a remote"),
+        ("backup", 'target = "s3://bucket"', "an absolute path, or a remote"),
+        ("backup", 'target = ":s3,secret_access_key=x:bucket"', "an absolute path, or a remote"),
+        ("backup", 'at_utc = "3 am"', "no time of day"),
         ("proxy", "workers = 0", "at least 1"),
         ("proxy", "workers = 257", "at most 256"),
         ("proxy", "workers = true", 'true is neither a whole number nor "auto"'),
@@ -313,6 +317,17 @@ def test_option_that_a_managed_server_cannot_have_is_refused_with_its_line(
     assert (key, line) == ("database.options", 6)
     assert option in reason
     assert expected in reason
+
+
+@pytest.mark.parametrize(
+    ("lines", "key"),
+    [
+        ('target = "/data/backups"', "backup.target"),
+        ('target = "s:"\n[wal]\nretention_hours = 0', "wal.retention_hours"),
+    ],
+)
+def test_backups_that_would_protect_nothing_are_refused(lines: str, key: str) -> None:
+    assert only_problem(f'[node]\nid = "a"\ndata_dir = "/data"\n[backup]\n{lines}')[0] == key
 
 
 def test_external_database_with_commands_has_no_unit() -> None:

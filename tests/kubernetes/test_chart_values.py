@@ -46,7 +46,13 @@ def test_optional_values_are_accepted_by_the_api_server(api: ControlPlane) -> No
         priorityClassName="high",
         podAnnotations={"note": "a: b"},
         seLinuxOptions={"level": "s0:c1,c2"},
-        backup={"enabled": True, "claim": "0", "schedule": "*/5 * * * *"},
+        backup={
+            "enabled": True,
+            "claim": "0",
+            "schedule": "*/5 * * * *",
+            "target": "s:b",
+            "rcloneSecret": "1",
+        },
     )
     assert not any(name.startswith("Secret/") for name in objects)
     text = "\n".join(map(json.dumps, objects.values()))
@@ -75,6 +81,8 @@ def test_names_and_settings_stay_text(api: ControlPlane, text: str) -> None:
         ({"settings": {"WOLFSCALE_BOOTSTRAP": True}}, "remove it from settings"),
         ({"settings": {"WOLFSCALE_PEERS": ""}}, "remove it from settings"),
         ({"backup": {"enabled": True}}, "set backup.claim"),
+        ({"backup": {"target": "s:b"}}, "set backup.rcloneSecret"),
+        ({"backup": {"target": "s:b", "sharedClaim": "c"}}, "not both"),
     ],
 )
 def test_unusable_value_is_refused(api: ControlPlane, values: Object, message: str) -> None:

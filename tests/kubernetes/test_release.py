@@ -2,6 +2,7 @@
 
 import json
 import os
+import time
 from collections.abc import Iterator
 
 import pytest
@@ -14,6 +15,8 @@ from tests.kubernetes.release import CHART, SETTINGS, Release
 from tests.kubernetes.running_pod import http_status
 from tests.kubernetes.writers import Writers, rows, writing
 from tests.support.requirements import Requirement
+from wolfscale.backup.store.clusters import read_catalog
+from wolfscale.backup.store.rclone import Remote
 
 pytestmark = [pytest.mark.image, pytest.mark.requires(Requirement.MOUNTS, Requirement.NAMESPACES)]
 
@@ -211,7 +214,7 @@ def test_secret_in_use_is_never_replaced_by_a_new_one(api: ControlPlane, release
     assert "the Secret db is gone" in refused.stderr
 
 
-def test_backup_of_the_cron_job_becomes_a_new_release(
+def test_backups_of_the_nodes_and_of_the_cron_job_become_a_new_release(
     api: ControlPlane, machines: Machines, release: Release
 ) -> None:
     claim = {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}
@@ -222,10 +225,10 @@ def test_backup_of_the_cron_job_becomes_a_new_release(
         path.mkdir()
         os.chown(path, 7400, 7400)
         os.utime(path, (0, 0))
-    release.upgrade(backup={"enabled": True, "claim": "backups", "schedule": "0 3 29 2 *"})
+    cron_job = {"enabled": True, "claim": "backups", "schedule": "0 3 29 2 *"}
+    release.upgrade(backup={"sharedClaim": "backups", **cron_job})
     release.lead("db-0")
     with writing(release) as writers:
-        written = rows(release, "db-2")
         api.run("kubectl", "create", "job", "now", "--from=cronjob/db-backup")
         wait_complete(api, "now")
     assert not writers.errors
@@ -233,9 +236,16 @@ def test_backup_of_the_cron_job_becomes_a_new_release(
     assert machine_of(api, job.name) == machine_of(api, "db-2")
     assert "transactions behind" in job.log, "the backup has checked the node's status"
     backup, kept = sorted(path.name for path in directory.iterdir())
-    assert kept == "mine"
+    assert (backup > "2026", kept) == (True, "mine")
+    written, now = rows(release, "db-2"), time.time()
 
-    manifest = (CHART / "restore.yaml").read_text().replace("IMAGE", IMAGE).replace("TIME", backup)
+    def has_all() -> bool:
+        [cluster] = directory.parent.glob("cluster-*")
+        return any(span.times[1] > now for span in read_catalog(Remote(target=str(cluster))).spans())
+
+    wait_for(has_all, "the upload of the log")
+
+    manifest = (CHART / "restore.yaml").read_text().replace("IMAGE", IMAGE)
     api.run("kubectl", "create", "-f", "-", text=manifest)
     wait_complete(api, "restore")
     api.run("kubectl", "delete", "job", "restore", "now")

@@ -21,6 +21,7 @@ class Requirement(enum.Enum):
         mount -t overlay overlay -o lowerdir=/,upperdir=upper,workdir=work root'"""
     CGROUPS = """unshare --mount sh -ec '
         mount -t cgroup2 cgroup /tmp; rmdir "$(mktemp -d /tmp/wolfscale.XXXXXX)"'"""
+    S3_SERVER = "/var/cache/wolfscale-rclone/bin/rclone serve s3 --help"
     SYSTEMD = "/lib/systemd/systemd --version"
 
 

@@ -10,6 +10,19 @@
   "WOLFSCALE_PASSWORD_FILE" "/etc/wolfscale/secret/password"
   "WOLFSCALE_API_TOKENS_FILE" "/etc/wolfscale/secret/api-tokens"
 }}
+{{- $backup := .Values.backup }}
+{{- if and $backup.target $backup.sharedClaim }}
+{{- fail "the nodes have one target: set backup.target or backup.sharedClaim, not both" }}
+{{- end }}
+{{- if or $backup.target $backup.sharedClaim }}
+{{- $_ := set $variables "WOLFSCALE_BACKUP_TARGET" ($backup.target | default "/backup") }}
+{{- $_ := set $variables "WOLFSCALE_BACKUP_EVERY_HOURS" ($backup.everyHours | default 24 | int | toString) }}
+{{- $_ := set $variables "WOLFSCALE_BACKUP_AT_UTC" ($backup.atUtc | default "03:00") }}
+{{- $_ := set $variables "WOLFSCALE_BACKUP_KEEP_DAYS" ($backup.keepDays | int | toString) }}
+{{- end }}
+{{- if $backup.target }}
+{{- $_ := set $variables "WOLFSCALE_BACKUP_RCLONE_CONFIG" "/backup/rclone.conf" }}
+{{- end }}
 {{- /* The bootstrap, the volumes, the probe and the Jobs depend on these variables. */}}
 {{- $reserved := "^WOLFSCALE_(BOOTSTRAP|CONFIG|PEERS|CLUSTER_(DIR|PEERS|TLS_.*)|NODE_(ID|DATA_DIR|WITNESS)|API_(ENABLED|TLS.*)|.*_ADDRESS)$" }}
 {{- range $variable, $value := .Values.settings }}

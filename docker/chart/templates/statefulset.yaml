@@ -62,7 +62,20 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /var/lib/wolfscale }
             {{- include "wolfscale.mounts" . | nindent 12 }}
-      volumes: {{- include "wolfscale.volumes" . | nindent 8 }}
+            {{- if or .Values.backup.target .Values.backup.sharedClaim }}
+            - { name: backup, mountPath: /backup }
+            {{- end }}
+      volumes:
+        {{- include "wolfscale.volumes" . | nindent 8 }}
+        {{- if .Values.backup.target }}
+        - name: backup
+          secret:
+            secretName: {{ required "set backup.rcloneSecret to the Secret that has rclone.conf" .Values.backup.rcloneSecret | quote }}
+            defaultMode: 288
+        {{- else if .Values.backup.sharedClaim }}
+        - name: backup
+          persistentVolumeClaim: { claimName: {{ quote .Values.backup.sharedClaim }} }
+        {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data

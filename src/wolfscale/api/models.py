@@ -351,6 +351,36 @@ class SchemaChangeStatus(Shown):
     members: tuple[SchemaProgressStatus, ...]
 
 
+class BackupStatus(Shown):
+    """This status describes the automatic backups; times are in seconds since 1970.
+
+    Attributes:
+        targets: the target of each live member that has a MariaDB, by name; empty if it has none.
+        keeper: the name of the member that uploads; empty if none does.
+        copied_bytes: the data that the running backup has copied; None if none runs.
+        problem: the reason why the last upload has failed; empty if it has not.
+        place: the cluster's directory in the store; empty while no backup is known.
+        restorable_from: the first restorable time after the last gap; None while no backup is known.
+        restorable_to: the last restorable time; None while no backup is known.
+        log_stale_at: the time after which `restorable_to` is too long ago.
+        backup_at: the end of the newest backup; None while none is known.
+        backup_stale_at: the time after which that backup is too old.
+        gaps: the number of gaps in the archive of the log.
+    """
+
+    targets: dict[str, str]
+    keeper: str = ""
+    copied_bytes: int | None = None
+    problem: str = ""
+    place: str = ""
+    restorable_from: float | None = None
+    restorable_to: float | None = None
+    log_stale_at: float = 0.0
+    backup_at: float | None = None
+    backup_stale_at: float = 0.0
+    gaps: int = 0
+
+
 class NodeStatus(Shown):
     """`GET /status` returns this complete status of one node.
 
@@ -364,6 +394,7 @@ class NodeStatus(Shown):
             that its followers catch up; from 0 to 1.
         verification: what the comparisons of the members' data have found; None if no member compares.
         schema_changes: the schema changes that are running on any member.
+        backup: the automatic backups; None if no live member has a target.
     """
 
     id: str
@@ -385,6 +416,7 @@ class NodeStatus(Shown):
     flow_control_share: float = 0.0
     verification: VerificationStatus | None = None
     schema_changes: tuple[SchemaChangeStatus, ...] = ()
+    backup: BackupStatus | None = None
 
 
 class ClusterStatus(Shown):

@@ -16,6 +16,7 @@ from wolfscale.api.models import ProxyStatus
 from wolfscale.api.server import ServerOptions, bind_http, serve_http
 from wolfscale.api.services import Services
 from wolfscale.api.serving.requests import RequestCounts
+from wolfscale.app.backups.duty import BackupDuty
 from wolfscale.app.database_parts import DatabaseParts, build_database_parts
 from wolfscale.app.http.access import http_options
 from wolfscale.app.http.api_account import api_account, keep_account
@@ -196,6 +197,8 @@ class _Member:
         self._switch_overs = SwitchOvers(node, parts.lifecycle if parts else None, publisher.views)
         self._removals = Removals(node, self._switch_overs)
         self._verifications = Verifications(node, parts.lifecycle if parts else None)
+        server = (parts.database, parts.lifecycle) if parts else None
+        self._backups = BackupDuty(config, secret, node, announcement, server)
         self._statements = StatementCalls(node, callers)
         self._api_account = api_account(secret)
         logs.hide(self._api_account.password)
@@ -301,6 +304,7 @@ class _Member:
         nursery.start_soon(self._locks.run)
         nursery.start_soon(self._ids.run)
         nursery.start_soon(self._partitions.run)
+        nursery.start_soon(self._backups.run)
         nursery.start_soon(keep_note, self._node, self._note)
         nursery.start_soon(keep_log_short, self._node, self._storage, self._notice, self._config.wal)
         if self._parts is None:

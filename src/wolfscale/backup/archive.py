@@ -7,8 +7,10 @@ this module block.
 
 import fcntl
 import os
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -25,6 +27,10 @@ from wolfscale.mysql.binlog.header import HEADER_BYTES, EventType, parse_header
 
 PREFIX: Final = "archive"
 FILE_BYTES: Final = 256 << 20
+SERVER_ID: Final = 0x7FFFFFFE
+"""An archive's writer reads the log under this server id, which no server of a cluster uses."""
+CLOCK_SECONDS: Final = 60
+"""A transaction that claims to begin further in the future has set its `timestamp`."""
 _OTHER_FILES: Final = 256
 """The process may have this many files open besides those of the archive."""
 _SERVER_ID: Final = 1
@@ -36,8 +42,7 @@ def archive_files(directory: Path) -> list[Path]:
     return sorted(directory.glob(f"{PREFIX}.{'[0-9]' * 6}"))
 
 
-@contextmanager
-def open_archive(directory: Path) -> Iterator[list[BinaryIO]]:
+def open_archive(directory: Path) -> AbstractContextManager[list[BinaryIO]]:
     """Open all files of a binlog archive, in order.
 
     Raises:
@@ -47,6 +52,16 @@ def open_archive(directory: Path) -> Iterator[list[BinaryIO]]:
     paths = archive_files(directory)
     if not paths:
         raise ArchiveUnusable(f"{directory} holds no archive")
+    return open_files(paths)
+
+
+@contextmanager
+def open_files(paths: Sequence[Path]) -> Iterator[list[BinaryIO]]:
+    """Open files of a binlog archive, however many they are.
+
+    Raises:
+        OSError: the files cannot be read.
+    """
     allow_open_files(len(paths) + _OTHER_FILES)
     with ExitStack() as stack:
         yield [stack.enter_context(path.open("rb")) for path in paths]
@@ -87,6 +102,23 @@ def events_of(file: BinaryIO, start: int | None = None) -> Iterator[bytes]:
         yield head + body
 
 
+@dataclass(slots=True, kw_only=True)
+class WrittenFile:
+    """A writer has put at least one complete transaction into this file.
+
+    Attributes:
+        path: the file.
+        after: the GTID of the last transaction before the file; None if there is none.
+        last: the GTID of the file's last complete transaction.
+        time: the latest time at which one of its transactions began, in seconds since 1970.
+    """
+
+    path: Path
+    after: Gtid | None
+    last: Gtid
+    time: int = 0
+
+
 class ArchiveWriter:
     """An archive writer appends event groups to a binlog archive; only one process may do so at a time.
 
@@ -96,13 +128,15 @@ class ArchiveWriter:
         resume: the GTID position from which a dump sends the last transaction again, or None if it is
             unknown. The writer compares that transaction, because another cluster may have a different one
             with the same GTID, as after a restore.
+        written: the files that this writer has made.
     """
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, *, position: Gtid | None = None) -> None:
         """Open a binlog archive for writing, or create a new one.
 
         Args:
             directory: the archive's directory, which is created if it is missing.
+            position: the GTID after which a new archive begins; None for wherever the first dump does.
 
         Raises:
             ArchiveUnusable: another process is writing to the archive, or the archive is damaged.
@@ -120,11 +154,13 @@ class ArchiveWriter:
         self._assembler = GroupAssembler()
         self._format: BinlogFormat | None = None
         self._file: BinaryIO | None = None
+        self._path = directory
         self._next_begin = b""
         self._whole_bytes = 0  # the file's bytes after this offset belong to an incomplete group
         files = archive_files(directory)
         self._number = int(files[-1].suffix[1:]) if files else 0
-        self.position: Gtid | None = None
+        self.written: list[WrittenFile] = []
+        self.position = position
         self.resume: Gtid | None = None
         self._last_begin = b""  # the Gtid event of the last transaction, which has its time
         self._find_end(files)
@@ -165,6 +201,7 @@ class ArchiveWriter:
             assert self._file is not None
             self._file.write(piece.data)
             if piece.end is not None:
+                self._count(piece.gtid)
                 self.resume, self.position = self.position, piece.gtid
                 self._last_begin = self._next_begin
                 self._whole_bytes = self._file.tell()
@@ -182,6 +219,14 @@ class ArchiveWriter:
             self._file.close()
         os.close(self._lock)
 
+    def _count(self, gtid: Gtid) -> None:
+        if not self.written or self.written[-1].path is not self._path:
+            self.written.append(WrittenFile(path=self._path, after=self.position, last=gtid))
+        file = self.written[-1]
+        file.last = gtid
+        if file.time < (began := parse_header(self._next_begin).timestamp) < time.time() + CLOCK_SECONDS:
+            file.time = began
+
     def _begin_group(self) -> None:
         """Start a new archive file if the current one is full, or if the binlog format has changed."""
         binlog_format = self._assembler.format
@@ -193,8 +238,8 @@ class ArchiveWriter:
             self._file.close()
         self._number += 1
         self._format = binlog_format
-        path = self._directory / f"{PREFIX}.{self._number:06d}"
-        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+        self._path = self._directory / f"{PREFIX}.{self._number:06d}"
+        descriptor = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
         self._file = os.fdopen(descriptor, "wb")
         position = (self.position,) if self.position is not None else ()
         self._file.write(

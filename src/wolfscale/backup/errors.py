@@ -22,5 +22,9 @@ class ArchiveUnusable(BackupError):
     """The directory is not a binlog archive, or the archive does not match the backup or the cluster."""
 
 
+class StoreFailed(BackupError):
+    """The store of the automatic backups cannot be reached, or has refused a request."""
+
+
 class RestoreRefused(BackupError):
     """A backup cannot be restored here; nothing was changed."""

@@ -64,15 +64,20 @@ class Until:
     Attributes:
         moment: the time at which to stop; None for no time limit.
         gtid: the GTID of the first unwanted transaction; None for no such limit.
+        not_before: the lowest sequence number at which `moment` can be reached. An earlier transaction that
+            claims a later time has set its `timestamp`.
     """
 
     moment: datetime | None = None
     gtid: Gtid | None = None
+    not_before: int = 0
 
     def is_reached(self, gtid: Gtid, timestamp: int) -> bool:
         """Return whether the replay must stop before a transaction."""
         return (self.gtid is not None and gtid.sequence >= self.gtid.sequence) or (
-            self.moment is not None and timestamp >= self.moment.timestamp()
+            self.moment is not None
+            and timestamp >= self.moment.timestamp()
+            and gtid.sequence >= self.not_before
         )
 
 
@@ -135,7 +140,7 @@ class Replay:
         """Read the next batch of transactions from the archive, which may be empty.
 
         Raises:
-            ArchiveUnusable: the archive belongs to another cluster.
+            ArchiveUnusable: the archive belongs to another cluster, or lacks a file.
             BinlogError: the archive is damaged.
             OSError: the archive cannot be read.
         """
@@ -157,9 +162,12 @@ class Replay:
     def _find(self, files: Sequence[BinaryIO]) -> Iterator[list[LoggedGroup]]:
         """Yield batches of the wanted transactions with their file offsets; a batch never spans two files.
 
-        A transaction whose end is missing is left out, since it is not (yet) complete.
+        A transaction whose end is missing is left out, since it is not (yet) complete. Files may overlap.
         """
+        reached = self.first
         for self._file in files:
+            if _sequence(before := position_before(self._file)) > reached.sequence:
+                raise ArchiveUnusable(f"the archive lacks the transactions between {reached} and {before}")
             assembler = GroupAssembler()
             groups: list[LoggedGroup] = []
             start = timestamp = 0
@@ -176,12 +184,13 @@ class Replay:
                 elif header.type == EventType.UPDATE_ROWS and _HEARTBEAT_NAMES in table_map:
                     self._compare_heartbeat(gtid, table_map + event)
                 for piece in assembler.receive(event):
-                    if piece.end is None or piece.gtid.sequence <= self.first.sequence:
+                    if piece.end is None or piece.gtid.sequence <= reached.sequence:
                         continue
                     if self._until.is_reached(piece.gtid, timestamp):
                         self.stopped = True
                         yield groups
                         return
+                    reached = piece.gtid
                     assert assembler.format is not None
                     groups.append(
                         LoggedGroup(

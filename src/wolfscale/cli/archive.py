@@ -3,11 +3,11 @@
 import itertools
 import signal
 from collections import Counter
-from collections.abc import Callable, Iterator
-from contextlib import suppress
+from collections.abc import Callable, Generator, Iterable, Iterator
+from contextlib import closing, suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated, BinaryIO, Final
 
 import msgspec
 import trio
@@ -16,11 +16,13 @@ import typer
 from wolfscale import logs
 from wolfscale.app.node.identity import peer_dialer
 from wolfscale.app.proxies.leader_session import open_log
-from wolfscale.backup.archive import ArchiveWriter, events_of, open_archive
+from wolfscale.backup.archive import SERVER_ID, ArchiveWriter, events_of, open_archive
 from wolfscale.backup.errors import ArchiveUnusable
+from wolfscale.backup.store.download import one_by_one
 from wolfscale.cli.configuration import ConfigOption, read
 from wolfscale.cli.default_command import DefaultCommandGroup
-from wolfscale.cli.exits import CommandError
+from wolfscale.cli.exits import CommandError, Exit
+from wolfscale.cli.store import is_store, only_cluster, open_store, parse_time
 from wolfscale.config import Config, ConfigError, find_secret
 from wolfscale.mysql.binlog.commit_marker import is_marker
 from wolfscale.mysql.binlog.dump import DumpDecoder
@@ -36,8 +38,6 @@ from wolfscale.replication.mariadb.schema import SCHEMA
 log = logs.logger("wolfscale.cli.archive")
 
 NAME: Final = "archive"
-SERVER_ID: Final = 0x7FFFFFFE
-"""The archiver reads the log under this server id, which no server of a cluster uses."""
 SYNC_SECONDS: Final = 1.0
 RETRY_SECONDS: Final = 1.0
 _SHOWN_CHARACTERS: Final = 200
@@ -162,11 +162,19 @@ async def _receive(stream: trio.abc.Stream, writer: ArchiveWriter) -> None:
 
 @command.command("find", short_help="Find transactions by their text.")
 def find(
-    directory: Annotated[Path, typer.Argument(metavar="DIR", help="The archive's directory.")],
+    place: Annotated[
+        str,
+        typer.Argument(metavar="DIR", help="The archive's directory, or the target of automatic backups."),
+    ],
     text: Annotated[
         str,
         typer.Argument(metavar="TEXT", help="Show statements that contain this, in any case."),
     ] = "",
+    since: Annotated[
+        str | None,
+        typer.Option("--since", metavar="TIME", help="Begin at this local time, and download nothing older."),
+    ] = None,
+    config: ConfigOption = None,
 ) -> None:
     """Print time, GTID and statement of the archive's transactions, the oldest first.
 
@@ -174,20 +182,45 @@ def find(
 
     `wolfscale restore --until` takes the printed time or GTID. Exits with 1 when nothing matches.
     """
-    wanted, found = text.lower(), False
-    for moment, gtid, statement in _statements(directory):
-        if wanted in statement.lower():
-            found = True
-            typer.echo(f"{moment:%Y-%m-%d %H:%M:%S}  {gtid:<16} {statement[:_SHOWN_CHARACTERS]}")
+    wanted, found, first = text.lower(), False, _first_time(since)
+    with closing(_files(place, first, config)) as files:
+        for moment, gtid, statement in _statements(files):
+            if moment.timestamp() >= first and wanted in statement.lower():
+                found = True
+                typer.echo(f"{moment:%Y-%m-%d %H:%M:%S}  {gtid:<16} {statement[:_SHOWN_CHARACTERS]}")
     if not found:
-        raise CommandError(f"no transaction in {directory} has {text!r} in it")
+        raise CommandError(f"no transaction in {place} has {text!r} in it")
 
 
-def _statements(directory: Path) -> Iterator[tuple[datetime, str, str]]:
+def _first_time(since: str | None) -> float:
+    if since is None:
+        return 0.0
+    if (moment := parse_time(since)) is None:
+        raise CommandError(
+            f"{since!r} is no time", exit_code=Exit.USAGE, next_step='write "2026-12-21 14:03"'
+        )
+    return moment.timestamp()
+
+
+def _files(place: str, first_time: float, config: Path | None) -> Generator[BinaryIO, None, None]:
+    if not is_store(place):
+        with open_archive(Path(place)) as files:
+            yield from files
+        return
+    cluster = only_cluster(open_store(place, config))
+    stored = (file for span in cluster.catalog.spans() for file in span.files)
+    sizes = {file.name: file.size for file in stored if file.time >= first_time}
+    with closing(one_by_one(cluster.directory, sizes, None)) as paths:
+        for path in paths:
+            with path.open("rb") as file:
+                yield file
+
+
+def _statements(files: Iterable[BinaryIO]) -> Iterator[tuple[datetime, str, str]]:
     """Yield the time, GTID and SQL of each archived statement; summarize row events by table and count."""
     moment, gtid, rows = datetime.now(UTC), "", bytearray()
-    with open_archive(directory) as files:
-        for event in itertools.chain.from_iterable(map(events_of, files)):
+    for file in files:
+        for event in events_of(file):
             header = parse_header(event)
             if header.type == EventType.GTID:
                 moment = datetime.fromtimestamp(header.timestamp).astimezone()

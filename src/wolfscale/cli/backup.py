@@ -1,8 +1,10 @@
-"""`wolfscale backup` backs up the cluster's data from this machine's node, or verifies a backup."""
+"""`wolfscale backup` backs up the cluster's data from this machine's node, or lists or verifies backups."""
 
 import sys
 from collections.abc import Iterator
+from contextlib import AbstractContextManager
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Annotated, BinaryIO
 
 import trio
@@ -10,17 +12,18 @@ import typer
 
 from wolfscale.backup import places
 from wolfscale.backup.reader import BackupReader
-from wolfscale.backup.take import Taken, take
+from wolfscale.backup.replay import Until
+from wolfscale.backup.store.catalog import shown_time, size_of
+from wolfscale.backup.store.choice import choose
+from wolfscale.backup.take import OPEN_FILES, Taken, take
 from wolfscale.backup.writer import BackupWriter
 from wolfscale.cli.backup_source import Source, find_server
 from wolfscale.cli.configuration import ConfigOption, read
 from wolfscale.cli.default_command import DefaultCommandGroup
 from wolfscale.cli.exits import CommandError, Exit
+from wolfscale.cli.store import BackupNameOption, is_store, only_cluster, open_store, stored_clusters
 from wolfscale.cli.transfer import Progress, shown_size
 from wolfscale.host.process import allow_open_files
-
-_OPEN_FILES = 1_000_000
-"""The open file limit is raised to this value, because mariadb-backup keeps every table open."""
 
 
 class _BackupGroup(DefaultCommandGroup):
@@ -29,8 +32,8 @@ class _BackupGroup(DefaultCommandGroup):
 
 command = typer.Typer(
     cls=_BackupGroup,
-    help="Back up all of the cluster's data, or verify a backup. `wolfscale backup DIR` is short for "
-    "`wolfscale backup create DIR`.",
+    help="Back up all of the cluster's data, list the automatic backups, or verify one. "
+    "`wolfscale backup DIR` is short for `wolfscale backup create DIR`.",
     no_args_is_help=True,
     add_completion=False,
     rich_markup_mode=None,
@@ -67,7 +70,7 @@ def create(
             next_step="name a new directory, or pass the backup on: wolfscale backup - > FILE",
         )
     source = find_server(settings, config, leader=leader)
-    allow_open_files(_OPEN_FILES)
+    allow_open_files(OPEN_FILES)
     with places.new(destination) as file:
         taken = _take(source, file, settings.node.id)
     _tell(f"backed up {settings.node.id}{f' up to transaction {taken.gtid}' if taken.gtid else ''}")
@@ -100,14 +103,45 @@ def _tell(line: str) -> None:
     typer.echo(line, err=True)
 
 
+@command.command("list", short_help="List the automatic backups, and the restorable times.")
+def list_backups(
+    target: Annotated[
+        str | None,
+        typer.Argument(metavar="TARGET", help="A directory or a remote of rclone. Default: [backup] target."),
+    ] = None,
+    config: ConfigOption = None,
+) -> None:
+    """List each cluster's complete backups in a target, and the local times to which it can be restored.
+
+    It needs no running node. Exits with 1 when there is no backup.
+    """
+    target = target or read(config).backup.target
+    if target is None:
+        raise CommandError(
+            "the configuration has no [backup] target",
+            exit_code=Exit.USAGE,
+            next_step="name one: wolfscale backup list TARGET",
+        )
+    for cluster in stored_clusters(open_store(target, config)):
+        typer.echo(str(cluster))
+        for backup in cluster.catalog.backups:
+            size, ended = shown_size(backup.stored_bytes), shown_time(backup.ended_at)
+            typer.echo(f"  {backup.name}  ended {ended}, up to transaction {backup.last}, {size}")
+        typer.echo(f"  {shown_size(size_of(cluster.catalog.files))} of log")
+
+
 @command.command("verify", short_help="Say whether a backup is whole, and what is in it.")
 def verify(
     backup: Annotated[
         str,
         typer.Argument(
-            metavar="DIR|-", help='The backup: its directory, its file, or "-" for standard input.'
+            metavar="DIR|-",
+            help='The backup: its directory, its file, "-" for standard input, or the target of automatic '
+            "backups.",
         ),
     ],
+    name: BackupNameOption = None,
+    config: ConfigOption = None,
 ) -> None:
     """Read a whole backup and say whether it is complete and undamaged, and what is in it; needs no server.
 
@@ -115,14 +149,21 @@ def verify(
     """
     progress = Progress("read")
     try:
-        with places.existing(backup) as file:
+        with _opened(backup, name, config) as file:
             reader = BackupReader(file, places.shown(backup))
             for _ in reader.pieces():
                 progress.tell(reader.stored_bytes)
     finally:
         progress.end()
-    for name, value in _described(reader):
-        typer.echo(f"{name:<18}{value}")
+    for what, value in _described(reader):
+        typer.echo(f"{what:<18}{value}")
+
+
+def _opened(backup: str, name: str | None, config: Path | None) -> AbstractContextManager[BinaryIO]:
+    if not is_store(backup, backup_name=name):
+        return places.existing(backup)
+    cluster = only_cluster(open_store(backup, config))
+    return cluster.open(choose(cluster.catalog, Until(), name).backup, None)
 
 
 def _described(reader: BackupReader) -> Iterator[tuple[str, str]]:

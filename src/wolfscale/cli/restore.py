@@ -3,9 +3,8 @@
 import os
 import pwd
 from collections.abc import Sequence
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass
-from datetime import datetime
 from pathlib import Path
 from typing import Annotated, BinaryIO, Final
 
@@ -15,14 +14,19 @@ import typer
 from wolfscale.app.node.database import build_external_server
 from wolfscale.app.node.identity import lock_data_directory, node_account
 from wolfscale.backup import places
-from wolfscale.backup.archive import open_archive
+from wolfscale.backup.archive import open_archive, open_files
+from wolfscale.backup.keeper.spool import SPOOL, emptied
 from wolfscale.backup.reader import BackupReader
 from wolfscale.backup.replay import Until
 from wolfscale.backup.restore import UNFINISHED, restore
 from wolfscale.backup.service import restore_into_service
+from wolfscale.backup.store.catalog import size_of
+from wolfscale.backup.store.choice import choose
+from wolfscale.backup.store.rclone import Remote
 from wolfscale.cli.configuration import ConfigOption, locate, read
 from wolfscale.cli.exits import CommandError, Exit
-from wolfscale.cli.transfer import Progress
+from wolfscale.cli.store import BackupNameOption, is_store, only_cluster, open_store, parse_time
+from wolfscale.cli.transfer import Progress, shown_size
 from wolfscale.config import Config, DatabaseMode, secret_path
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.gtid import parse_gtid
@@ -31,7 +35,7 @@ from wolfscale.replication.mariadb.process import Account
 from wolfscale.replication.mariadb.settings import ServerOptions
 from wolfscale.replication.recovery.node_record import RECORD_FILE, DataState, RecordStore
 
-_HARMLESS: Final = frozenset({"lock", "lost+found", "server", UNFINISHED})
+_HARMLESS: Final = frozenset({"lock", "lost+found", "server", SPOOL, UNFINISHED})
 """A data directory with only these entries, from a mount point or an earlier attempt, counts as empty."""
 
 
@@ -39,7 +43,9 @@ def command(
     backup: Annotated[
         str,
         typer.Argument(
-            metavar="BACKUP", help='The backup: its directory, its file, or "-" for standard input.'
+            metavar="BACKUP",
+            help='The target of automatic backups, or one backup: its directory, its file, or "-" for '
+            "standard input.",
         ),
     ],
     archive: Annotated[
@@ -54,6 +60,7 @@ def command(
             help='Stop before a local time such as "2026-12-21 14:03", or before a transaction: 0-3-4711.',
         ),
     ] = None,
+    name: BackupNameOption = None,
     config: ConfigOption = None,
 ) -> None:
     """Put a backup into this node's empty data directory, as the beginning of a new cluster.
@@ -61,12 +68,16 @@ def command(
     Afterwards start the node with --bootstrap: it makes the cluster, with all databases and accounts of the
     backup. The other nodes then join with empty data directories. Run it as root or as the node's user.
 
+    From a target it takes the newest backup before --until and the log after it; without --until, all.
+
     A MariaDB with a service of its own must have no databases yet. It is stopped for the restore, and runs
     again afterwards.
 
     Exits with 1 when the directory is in use or not empty, or the backup is damaged.
     """
-    stop = _stop(until, archive)
+    from_store = is_store(backup, backup_name=name)
+    _check_options(from_store=from_store, has_archive=archive is not None, has_until=until is not None)
+    stop = _stop(until)
     path = locate(config)
     settings = read(path)
     if settings.database_mode is DatabaseMode.NONE:
@@ -75,21 +86,28 @@ def command(
             exit_code=Exit.USAGE,
             next_step="restore on another node; the witness can join it",
         )
-    opened: AbstractContextManager[list[BinaryIO]] = nullcontext([])
-    if archive is not None:
-        opened = open_archive(archive)
-    # Open the backup and the archive before switching to a user who may not be able to read them.
-    with places.existing(backup) as file, opened as files:
-        reader = BackupReader(file, places.shown(backup))
-        _become_owner(settings.data_dir)
-        lock_data_directory(settings.data_dir)
-        _check_empty(settings, path)
-        restored = _restore(reader, settings, files, stop)
+    if from_store:
+        store = open_store(backup, path)
+        _claim(settings, path)
+        restored = _restore_from(store, name, settings, stop)
+    else:
+        # Open the backup and the archive before switching to a user who may not be able to read them.
+        with open_archive(archive) if archive else nullcontext([]) as files, places.existing(backup) as file:
+            reader = BackupReader(file, places.shown(backup))
+            _claim(settings, path)
+            restored = _restore(reader, settings, files, stop)
     upto = f" up to transaction {restored.last}" if restored.last else ""
     typer.echo(f"restored{upto} into {restored.directory}")
     if restored.aside is not None:
         typer.echo(f"what the server had before is in {restored.aside}: delete it if you do not need it")
     typer.echo(f"next: make the new cluster with `wolfscale start --bootstrap --config {path}`")
+
+
+def _claim(settings: Config, config: Path) -> None:
+    """Take the node's data directory for this process, which continues as the directory's owner."""
+    _become_owner(settings.data_dir)
+    lock_data_directory(settings.data_dir)
+    _check_empty(settings, config)
 
 
 def _become_owner(data_dir: Path) -> None:
@@ -118,30 +136,38 @@ def _check_empty(settings: Config, config: Path) -> None:
         )
 
 
-def _stop(until: str | None, archive: Path | None) -> Until:
-    """Parse `--until` into the time or GTID at which a restore stops.
-
-    Raises:
-        CommandError: the value is neither a time nor a GTID, or no archive is given.
-    """
-    if until is None:
-        return Until()
-    if archive is None:
+def _check_options(*, from_store: bool, has_archive: bool, has_until: bool) -> None:
+    if from_store and has_archive:
+        raise CommandError(
+            "a target of automatic backups has its own archive",
+            exit_code=Exit.USAGE,
+            next_step="leave --archive out",
+        )
+    if has_until and not (from_store or has_archive):
         raise CommandError(
             "--until needs --archive: a backup alone is of one moment",
             exit_code=Exit.USAGE,
-            next_step="name the directory that `wolfscale archive` writes to",
+            next_step="name the directory that `wolfscale archive` writes to, or restore from a target",
         )
+
+
+def _stop(until: str | None) -> Until:
+    """Parse `--until` into the time or GTID at which a restore stops.
+
+    Raises:
+        CommandError: the value is neither a time nor a GTID.
+    """
+    if until is None:
+        return Until()
     with suppress(BinlogError):
         return Until(gtid=parse_gtid(until))
-    try:
-        return Until(moment=datetime.fromisoformat(until.strip()))
-    except ValueError:
+    if (moment := parse_time(until)) is None:
         raise CommandError(
             f"{until!r} is neither a time nor a transaction",
             exit_code=Exit.USAGE,
             next_step='write "2026-12-21 14:03", or a GTID as `wolfscale archive find` shows it',
-        ) from None
+        )
+    return Until(moment=moment)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -157,6 +183,18 @@ class _Restored:
     last: str
     directory: Path
     aside: Path | None = None
+
+
+def _restore_from(store: Remote, name: str | None, settings: Config, until: Until) -> _Restored:
+    cluster = only_cluster(store)
+    chosen = choose(cluster.catalog, until, name)
+    backup, names, size = chosen.backup, [file.name for file in chosen.files], size_of(chosen.files)
+    typer.echo(f"{cluster}\nrestoring {backup.name}, and {shown_size(size)} of log", err=True)
+    with emptied(settings.data_dir / SPOOL) as spool:
+        if names:
+            cluster.directory.get(names, spool, size=size)
+        with cluster.open(backup, spool) as file, open_files([spool / each for each in names]) as files:
+            return _restore(BackupReader(file, backup.name), settings, files, chosen.until)
 
 
 def _restore(reader: BackupReader, settings: Config, archive: Sequence[BinaryIO], until: Until) -> _Restored:

@@ -17,6 +17,7 @@ from wolfscale.api.errors import ApiError
 from wolfscale.api.findings.wording import duration, schema_progress, schema_tables
 from wolfscale.api.health import cluster_summary, health, spare_voters
 from wolfscale.api.models import NodeStatus
+from wolfscale.backup.store.catalog import shown_time
 from wolfscale.cli.configuration import ConfigOption
 from wolfscale.cli.endpoint import (
     AuthorityOption,
@@ -27,6 +28,7 @@ from wolfscale.cli.endpoint import (
 )
 from wolfscale.cli.exits import Exit, is_interrupt
 from wolfscale.cli.tables import member_table, wide_console
+from wolfscale.cli.transfer import shown_size
 
 _WATCH_SECONDS = 1.0
 _STYLES = {Severity.ERROR: "bold red", Severity.WARNING: "yellow", Severity.INFO: ""}
@@ -48,7 +50,7 @@ def command(
     """Show the cluster's members: role, state, term, log, commit, applied, lag and MariaDB's state.
 
     Below them it says how long a failover would take, how far each member is with a running schema change,
-    what is wrong, if anything, and what to do.
+    to which times the cluster can be restored, what is wrong, if anything, and what to do.
 
     Exits with 0 when the node that answers can serve clients, 1 when it cannot, 3 when none answers, 4 when
     it wants a token.
@@ -106,7 +108,7 @@ def _summary(status: NodeStatus) -> str:
     result = health(status)
     leader = f"leader {status.leader.name}" if status.leader else "no leader"
     verdict = "can serve clients" if result.healthy else f"cannot serve clients: {result.reason}"
-    rest = _failover(status) + _verification(status)
+    rest = _failover(status) + _verification(status) + _backup(status)
     return f"{status.name} answers: term {status.term}, {leader}; it {verdict}{rest}"
 
 
@@ -117,6 +119,19 @@ def _verification(status: NodeStatus) -> str:
     if found.equal_at is None:
         return "\nthe members' data has not been found equal yet"
     return f"\nall data was last found equal {duration(max(0.0, time.time() - found.equal_at))} ago"
+
+
+def _backup(status: NodeStatus) -> str:
+    backup = status.backup
+    if backup is None:
+        return ""
+    line = "not restorable yet"
+    if backup.restorable_from is not None and backup.restorable_to is not None:
+        times = f"from {shown_time(backup.restorable_from)} to {shown_time(backup.restorable_to)}"
+        line = f"restorable {times}, in {backup.place}"
+    if backup.copied_bytes is not None:
+        return f"\n{line}; {backup.keeper} is taking a backup, {shown_size(backup.copied_bytes)} so far"
+    return f"\n{line}; {backup.keeper or 'no member'} uploads"
 
 
 def _failover(status: NodeStatus) -> str:

@@ -12,6 +12,9 @@ from wolfscale.app.node.database import build_external_server
 from wolfscale.app.node.identity import certificate_files, given_certificates, node_account
 from wolfscale.app.node.option_effects import option_effects
 from wolfscale.app.node.sizes import sizes_of
+from wolfscale.backup.errors import StoreFailed
+from wolfscale.backup.store.clusters import cluster_directories
+from wolfscale.backup.store.rclone import Remote
 from wolfscale.cli.configuration import ConfigOption, locate, read
 from wolfscale.cli.exits import CommandError, Exit
 from wolfscale.config import Config, DatabaseMode
@@ -46,6 +49,7 @@ def command(config: ConfigOption = None) -> None:
     if not settings.node.witness:
         typer.echo(f"a node started here runs {sizes_of(settings)}")
     _show_options(settings)
+    _show_store(settings)
     if (
         settings.database_mode is DatabaseMode.EXTERNAL
         and not _is_taken_over(settings.data_dir / RECORD_FILE)
@@ -83,6 +87,19 @@ def _show_options(settings: Config) -> None:
     for found in option_effects(settings, hardening_of(variables)):
         typer.echo(f"{'warning' if found.harmful else 'note'}: {found.option}: {found.effect}")
         typer.echo(f"  next: {found.remedy}")
+
+
+def _show_store(settings: Config) -> None:
+    """Print whether this user can list the target of the automatic backups."""
+    backup = settings.backup
+    if backup.target is None or settings.node.witness:
+        return
+    try:
+        cluster_directories(Remote(target=backup.target, config=backup.rclone_config))
+    except StoreFailed as error:
+        typer.echo(f"warning: the target of backups cannot be read: {error}")
+    else:
+        typer.echo(f"the target of backups, {backup.target}, can be read")
 
 
 def _server_variables(settings: Config) -> Mapping[str, str]:

@@ -24,6 +24,7 @@ from wolfscale.config.models import (
     NodeConfig,
     ProxyConfig,
     WalConfig,
+    is_remote,
 )
 from wolfscale.config.reading import find_config, load, parse
 from wolfscale.config.reference import configuration_reference
@@ -50,6 +51,7 @@ __all__ = [
     "find_config",
     "find_secret",
     "is_elsewhere",
+    "is_remote",
     "load",
     "make_secret",
     "misleading_address",

@@ -16,6 +16,8 @@ from wolfscale.config.addresses import Address, advertised_address, parse_addres
 
 MINIMUM_SECRET_CHARACTERS = 16
 _ORIGIN = re.compile(r"https?://(\[[0-9a-f:.]+\]|[a-z0-9._-]+)(:[0-9]{1,5})?", re.IGNORECASE)
+_REMOTE = re.compile(r"\w[\w .+@-]*:(?!//)[^\x00-\x1f]*")
+_TIME_OF_DAY = re.compile(r"([01]?[0-9]|2[0-3]):[0-5][0-9]")
 _NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
 
 
@@ -57,6 +59,27 @@ def _host(text: str) -> str:
         parse_address(address)
     except ValueError:
         raise ValueError("is neither a name nor an address") from None
+    return text
+
+
+def is_remote(text: str) -> bool:
+    """Return whether a text has the form of rclone's `remote:path`, without options that may be secret."""
+    return _REMOTE.fullmatch(text) is not None
+
+
+def _target(text: str) -> str:
+    if is_remote(text):
+        return text
+    if text.startswith(("/", "~/")) and text.isprintable():
+        return str(_absolute(Path(text)))
+    raise ValueError(
+        "must be an absolute path, or a remote of rclone's configuration, as in 'store:bucket/db'"
+    )
+
+
+def _time_of_day(text: str) -> str:
+    if not _TIME_OF_DAY.fullmatch(text):
+        raise ValueError("is no time of day: write hours and minutes, as in '03:00'")
     return text
 
 
@@ -516,6 +539,35 @@ class ApiConfig(Section):
     )
 
 
+class BackupConfig(Section):
+    """These keys make the cluster back itself up; give all nodes the same values."""
+
+    target: Annotated[str, AfterValidator(_target)] | None = Field(
+        default=None,
+        description="A directory that all machines share, or a remote of rclone, as in `store:bucket/db`; "
+        "see docs/backup.md. Default: no automatic backups.",
+    )
+    rclone_config: AbsolutePath | None = Field(
+        default=None,
+        description="The file that defines the remote. Default: `/etc/wolfscale/rclone.conf` if it exists, "
+        "or else rclone's own.",
+    )
+    every_hours: int = Field(default=24, ge=1, le=24 * 90, description="The time between two backups.")
+    at_utc: Annotated[str, AfterValidator(_time_of_day)] = Field(
+        default="03:00", description="The time of day, in UTC, from which `every_hours` counts."
+    )
+    keep_days: int = Field(default=14, ge=1, le=3650, description="How long each moment stays restorable.")
+    archive_every_seconds: int = Field(
+        default=30, ge=1, le=60, description="The time between two uploads of the log."
+    )
+
+    @property
+    def seconds_after_midnight(self) -> int:
+        """Return `at_utc` in seconds."""
+        hours, minutes = map(int, self.at_utc.split(":"))
+        return 60 * (60 * hours + minutes)
+
+
 class Config(Section):
     """A configuration holds all sections of one validated wolfscale.toml."""
 
@@ -525,6 +577,7 @@ class Config(Section):
     wal: WalConfig = Field(default_factory=WalConfig)
     proxy: ProxyConfig = Field(default_factory=ProxyConfig)
     api: ApiConfig = Field(default_factory=ApiConfig)
+    backup: BackupConfig = Field(default_factory=BackupConfig)
 
     @property
     def data_dir(self) -> Path:

@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 
 from wolfscale.config.addresses import Address, is_elsewhere, is_loopback, is_this_machine, parse_address
 from wolfscale.config.models import MINIMUM_SECRET_CHARACTERS, Config
@@ -352,6 +353,22 @@ def _data_directories(config: Config) -> Iterator[Conflict]:
         )
 
 
+def _backup_target(config: Config) -> Iterator[Conflict]:
+    target = config.backup.target
+    if target is not None and Path(target).is_relative_to(config.data_dir):
+        yield Conflict(
+            key=("backup", "target"),
+            reason=f"{target} is within the node's data directory, and would be lost with it: name another",
+            involves=(("node", "data_dir"),),
+        )
+    if target is not None and config.wal.retention_hours == 0:
+        yield Conflict(
+            key=("wal", "retention_hours"),
+            reason="with 0, the log may be purged before its upload to [backup] target: set it to 1 or more",
+            involves=(("backup", "target"),),
+        )
+
+
 _RULES: tuple[Callable[[Config], Iterator[Conflict]], ...] = (
     _advertised,
     _peers,
@@ -368,4 +385,5 @@ _RULES: tuple[Callable[[Config], Iterator[Conflict]], ...] = (
     _program,
     _tokens,
     _data_directories,
+    _backup_target,
 )

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from wolfscale.config.models import (
     ApiConfig,
+    BackupConfig,
     ClusterConfig,
     DatabaseConfig,
     NodeConfig,
@@ -21,6 +22,7 @@ SECTIONS: Final[Mapping[str, type[Section]]] = {
     "wal": WalConfig,
     "proxy": ProxyConfig,
     "api": ApiConfig,
+    "backup": BackupConfig,
 }
 
 # Other systems use these names for the same keys, and no spelling distance would find them.
@@ -38,6 +40,8 @@ _SYNONYMS: Final = {
     "db": "database",
     "datadir": "data_dir",
     "dir": "data_dir",
+    "schedule": "every_hours",
+    "retention": "keep_days",
 }
 _SECRETS: Final = frozenset(
     {("database", "password"), ("database", "application_password"), ("cluster", "secret")}

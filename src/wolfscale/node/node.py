@@ -69,7 +69,7 @@ class Node:
             id=identity.id,
             name=identity.name,
             loop=self.loop,
-            history=self._history,
+            history=self.history,
             on_history=self._on_history,
             on_messages=self._on_messages,
             on_up=self._on_link_up,
@@ -489,7 +489,8 @@ class Node:
                 del self._notices[id]
         self.role_changes.notify()
 
-    def _history(self) -> History:
+    def history(self) -> History:
+        """Return where the terms of this node's log begin, also those of purged entries."""
         return self._driver.guard.history
 
     def _on_history(self, peer: NodeId, history: History) -> None:

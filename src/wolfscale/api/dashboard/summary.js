@@ -1,7 +1,7 @@
 /** The first thing to see: can the cluster take writes, who leads, what is wrong and what to do. */
 
 import { element, setAttribute, setText, shape, showList, showPairs } from "./dom.js";
-import { clock, counted, duration, whole } from "./format.js";
+import { clock, counted, duration, moment, whole } from "./format.js";
 
 const SEVERITIES = { error: "Error", warning: "Warning", info: "Note" };
 
@@ -20,6 +20,7 @@ export function showVerdict(data) {
     ["May still fail", spare > 0 ? counted(spare, "voter") : "none"],
     ["A failover now", failoverText(failover)],
     ["Data found equal", equalText(data.status.verification)],
+    ["Restorable", restorableText(data.status.backup)],
     ["Committed log entries", whole(cluster.commit_index)],
   ]);
 }
@@ -29,6 +30,13 @@ function equalText(verification) {
   if (verification.differing.length) return "no";
   if (verification.equal_at === null) return "not yet";
   return `${duration(Math.max(1, Math.round(Date.now() / 1000 - verification.equal_at)))} ago`;
+}
+
+function restorableText(backup) {
+  if (!backup) return "no automatic backups";
+  if (backup.restorable_to === null) return "not yet";
+  const now = Date.now() / 1000;
+  return `from ${moment(backup.restorable_from, now)} to ${moment(backup.restorable_to, now)}`;
 }
 
 function failoverText(failover) {

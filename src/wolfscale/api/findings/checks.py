@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Sequence
 
 from wolfscale.api.dashboard_models import Event, Finding, History, Severity
-from wolfscale.api.findings import cluster, databases, failover, machines, options, saturation
+from wolfscale.api.findings import backups, cluster, databases, failover, machines, options, saturation
 from wolfscale.api.findings.seen import Seen
 from wolfscale.api.health import cluster_summary
 from wolfscale.api.models import NodeStatus
@@ -18,6 +18,7 @@ CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
     databases.differing_data,
     databases.damaged_tables,
     failover.no_successor,
+    backups.unrestorable,
     cluster.members_cut_apart,
     cluster.members_down,
     cluster.members_unreachable,
@@ -32,6 +33,9 @@ CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
     machines.full_disks,
     machines.no_room_for_clone,
     machines.unsynced_logs,
+    backups.failing_uploads,
+    backups.mixed_targets,
+    backups.gaps,
     machines.expiring_certificates,
     machines.mixed_versions,
     machines.mixed_time_zones,

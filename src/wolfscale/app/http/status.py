@@ -29,6 +29,7 @@ from wolfscale.api.models import (
     RaftRole,
     VerificationStatus,
 )
+from wolfscale.app.http.backups import backup_status
 from wolfscale.app.http.schema_changes import schema_changes
 from wolfscale.app.node.cluster import FRESH_SECONDS
 from wolfscale.app.node.partitions import Partitions
@@ -137,6 +138,7 @@ class NodeStatusSource:
             flow_control_share=leading.pace.flow_control_share,
             verification=_verification(notices.values()),
             schema_changes=schema_changes(members, notices),
+            backup=backup_status(own, {one.name: notices[NodeId(one.id)] for one in members if one.alive}),
         )
 
 

@@ -15,6 +15,7 @@ from wolfscale.app.node.option_effects import option_effects
 from wolfscale.config import Config
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.storage.raft_storage import WAL_NAME
+from wolfscale.replication.members.backups import BackupNotice
 from wolfscale.replication.members.notice import HostNotice, Load, MemberNotice, OptionEffect, Pace
 from wolfscale.replication.recovery.clone_space import measure_data, missing_bytes
 from wolfscale.security.expiry import ExpiryWatch
@@ -39,6 +40,7 @@ class Announcement:
         process_load: the load of the node's process, updated by the `Recorder`.
         worker_loads: the load of each proxy worker, updated by the `Recorder`.
         hears: whether the node hears from each other member, by id; updated by `Partitions`.
+        backups: the node's part in the automatic backups; updated by `BackupDuty`.
         directories: the directories that must not run out of disk space.
     """
 
@@ -48,6 +50,7 @@ class Announcement:
         self.process_load = Load()
         self.worker_loads: tuple[Load, ...] = ()
         self.hears: dict[str, bool] = {}
+        self.backups = BackupNotice()
         self.directories = [config.data_dir, config.data_dir / WAL_NAME]
         self._leader = leader
         self._config = config
@@ -108,6 +111,7 @@ class Announcement:
             option_effects=self._option_effects,
             pace=self.pace,
             hears=self.hears,
+            backups=self.backups,
             priority=self._priority,
             wants_vote=self._wants_vote,
         )

@@ -38,6 +38,7 @@ class LogRequest(msgspec.Struct, frozen=True, kw_only=True):
         gtids: whether the replica understands Gtid events.
         dummy_events: whether comments replace the statements that only the cluster's members need.
         until: where the dump begins and ends, if the replica has an UNTIL position.
+        periodic: whether the reader comes back every few seconds, so that its visit is not worth logging.
     """
 
     server_id: int
@@ -53,3 +54,4 @@ class LogRequest(msgspec.Struct, frozen=True, kw_only=True):
     gtids: bool = True
     dummy_events: bool = False
     until: Until | None = None
+    periodic: bool = False

@@ -83,7 +83,8 @@ class OutsideReplicas:
             refused = error if isinstance(error, ServerError) else refusal(str(error))
             await packets.write(build_error(refused.errno, refused.sqlstate, refused.message))
             return
-        log.info("an outside replica follows the log", server_id=request.server_id, position=request.position)
+        tell = log.debug if request.periodic else log.info
+        tell("an outside replica follows the log", server_id=request.server_id, position=request.position)
         reader = GroupReader(self._log, start.index)
         dump = self._dump(packets, reader, request, start)
         try:

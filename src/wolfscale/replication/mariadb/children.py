@@ -62,7 +62,9 @@ def data_owner(data_directory: Path) -> Owner | None:
     return Owner(name=name, uid=status.st_uid, gid=status.st_gid)
 
 
-def _die_with_parent(parent: int) -> Callable[[], None]:
+def die_with_parent(parent: int) -> Callable[[], None]:
+    """Return the function with which a new child has itself killed when the thread that forked it ends."""
+
     def prepare() -> None:
         # This runs after the change of user, which clears the signal. It uses SIGKILL, since SIGTERM would
         # make a primary commit the transactions that wait for an acknowledgement.
@@ -163,7 +165,7 @@ def spawn(
         user=owner.uid if owner else None,
         group=owner.gid if owner else None,
         extra_groups=[] if owner else None,
-        preexec_fn=_die_with_parent(os.getpid()),  # noqa: PLW1509 - two system calls, no lock is taken
+        preexec_fn=die_with_parent(os.getpid()),  # noqa: PLW1509 - two system calls, no lock is taken
     )
     return Child(process)
 

@@ -7,6 +7,7 @@ import msgspec
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.redaction import shorten
+from wolfscale.replication.members.backups import BackupNotice
 from wolfscale.replication.members.steps import DatabaseState
 
 
@@ -335,6 +336,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         option_effects: the server's options that the cluster does not fully honour.
         pace: the member's commit latency while it leads.
         hears: whether the member receives each other member's notices, by id; empty for an old version.
+        backups: the member's part in the automatic backups.
     """
 
     state: DatabaseState = DatabaseState.STOPPED
@@ -377,6 +379,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     option_effects: tuple[OptionEffect, ...] = ()
     pace: Pace = Pace()
     hears: dict[str, bool] = {}
+    backups: BackupNotice = BackupNotice()
 
 
 _MAX_BYTES = 64 * 1024

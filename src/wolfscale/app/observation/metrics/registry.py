@@ -1,5 +1,6 @@
 """A Prometheus registry collects all metrics of one running node."""
 
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import accumulate
 from typing import cast
@@ -12,6 +13,7 @@ from prometheus_client.utils import floatToGoString
 from wolfscale.api.health import cluster_summary, spare_voters
 from wolfscale.api.services import StatusSource
 from wolfscale.api.serving.requests import RequestCounts
+from wolfscale.app.observation.metrics.backups import backup_samples
 from wolfscale.app.observation.metrics.database import (
     database_samples,
     lifecycle_samples,
@@ -125,6 +127,8 @@ def build_registry(
             yield from failover_samples(shown.failover)
         if shown.verification is not None:
             yield from verification_samples(shown.verification)
+        if shown.backup is not None:
+            yield from backup_samples(shown.backup, time.time())
         yield from peer_samples(seen)
         yield from wal_samples(storage, seen.disk_problem)
         yield from database_samples(own_notice, shown.applied.lag_seconds)

@@ -1,6 +1,6 @@
 """This module lists all metrics in display order, and renders them as tables for the documentation."""
 
-from wolfscale.app.observation.metrics import database, process, proxy, raft, replication, wal
+from wolfscale.app.observation.metrics import backups, database, process, proxy, raft, replication, wal
 from wolfscale.app.observation.metrics.metric import Metric
 
 SECTIONS: dict[str, tuple[Metric, ...]] = {
@@ -8,6 +8,7 @@ SECTIONS: dict[str, tuple[Metric, ...]] = {
     "The log on the disk": wal.METRICS,
     "MariaDB": database.METRICS,
     "Capture and feed": replication.METRICS,
+    "Automatic backups": backups.METRICS,
     "Proxy": proxy.METRICS,
     "Process, disk, HTTP": process.METRICS,
 }

@@ -1,0 +1,56 @@
+"""These checks examine the automatic backups."""
+
+from collections.abc import Iterator
+
+from wolfscale.api.dashboard_models import Finding
+from wolfscale.api.findings.seen import Seen
+from wolfscale.api.findings.wording import duration, error, info, listed, warning
+
+_LOOK = "look at the store, and at the log of the member that uploads"
+
+
+def unrestorable(seen: Seen) -> Iterator[Finding]:
+    """Report that the store has no backup, lacks the recent log, or has only a stale backup."""
+    backup, now = seen.status.backup, seen.now
+    if backup is None:
+        return
+    if backup.restorable_to is None:
+        if backup.problem:
+            yield error("no backup is known: the loss of all machines may lose all data", _LOOK)
+        else:
+            yield info("no backup is known yet", "wait: a sound member takes the first one at once")
+    elif now > backup.log_stale_at:
+        yield error(f"the store lacks the last {duration(now - backup.restorable_to)} of the log", _LOOK)
+    if backup.backup_at is not None and now > backup.backup_stale_at:
+        yield warning(
+            f"the newest backup is {duration(now - backup.backup_at)} old: a restore has much log to apply",
+            f"a backup needs a member with sound data that no other is cloning; {_LOOK}",
+        )
+
+
+def failing_uploads(seen: Seen) -> Iterator[Finding]:
+    """Report why the keeper's last upload has failed."""
+    if (backup := seen.status.backup) is not None and backup.problem:
+        yield warning(
+            f"backups fail on {backup.keeper}: {backup.problem}",
+            "mend the cause; the upload is tried again, also by other followers",
+        )
+
+
+def gaps(seen: Seen) -> Iterator[Finding]:
+    """Report that some times between the oldest backup and now cannot be restored."""
+    if (backup := seen.status.backup) is not None and backup.gaps:
+        yield info(
+            "the archive of the log has a gap, since the members had purged their logs before an upload",
+            "`wolfscale backup list` shows which times are restorable; raise [wal] retention_hours",
+        )
+
+
+def mixed_targets(seen: Seen) -> Iterator[Finding]:
+    """Report that the members do not all have the same target."""
+    if (backup := seen.status.backup) is not None and len(set(backup.targets.values())) > 1:
+        targets = {name: target or "none" for name, target in backup.targets.items()}
+        yield warning(
+            f"the members have different targets for backups: {listed(targets)}",
+            "give all the same [backup] section, since the job passes from one member to another",
+        )

@@ -1,0 +1,228 @@
+"""A node appoints the keeper while it leads, and runs the keeper's process while it is appointed."""
+
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Sequence
+from contextlib import aclosing, suppress
+
+import msgspec
+import trio
+from msgspec.structs import replace
+
+from wolfscale import logs
+from wolfscale.app.backups.appointment import best_keeper, may_back_up
+from wolfscale.app.backups.lines import lines_of, send_line
+from wolfscale.app.backups.options import KeeperOptions
+from wolfscale.app.node.announcement import Announcement
+from wolfscale.app.node.cluster import NodeCluster
+from wolfscale.app.node.identity import certificate_files
+from wolfscale.backup.keeper.orders import DAY_SECONDS, Orders, Schedule, Source
+from wolfscale.backup.keeper.spool import SPOOL
+from wolfscale.backup.store.names import TermMark
+from wolfscale.config import Config
+from wolfscale.net.timers import sleep_aligned
+from wolfscale.node.node import Node
+from wolfscale.replication.lifecycle.lifecycle import Lifecycle
+from wolfscale.replication.mariadb.children import Child, spawn
+from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.members.backups import BackupNotice, KeeperReport
+from wolfscale.replication.members.cluster import Peer
+from wolfscale.replication.members.steps import DatabaseState
+
+log = logs.logger("wolfscale.app.backups")
+
+TICK_SECONDS = 1.0
+STOP_SECONDS = 5.0
+LEADERLESS_SECONDS = 30.0
+"""A keeper that has heard of no appointment for this long may have a successor, and only uploads the log."""
+GIVE_UP_ROUNDS = 6
+"""A keeper that fails for as long as this many uploads of the log take turns lets another follower try."""
+
+
+class BackupDuty:
+    """The duty owns the `backups` part of a node's notice. One task runs `run`.
+
+    Args:
+        config: the node's configuration.
+        secret: the cluster secret.
+        node: the Raft node.
+        announcement: the object that adds that part to the node's notices.
+        server: the node's MariaDB and its lifecycle; None on a witness, which is never the keeper.
+    """
+
+    def __init__(
+        self,
+        config: Config,
+        secret: bytes,
+        node: Node,
+        announcement: Announcement,
+        server: tuple[Database, Lifecycle] | None,
+    ) -> None:
+        self._config = config
+        self._secret = secret
+        self._node = node
+        self._cluster = NodeCluster(node)
+        self._announcement = announcement
+        self._server = server
+        self._appointed_at = float("-inf")
+        self._failing_since: float | None = None
+        self._ends = logs.Repetition()
+        target = config.backup.target if server is not None else None
+        announcement.backups = BackupNotice(
+            target=target or "", archive_seconds=config.backup.archive_every_seconds
+        )
+
+    @property
+    def _own(self) -> BackupNotice:
+        return self._announcement.backups
+
+    def _note(self, **changes: object) -> None:
+        self._announcement.backups = replace(self._own, **changes)
+
+    async def run(self) -> None:
+        """Follow the appointments until cancelled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._keep_while_appointed)
+            while True:
+                peers = self._cluster.peers()
+                self._follow_appointment(peers)
+                self._learn(peers)
+                await sleep_aligned(TICK_SECONDS)
+
+    def _follow_appointment(self, peers: Sequence[Peer]) -> None:
+        """Note whether this member is the keeper; without a leader it stays, to upload the log's end."""
+        node = self._node
+        own = best_keeper([self._cluster.own, *peers], node.id) if node.is_leader else ""
+        leader = node.leader.id if node.leader else None
+        appointed = own or next((peer.notice.backups.appointed for peer in peers if peer.id == leader), "")
+        self._note(appointed=own)
+        # The store knows a cluster by its newest term, which an older history would not have.
+        history = self._history() if appointed == node.id else ()
+        if history and history[-1].term == node.term:
+            self._appointed_at = trio.current_time()
+            self._note(keeps=True)
+        elif appointed and appointed != node.id:
+            self._note(keeps=False)
+
+    def _learn(self, peers: Sequence[Peer]) -> None:
+        """Keep the newest word on the store, so that it outlives its keeper."""
+        known = [self._own.report.restorable, *(peer.notice.backups.report.restorable for peer in peers)]
+        newest = max(filter(None, known), key=lambda each: each.at, default=None)
+        self._note(report=replace(self._own.report, restorable=newest))
+
+    def _take_report(self, report: KeeperReport) -> None:
+        now = trio.current_time()
+        if not report.problem or report.copied_bytes is not None:
+            self._failing_since = None
+        elif self._failing_since is None:
+            self._failing_since = now
+        elif now > self._failing_since + GIVE_UP_ROUNDS * self._own.archive_seconds:
+            self._failing_since = now
+            self._note(gave_up_at=time.time())
+        if report.restorable is not None and not report.problem:
+            self._note(gave_up_at=0.0)
+        self._note(report=replace(report, restorable=report.restorable or self._own.report.restorable))
+
+    async def _keep_while_appointed(self) -> None:
+        while self._own.target:
+            if self._own.keeps:
+                try:
+                    problem = f"its process has ended with {await self._run_process()}"
+                except OSError as error:
+                    problem = f"its process cannot be started: {error}"
+                if self._own.keeps:
+                    self._take_report(KeeperReport(problem=problem))
+                    if times := self._ends.times(problem):
+                        log.warning("the keeper of backups failed", reason=problem, times=times)
+            if not self._own.keeps:
+                self._take_report(KeeperReport())
+            await sleep_aligned(TICK_SECONDS)
+
+    async def _run_process(self) -> int:
+        log.info("this member keeps the backups", target=self._own.target)
+        command = [sys.executable, "-m", "wolfscale.app.backups.process"]
+        child = spawn(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=None)
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._send_orders, child)
+                nursery.start_soon(self._read_reports, child)
+                while self._own.keeps and child.exit_code is None:
+                    with trio.move_on_after(TICK_SECONDS):
+                        await child.wait()
+                nursery.cancel_scope.cancel()
+        finally:
+            # With its input closed, the process ends its programs and removes its files.
+            with trio.CancelScope(shield=True, deadline=trio.current_time() + STOP_SECONDS):
+                await child.wait()
+            code = await child.end()
+        return code
+
+    async def _send_orders(self, child: Child) -> None:
+        assert child.stdin is not None
+        async with trio.lowlevel.FdStream(os.dup(child.stdin.fileno())) as stream:
+            child.stdin.close()
+            with suppress(trio.BrokenResourceError):
+                await send_line(stream, self._options())
+                while True:
+                    await send_line(stream, self._orders())
+                    await sleep_aligned(TICK_SECONDS)
+
+    async def _read_reports(self, child: Child) -> None:
+        assert child.stdout is not None
+        async with (
+            trio.lowlevel.FdStream(os.dup(child.stdout.fileno())) as stream,
+            aclosing(lines_of(stream)) as lines,
+        ):
+            async for line in lines:
+                self._take_report(msgspec.json.decode(line, type=KeeperReport))
+
+    def _history(self) -> tuple[TermMark, ...]:
+        starts = self._node.history().starts_until(self._node.commit_index)
+        return tuple(TermMark(start.term, start.token.hex()) for start in starts if start.token)
+
+    def _options(self) -> KeeperOptions:
+        backup, files = self._config.backup, certificate_files(self._config)
+        return KeeperOptions(
+            name=self._node.name,
+            secret=self._secret,
+            certificates=(str(files.certificate), str(files.key), str(files.authority)) if files else None,
+            target=self._own.target,
+            rclone_config=str(backup.rclone_config) if backup.rclone_config else None,
+            schedule=Schedule(
+                every=backup.every_hours * 3600,
+                offset=backup.seconds_after_midnight,
+                keep=backup.keep_days * DAY_SECONDS,
+                archive_every=backup.archive_every_seconds,
+            ),
+            spool=str(self._config.data_dir / SPOOL),
+            log_format=logs.current_format(),
+            log_level=logs.current_level(),
+        )
+
+    def _orders(self) -> Orders:
+        assert self._server is not None
+        database, lifecycle = self._server
+        own, peers = self._cluster.own, self._cluster.peers()
+        is_current = trio.current_time() < self._appointed_at + LEADERLESS_SECONDS
+        source = None
+        if is_current and lifecycle.serving and not lifecycle.is_in_doubt() and may_back_up(own, peers):
+            source = Source(
+                socket_path=database.socket_path,
+                user=database.account.user,
+                password=database.account.password,
+                data_directory=str(database.data_directory),
+                program=str(database.server.program),
+            )
+        return Orders(
+            at=time.time(),
+            history=self._history(),
+            members=tuple(sorted(member.name for member in self._node.membership.members)),
+            addresses=tuple(
+                one.address for one in (own, *peers) if one.notice.state is not DatabaseState.NONE
+            ),
+            applied_sequence=lifecycle.applied_sequence,
+            lineage=own.notice.lineage or 0,
+            source=source,
+        )

@@ -1,0 +1,20 @@
+"""A node and its keeper exchange lines of JSON over pipes."""
+
+from collections.abc import AsyncGenerator
+
+import msgspec
+import trio
+
+
+async def send_line(stream: trio.abc.SendStream, message: msgspec.Struct) -> None:
+    """Send a message as one line."""
+    await stream.send_all(msgspec.json.encode(message) + b"\n")
+
+
+async def lines_of(stream: trio.abc.ReceiveStream) -> AsyncGenerator[bytes, None]:
+    """Yield the complete lines of a stream, until it ends."""
+    rest = b""
+    async for data in stream:
+        *lines, rest = (rest + data).split(b"\n")
+        for line in lines:
+            yield line

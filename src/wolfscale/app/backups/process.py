@@ -1,0 +1,85 @@
+"""Only the node starts the keeper's process, as `python -m wolfscale.app.backups.process`.
+
+The process reads lines of JSON and answers each with a report. It ends with its input. As a process of its
+own, it takes no time from the node's Raft loop, and whatever a store does to it stays there.
+"""
+
+import os
+import signal
+from collections.abc import AsyncIterator
+from contextlib import aclosing, suppress
+from functools import partial
+from pathlib import Path
+
+import msgspec
+import trio
+
+from wolfscale import logs
+from wolfscale.app.backups.lines import lines_of, send_line
+from wolfscale.app.backups.options import KeeperOptions
+from wolfscale.app.proxies.leader_session import open_log
+from wolfscale.backup.keeper.keeper import Keeper
+from wolfscale.backup.keeper.orders import Orders
+from wolfscale.backup.keeper.spool import emptied
+from wolfscale.backup.store.rclone import Remote
+from wolfscale.backup.take import OPEN_FILES
+from wolfscale.host.process import allow_open_files
+from wolfscale.node.peers.dialer import Dialer
+from wolfscale.node.peers.tls import CertificateFiles, Credentials
+
+
+def main() -> None:
+    """Keep the cluster's backups until the node closes the standard input."""
+    # A Ctrl-C in the terminal goes to the whole process group.
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    allow_open_files(OPEN_FILES)
+    trio.run(_run)
+
+
+async def _run() -> None:
+    async with (
+        trio.lowlevel.FdStream(os.dup(0)) as from_node,
+        trio.lowlevel.FdStream(os.dup(1)) as to_node,
+        aclosing(lines_of(from_node)) as lines,
+    ):
+        with suppress(StopAsyncIteration):
+            options = msgspec.json.decode(await anext(lines), type=KeeperOptions)
+            first = msgspec.json.decode(await anext(lines), type=Orders)
+            with emptied(Path(options.spool)):
+                await _keep(options, first, lines, to_node)
+
+
+async def _keep(
+    options: KeeperOptions, first: Orders, lines: AsyncIterator[bytes], to_node: trio.abc.SendStream
+) -> None:
+    secret = options.secret.decode(errors="replace")
+    logs.configure(format=options.log_format, level=options.log_level, secrets=[secret])
+    config = Path(options.rclone_config) if options.rclone_config else None
+    keeper = Keeper(
+        node=options.name,
+        target=Remote(target=options.target, config=config),
+        schedule=options.schedule,
+        spool=Path(options.spool),
+        orders=first,
+        open_log=partial(open_log, _dialer(options)),
+    )
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(keeper.run)
+        with suppress(trio.BrokenResourceError):
+            async for line in lines:
+                keeper.obey(msgspec.json.decode(line, type=Orders))
+                await send_line(to_node, keeper.report())
+        nursery.cancel_scope.cancel()
+
+
+def _dialer(options: KeeperOptions) -> Dialer:
+    if options.certificates is None:
+        return Dialer.from_secret(options.secret, options.name)
+    certificate, key, authority = map(Path, options.certificates)
+    return Dialer(
+        Credentials.from_files(CertificateFiles(certificate=certificate, key=key, authority=authority))
+    )
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,98 @@
+"""The keeper reaches its cluster's directory in the store through one object, which owns the catalog."""
+
+import time
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from wolfscale.backup.archive import WrittenFile
+from wolfscale.backup.keeper.spool import put_bytes
+from wolfscale.backup.store.catalog import Catalog
+from wolfscale.backup.store.clusters import own_directory, read_catalog
+from wolfscale.backup.store.names import (
+    CLUSTER_PREFIX,
+    MANIFESTS,
+    LogFile,
+    Manifest,
+    TermMark,
+    manifest_name,
+)
+from wolfscale.backup.store.rclone import Remote
+
+LIST_SECONDS: Final = 3600.0
+"""The directory is listed this often, so that files which others have deleted are noticed."""
+
+
+class ClusterDirectory:
+    """A cluster's directory is found by the cluster's history, and made when its first backup begins.
+
+    All methods raise `StoreFailed` or `OSError` when the store fails.
+
+    Args:
+        target: the store.
+        spool: the place for files that wait for their upload.
+
+    Attributes:
+        remote: the directory; None while the store has none for this cluster.
+        catalog: what the directory holds.
+    """
+
+    def __init__(self, target: Remote, spool: Path) -> None:
+        self.remote: Remote | None = None
+        self.catalog = Catalog()
+        self._target = replace(target, poll=trio.from_thread.check_cancelled)
+        self._spool = spool
+        self._listed_at = -LIST_SECONDS
+        # A listing that overlapped a change of the directory would lack that change.
+        self._changing = trio.Lock()
+
+    async def refresh(self, history: tuple[TermMark, ...], *, now: bool = False) -> None:
+        """Find and list the directory, unless that was done recently, and mark it with the newest term."""
+        async with self._changing:
+            if now or self.remote is None or time.monotonic() > self._listed_at + LIST_SECONDS:
+                found = await trio.to_thread.run_sync(own_directory, self._target, frozenset(history))
+                self.catalog = await trio.to_thread.run_sync(read_catalog, found) if found else Catalog()
+                self.remote, self._listed_at = found, time.monotonic()
+            if self.remote is not None:
+                await self._mark(self.remote, history[-1])
+
+    async def make(self, history: tuple[TermMark, ...]) -> Remote:
+        """Return the directory, which is created if the store had none when it was last listed."""
+        async with self._changing:
+            if self.remote is None:
+                made = self._target.within(f"{CLUSTER_PREFIX}{history[-1].token}")
+                await self._mark(made, history[-1])
+                self.remote = made
+            return self.remote
+
+    async def add_log(self, written: WrittenFile) -> None:
+        """Upload a file of the log's archive."""
+        assert self.remote is not None
+        assert written.after is not None
+        size = written.path.stat().st_size
+        file = LogFile(after=written.after.sequence, last=written.last, time=written.time, size=size)
+        async with self._changing:
+            await trio.to_thread.run_sync(self.remote.put, written.path, file.name)
+            self.catalog.add_file(file)
+
+    async def add_backup(self, directory: Remote, backup: Manifest) -> None:
+        """Upload the manifest of a backup whose parts are in a directory."""
+        name = manifest_name(backup.name)
+        await trio.to_thread.run_sync(put_bytes, directory, name, backup.encoded(), self._spool)
+
+    async def expire(self, before: float) -> int:
+        """Delete what no restore to this time or a later one needs, and return the number of files."""
+        remote, names = self.remote, self.catalog.expired(before)
+        if remote is None or not names:
+            return 0
+        manifests = [name for name in names if name.startswith(MANIFESTS)]
+        await trio.to_thread.run_sync(remote.delete, manifests)
+        await trio.to_thread.run_sync(remote.delete, sorted(set(names).difference(manifests)))
+        return len(names)
+
+    async def _mark(self, directory: Remote, mark: TermMark) -> None:
+        if mark.name not in self.catalog.sizes:
+            await trio.to_thread.run_sync(put_bytes, directory, mark.name, b"\n", self._spool)
+            self.catalog.sizes[mark.name] = 1

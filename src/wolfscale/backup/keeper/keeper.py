@@ -1,0 +1,274 @@
+"""The keeper uploads the log in one task, and takes backups and deletes expired ones in another."""
+
+import time
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from wolfscale import logs
+from wolfscale.backup.errors import BackupNotWritten
+from wolfscale.backup.keeper.directory import LIST_SECONDS, ClusterDirectory
+from wolfscale.backup.keeper.log_copy import OpenLog, copy_log
+from wolfscale.backup.keeper.orders import Orders, Schedule, Source
+from wolfscale.backup.keeper.parts import uploading
+from wolfscale.backup.keeper.spool import scratch_directory
+from wolfscale.backup.store.catalog import size_of
+from wolfscale.backup.store.names import VERSION, Manifest, backup_name
+from wolfscale.backup.store.rclone import Remote
+from wolfscale.backup.take import take
+from wolfscale.backup.writer import BackupWriter
+from wolfscale.changes import Changes
+from wolfscale.errors import InvariantError, WolfScaleError
+from wolfscale.mysql.binlog.errors import BinlogError
+from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
+from wolfscale.mysql.errors import ServerError
+from wolfscale.replication.mariadb.children import data_owner
+from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.members.backups import KeeperReport, Restorable
+from wolfscale.replication.recovery.backup_programs import RunningServer
+
+log = logs.logger("wolfscale.backup.keeper")
+
+LARGE_LOG_BYTES: Final = 4 << 30
+"""A backup is due early when the log since the last one exceeds both this size and that backup's."""
+PART_PATIENCE_ROUNDS: Final = 10
+"""A part of a backup is tried again for as long as this many uploads of the log take turns."""
+MAX_PAUSE_SECONDS: Final = 3600.0
+MAX_DOUBLINGS: Final = 12
+"""The pause after a failed backup doubles, since each attempt may load the member for hours."""
+
+
+class Keeper:
+    """A keeper has no state but the store's, so any member can continue where another has stopped.
+
+    Args:
+        node: the member's name.
+        target: the store.
+        schedule: the times of uploads and expiry.
+        spool: an empty directory for the files that wait for their upload.
+        orders: the node's first orders.
+        open_log: opens a stream of a member's log.
+    """
+
+    def __init__(
+        self, *, node: str, target: Remote, schedule: Schedule, spool: Path, orders: Orders, open_log: OpenLog
+    ) -> None:
+        self._node = node
+        self._target = target
+        self._schedule = schedule
+        self._spool = spool
+        self._orders = orders
+        self._open_log = open_log
+        self._directory = ClusterDirectory(target, spool)
+        self._changes = Changes()
+        self._lost: set[Gtid] = set()  # no live member's log continues these positions
+        self._restorable: Restorable | None = None
+        self._has_asked = False  # whether it is known if the members' logs continue the archive
+        self._needs_backup = False
+        self._failed_backups = 0
+        self._copied_bytes: int | None = None
+        self._problems = {"log": "", "backup": ""}
+        self._repetitions = {job: logs.Repetition() for job in self._problems}
+        self._has_new_backup = False
+
+    def obey(self, orders: Orders) -> None:
+        """Take the node's newest orders."""
+        self._orders = orders
+        self._changes.notify()
+
+    def report(self) -> KeeperReport:
+        """Return what the node shows of the keeper's work."""
+        problem = self._problems["log"] or self._problems["backup"]
+        return KeeperReport(restorable=self._restorable, copied_bytes=self._copied_bytes, problem=problem)
+
+    async def run(self) -> None:
+        """Do the keeper's work until cancelled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._keep_archiving)
+            nursery.start_soon(self._keep_backing_up)
+
+    async def _attempt(self, job: str, work: Callable[[], Awaitable[None]]) -> bool:
+        """Run a job once, note why it has failed, and return whether it has succeeded."""
+        problem = ""
+        try:
+            await work()
+        except* InvariantError:
+            raise
+        except* (WolfScaleError, OSError) as group:
+            problem = _first_cause(group)
+        self._problems[job] = problem
+        if problem and (times := self._repetitions[job].times(job)):
+            log.warning("an upload failed", of=job, reason=problem, times=times)
+        return not problem
+
+    async def _keep_archiving(self) -> None:
+        while True:
+            next_round = trio.current_time() + self._schedule.archive_every
+            self._has_new_backup = False
+            await self._attempt("log", self._archive)
+            with trio.move_on_at(next_round):
+                await self._changes.wait_until(lambda: self._has_new_backup)
+
+    async def _archive(self) -> None:
+        """Upload all of the log that continues a span, beginning with the oldest."""
+        has_ended = False
+        await self._directory.refresh(self._orders.history)
+        while (position := self._review()) is not None and not has_ended:
+            has_ended = await self._archive_after(position)
+            await self._directory.refresh(self._orders.history)
+        self._has_asked = True
+
+    async def _archive_after(self, position: Gtid) -> bool:
+        """Upload the next files from the first member that has them; return whether the log ends there."""
+        failure: OSError | BinlogError | None = None
+        seconds = self._schedule.archive_every
+        for address in self._orders.addresses:
+            with scratch_directory(self._spool) as place:
+                try:
+                    files, ended = await copy_log(self._open_log, address, position, place, seconds=seconds)
+                except ServerError:
+                    continue
+                except (OSError, BinlogError) as error:
+                    failure = failure or error
+                    continue
+                self._has_asked = True
+                for file in files:
+                    await self._directory.add_log(file)
+                return ended
+        if failure is not None:
+            raise failure
+        log.warning("no member has the log that the archive needs next", after=position)
+        self._lost.add(position)
+        return False
+
+    def _review(self) -> Gtid | None:
+        """Note what the catalog means, and return the oldest position that the log may continue."""
+        catalog, schedule = self._directory.catalog, self._schedule
+        spans = catalog.spans()
+        lost = [span for span in spans if span.last in self._lost]
+        continued = next((span for span in spans if span.last not in self._lost), None)
+        # A backup that is ahead of the archive is not shown as a gap, since the log to it is on its way.
+        shown = spans[: spans.index(continued) + 1] if continued is not None else spans
+        newest = catalog.backups[-1] if spans else None
+        self._needs_backup = (
+            newest is None
+            or spans[-1].last in self._lost
+            or size_of(catalog.log_after(newest)) > max(LARGE_LOG_BYTES, newest.stored_bytes)
+        )
+        self._restorable = Restorable(
+            at=time.time(),
+            place=(self._directory.remote or self._target).path,
+            times=shown[-1].times if shown else None,
+            gaps=len(lost),
+            backup_at=newest.ended_at if newest else 0.0,
+            stale_at=schedule.next_after(newest.began_at) + schedule.every if newest else 0.0,
+        )
+        self._changes.notify()
+        return continued.last if continued is not None else None
+
+    def _is_due(self) -> bool:
+        backups = self._directory.catalog.backups
+        if self._needs_backup or not backups:
+            return self._has_asked
+        is_time = time.time() >= self._schedule.next_after(backups[-1].began_at)
+        # After a last resort, the data is no longer what the log makes of an older backup.
+        return self._has_asked and (is_time or backups[-1].lineage != self._orders.lineage)
+
+    async def _keep_backing_up(self) -> None:
+        while True:
+            await self._changes.wait_until(lambda: self._orders.source is not None)
+            with self._changes.move_on_when(lambda: self._orders.source is None):
+                if await self._attempt("backup", self._tidy_and_back_up):
+                    with trio.move_on_after(LIST_SECONDS):
+                        await self._changes.wait_until(self._is_due)
+                else:
+                    doublings = min(self._failed_backups, MAX_DOUBLINGS)
+                    await trio.sleep(min(self._schedule.archive_every * 2**doublings, MAX_PAUSE_SECONDS))
+
+    async def _tidy_and_back_up(self) -> None:
+        # Expiry comes first, since the store may be full.
+        await self._list()
+        await self._expire()
+        if self._is_due():
+            self._failed_backups += 1
+            await self._back_up()
+            self._failed_backups = 0
+            await self._expire()
+
+    async def _list(self) -> None:
+        await self._directory.refresh(self._orders.history, now=True)
+        self._review()
+
+    async def _expire(self) -> None:
+        if count := await self._directory.expire(time.time() - self._schedule.keep):
+            log.info("deleted expired files", files=count)
+            await self._list()
+
+    async def _back_up(self) -> None:
+        orders, began_at = self._orders, time.time()
+        assert orders.source is not None
+        directory = await self._directory.make(orders.history)
+        if any(position.sequence >= orders.applied_sequence for position in self._lost):
+            raise BackupNotWritten(
+                f"{directory.path} has transactions that this cluster lacks, whose disks may have been put "
+                "back: move that directory away"
+            )
+        name = backup_name(began_at, self._node)
+        patience = PART_PATIENCE_ROUNDS * self._schedule.archive_every
+        log.info("taking a backup", name=name, place=directory.path)
+
+        def on_progress(writer: BackupWriter) -> None:
+            if self._copied_bytes is not None:
+                self._copied_bytes = writer.data_bytes
+
+        self._copied_bytes = 0
+        try:
+            async with uploading(directory, name, self._spool, patience_seconds=patience) as upload:
+                server = _server(orders.source)
+                taken = await take(server, upload.pipe, node=self._node, on_progress=on_progress)
+                ended_at = time.time()
+            # The node may learn only now that the data was in doubt, and then cancels this.
+            await self._changes.wait_until(lambda: self._orders.at > ended_at)
+            manifest = Manifest(
+                format=VERSION,
+                name=name,
+                members=orders.members,
+                last=parse_gtid(taken.gtid),
+                began_at=began_at,
+                ended_at=ended_at,
+                lineage=orders.lineage,
+                parts=upload.parts,
+                stored_bytes=taken.stored_bytes,
+                checksum=taken.checksum,
+            )
+            await self._directory.add_backup(directory, manifest)
+            await self._list()
+        finally:
+            self._copied_bytes = None
+        if manifest not in self._directory.catalog.backups:
+            raise BackupNotWritten(f"{directory.path} does not list the backup {name} as it was uploaded")
+        log.info("took a backup", name=name, bytes=taken.stored_bytes, seconds=round(ended_at - began_at))
+        self._has_new_backup = True
+        self._changes.notify()
+
+
+def _server(source: Source) -> RunningServer:
+    directory = Path(source.data_directory)
+    return RunningServer(
+        socket_path=source.socket_path,
+        account=Account(user=source.user, password=source.password),
+        data_directory=directory,
+        owner=data_owner(directory),
+        program=Path(source.program) if source.program else None,
+    )
+
+
+def _first_cause(group: BaseExceptionGroup[BaseException]) -> str:
+    """Return the text of a group's first error; a broken pipe is only the consequence of another."""
+    rest = group.split(BrokenPipeError)[1] or group
+    error: BaseException = rest
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    return " ".join(str(error).split()) or type(error).__name__

@@ -1,0 +1,59 @@
+"""A node tells its keeper process what to do with these messages; the module keeps its imports small."""
+
+import msgspec
+
+from wolfscale.backup.store.names import TermMark
+
+DAY_SECONDS = 86_400
+
+
+class Schedule(msgspec.Struct, frozen=True, kw_only=True):
+    """A schedule says when backups and the log are uploaded, and how long they are kept; all in seconds.
+
+    Attributes:
+        every: the time between two backups.
+        offset: the time after midnight UTC at which one of them begins.
+        keep: the time for which each moment stays restorable.
+        archive_every: the time between two uploads of the log.
+    """
+
+    every: float
+    offset: float
+    keep: float
+    archive_every: float
+
+    def next_after(self, began_at: float) -> float:
+        """Return when the next backup is due after one that began at this time."""
+        return ((began_at - self.offset) // self.every + 1) * self.every + self.offset
+
+
+class Source(msgspec.Struct, frozen=True, kw_only=True):
+    """A backup is taken from this server; `program` is its mariadbd."""
+
+    socket_path: str
+    user: str
+    password: str
+    data_directory: str
+    program: str | None
+
+
+class Orders(msgspec.Struct, frozen=True, kw_only=True):
+    """A node sends its keeper these facts once a second.
+
+    Attributes:
+        at: the time at which they were true, in seconds since 1970.
+        history: the marks of the terms whose beginning is committed, oldest first.
+        members: the names of all members.
+        addresses: the peer addresses of the live members that serve the log, this one's first.
+        applied_sequence: the GTID sequence number that the node's server has applied.
+        lineage: the term in which the cluster last continued from doubtful data; 0 if it never has.
+        source: the node's server; None while no backup may be taken from it.
+    """
+
+    at: float
+    history: tuple[TermMark, ...]
+    members: tuple[str, ...]
+    addresses: tuple[str, ...]
+    applied_sequence: int
+    lineage: int
+    source: Source | None

@@ -1,0 +1,56 @@
+"""Files wait for their upload in a directory beside the node's log, which must never fill that disk."""
+
+import errno
+import shutil
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+from wolfscale.backup.store.rclone import Remote
+
+SPOOL: Final = "backup"
+"""The directory has this name within the node's data directory."""
+RESERVE_BYTES: Final = 256 << 20
+
+
+def require_room(directory: Path) -> None:
+    """Check that a directory's disk has more than the reserve left.
+
+    Raises:
+        OSError: it does not.
+    """
+    if shutil.disk_usage(directory).free < RESERVE_BYTES:
+        words = f"less than {RESERVE_BYTES >> 20} MiB are free for the files that wait for their upload"
+        raise OSError(errno.ENOSPC, words, str(directory.parent))
+
+
+@contextmanager
+def emptied(spool: Path) -> Iterator[Path]:
+    """Make the spool anew, without what a killed process has left, and remove it after the block."""
+    shutil.rmtree(spool, ignore_errors=True)
+    spool.mkdir(mode=0o700, exist_ok=True)
+    try:
+        yield spool
+    finally:
+        shutil.rmtree(spool, ignore_errors=True)
+
+
+@contextmanager
+def scratch_directory(spool: Path) -> Iterator[Path]:
+    """Make a directory in the spool, which is removed with its files after the block."""
+    with tempfile.TemporaryDirectory(dir=spool, ignore_cleanup_errors=True) as directory:
+        yield Path(directory)
+
+
+def put_bytes(directory: Remote, name: str, data: bytes, spool: Path) -> None:
+    """Upload a small file. The call blocks.
+
+    Raises:
+        StoreFailed, OSError: the upload failed.
+    """
+    with tempfile.NamedTemporaryFile(dir=spool) as file:
+        file.write(data)
+        file.flush()
+        directory.put(Path(file.name), name)

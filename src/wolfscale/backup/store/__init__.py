@@ -1,0 +1,1 @@
+"""A store holds the backups and the log archive that a cluster uploads by itself; see ../DESIGN.md."""

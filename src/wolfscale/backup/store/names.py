@@ -1,0 +1,132 @@
+"""This module names the files of a cluster's directory in a store, and defines a manifest; it does no I/O."""
+
+import re
+import secrets
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import Final
+
+import msgspec
+
+from wolfscale.mysql.binlog.gtid import Gtid
+
+CLUSTER_PREFIX: Final = "cluster-"
+MANIFESTS: Final = "manifests"
+VERSION: Final = 1
+"""The format version rises when an older WolfScale would misread a manifest or its backup's files."""
+
+_TERM = re.compile(r"term-(\d{1,10})-([0-9a-f]+)", re.ASCII)
+_LOG = re.compile(r"log/(\d{1,20})-(\d{1,20})-(\d{1,10})-(\d{1,10})-(\d{1,20})-([0-9a-f]+)", re.ASCII)
+_PART = re.compile(r"backups/([\w.-]+)\.(\d{6,9})", re.ASCII)
+_MANIFEST = re.compile(rf"{MANIFESTS}/([\w.-]+)\.json", re.ASCII)
+
+
+class TermMark(msgspec.Struct, frozen=True, order=True, array_like=True):
+    """A term and the random token with which its leader began it belong to the history of one cluster."""
+
+    term: int
+    token: str
+
+    @property
+    def name(self) -> str:
+        """Return the name of the file that says which cluster writes to a directory."""
+        return f"term-{self.term}-{self.token}"
+
+
+def term_marks(names: Iterable[str]) -> list[TermMark]:
+    """Return the marks among a directory's file names, oldest first."""
+    return sorted(TermMark(int(found[1]), found[2]) for name in names if (found := _TERM.fullmatch(name)))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LogFile:
+    """A file of the log's archive is described by its name, so that a listing tells all about the archive.
+
+    Attributes:
+        after: the sequence number of the last transaction before the file.
+        last: the GTID of the file's last transaction.
+        time: the latest time at which one of its transactions began, in seconds since 1970.
+        size: the file's size; a file of another size is incomplete.
+        tag: random digits, so that no upload ever overwrites a complete file.
+    """
+
+    after: int
+    last: Gtid
+    time: int
+    size: int
+    tag: str = field(default_factory=lambda: secrets.token_hex(4))
+
+    @property
+    def name(self) -> str:
+        """Return the file's path within its cluster's directory."""
+        numbers = f"{self.after:012d}-{self.last.sequence:012d}-{self.last.server_id}-{self.time}-{self.size}"
+        return f"log/{numbers}-{self.tag}"
+
+
+def log_file(name: str) -> LogFile | None:
+    """Parse the name of a file of the log's archive; return None for any other name."""
+    if (found := _LOG.fullmatch(name)) is None:
+        return None
+    after, sequence, term, time, size = map(int, found.groups()[:-1])
+    last = Gtid(domain=0, server_id=term, sequence=sequence)
+    file = LogFile(after=after, last=last, time=time, size=size, tag=found[6])
+    return file if file.name == name else None
+
+
+class Manifest(msgspec.Struct, frozen=True, kw_only=True):
+    """A manifest describes a backup in a store, and is written after all of the backup's parts.
+
+    Attributes:
+        format: the `VERSION` of its writer.
+        name: the backup's name, from `backup_name`.
+        members: the names of the cluster's members, by which people tell clusters apart.
+        last: the GTID of the backup's last transaction.
+        began_at: the time at which the backup began, in seconds since 1970.
+        ended_at: the time by which all of its transactions were committed.
+        lineage: the term in which the cluster last continued from doubtful data; 0 if it never has.
+        parts: the number of files that make up the backup file when they are joined.
+        stored_bytes: their total size.
+        checksum: the SHA-256 of the backup file.
+    """
+
+    format: int
+    name: str
+    members: tuple[str, ...]
+    last: Gtid
+    began_at: float
+    ended_at: float
+    lineage: int
+    parts: int
+    stored_bytes: int
+    checksum: str
+
+    @property
+    def part_names(self) -> list[str]:
+        """Return the paths of the backup's parts within its cluster's directory, in order."""
+        return [part_name(self.name, number) for number in range(1, self.parts + 1)]
+
+    def encoded(self) -> bytes:
+        """Return the manifest's file, whose line stays a line of its own when it follows a truncated one."""
+        return b"\n%b\n" % msgspec.json.encode(self)
+
+
+def backup_name(began_at: float, node: str) -> str:
+    """Return the name of a member's backup; names sort by time."""
+    return f"{datetime.fromtimestamp(began_at, UTC):%Y%m%dT%H%M%SZ}-{node}"
+
+
+def part_name(backup: str, number: int) -> str:
+    """Return the path of a backup's part, counted from 1."""
+    return f"backups/{backup}.{number:06d}"
+
+
+def manifest_name(backup: str) -> str:
+    """Return the path of a backup's manifest."""
+    return f"{MANIFESTS}/{backup}.json"
+
+
+def backup_of(name: str) -> str | None:
+    """Return the name of the backup to which a part or a manifest belongs; None for any other file."""
+    found = _PART.fullmatch(name) or _MANIFEST.fullmatch(name)
+    return found[1] if found else None

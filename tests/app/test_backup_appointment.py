@@ -1,0 +1,46 @@
+"""Which member keeps the backups."""
+
+import pytest
+
+from wolfscale.app.backups.appointment import best_keeper, may_back_up
+from wolfscale.replication.members.backups import BackupNotice
+from wolfscale.replication.members.cluster import Peer
+from wolfscale.replication.members.notice import CloneProgress, MemberNotice, Soundness
+from wolfscale.replication.members.steps import DatabaseState
+
+DAMAGED = {"soundness": Soundness.DAMAGED}
+
+
+def peer(name: str, *, target="/backup", keeps=False, gave_up_at=0.0, votes=True, **fields) -> Peer:
+    backups = BackupNotice(target=target, keeps=keeps, gave_up_at=gave_up_at)
+    notice = MemberNotice(**{"state": DatabaseState.REPLICA, **fields}, backups=backups)
+    return Peer(id=name, name=name, address="", votes=votes, notice=notice)
+
+
+@pytest.mark.parametrize(
+    ("followers", "keeper"),
+    [
+        ([], "a"),
+        ([peer("b"), peer("c")], "b"),
+        ([peer("b"), peer("c", keeps=True)], "c"),
+        ([peer("b"), peer("c", votes=False)], "c"),
+        ([peer("b", priority=2), peer("c")], "c"),
+        ([peer("b", keeps=True, **DAMAGED), peer("c")], "c"),
+        ([peer("b", keeps=True, retiring=True), peer("c")], "c"),
+        ([peer("b", keeps=True, gave_up_at=2), peer("c", gave_up_at=1)], "c"),
+        ([peer("b", state=DatabaseState.CLONING), peer("c", target="")], "a"),
+    ],
+)
+def test_sound_follower_is_appointed_and_stays(followers: list[Peer], keeper: str) -> None:
+    assert best_keeper([peer("a", state=DatabaseState.PRIMARY), *followers], "a") == keeper
+
+
+def test_nobody_is_appointed_without_a_target() -> None:
+    assert best_keeper([peer("a", target="")], "a") == ""
+
+
+def test_no_backup_is_taken_of_damaged_data_or_of_a_donor() -> None:
+    cloning = peer("c", clone=CloneProgress(donor="b", phase="receiving", received_bytes=0))
+    assert may_back_up(peer("a"), [cloning])
+    assert not may_back_up(peer("b"), [cloning])
+    assert not may_back_up(peer("a", **DAMAGED), [])

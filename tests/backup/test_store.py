@@ -1,0 +1,139 @@
+"""Uploads to a store and downloads from it, with the real rclone and a directory."""
+
+import hashlib
+import random
+import tracemalloc
+from pathlib import Path
+
+import pytest
+import trio
+
+from tests.backup.test_catalog import START, backup, listing, log
+from wolfscale.backup.errors import StoreFailed
+from wolfscale.backup.keeper import spool
+from wolfscale.backup.keeper.directory import ClusterDirectory
+from wolfscale.backup.keeper.parts import uploading
+from wolfscale.backup.store import download
+from wolfscale.backup.store.clusters import own_directory, read_catalog
+from wolfscale.backup.store.names import TermMark, manifest_name
+from wolfscale.backup.store.rclone import Remote
+from wolfscale.cli.commands import main
+
+MIB = 1 << 20
+OURS, THEIRS = (TermMark(1, "aa"), TermMark(2, "bb")), (TermMark(1, "cc"),)
+
+
+def waiting(directory: Path) -> list[Path]:
+    """The files in the scratch directories of uploads and downloads."""
+    return [*directory.glob("tmp*/[0-9]*"), *directory.glob("tmp*/backups/*")]
+
+
+@pytest.fixture
+def store(tmp_path: Path) -> Remote:
+    (tmp_path / "-a [store]*").mkdir()
+    return Remote(target=str(tmp_path / "-a [store]*"))
+
+
+async def test_backup_goes_up_and_down_in_parts_within_little_memory(
+    store: Remote, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(download, "BATCH_BYTES", 16 * MIB)
+    numbers, written = random.Random(1), hashlib.sha256()
+    tracemalloc.start()
+    try:
+        async with uploading(store, "b", tmp_path, patience_seconds=0, part_bytes=16 * MIB) as upload:
+            for _ in range(40):
+                written.update(data := numbers.randbytes(MIB))
+                await trio.to_thread.run_sync(upload.pipe.write, data)
+                assert len(waiting(tmp_path)) <= 2
+        sizes = dict(sorted(store.sizes().items()))
+        with download.joined(store, sizes, tmp_path) as file:
+            assert hashlib.file_digest(file, "sha256").digest() == written.digest()
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert (upload.parts, list(sizes.values())) == (3, [16 * MIB, 16 * MIB, 8 * MIB])
+    assert peak < 8 * MIB
+    assert not waiting(tmp_path)
+
+
+async def test_part_is_tried_again_until_the_store_is_back(tmp_path: Path) -> None:
+    class BackAfterOneFailure(Remote):
+        def put(self, file: Path, name: str) -> None:
+            try:
+                super().put(file, name)
+            finally:
+                Path(self.target).mkdir(exist_ok=True)
+
+    store = BackAfterOneFailure(target=str(tmp_path / "store"))
+    async with uploading(store, "b", tmp_path, patience_seconds=60) as upload:
+        upload.pipe.write(b"data")
+    assert store.sizes() == {"backups/b.000001": 4}
+
+
+@pytest.mark.parametrize("failing", ["store", "disk"])
+async def test_upload_that_fails_releases_its_writer(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, failing: str
+) -> None:
+    async def write_for_ever() -> None:
+        missing = Remote(target=str(tmp_path / "missing"))
+        async with uploading(missing, "b", tmp_path, patience_seconds=0, part_bytes=MIB) as upload:
+            while True:
+                await trio.to_thread.run_sync(upload.pipe.write, bytes(MIB), abandon_on_cancel=True)
+
+    if failing == "disk":
+        monkeypatch.setattr(spool, "RESERVE_BYTES", 1 << 60)
+    with pytest.raises(ExceptionGroup) as raised:
+        await write_for_ever()
+    assert raised.group_contains((StoreFailed, OSError), match=r"does not exist|MiB are free")
+    assert not waiting(tmp_path)
+
+
+async def test_two_clusters_with_one_target_each_find_their_own_directory(
+    store: Remote, tmp_path: Path
+) -> None:
+    ours, theirs = ClusterDirectory(store, tmp_path), ClusterDirectory(store, tmp_path)
+    await ours.make(OURS[:1])
+    await theirs.refresh(THEIRS)
+    assert theirs.remote is None
+    await theirs.make(THEIRS)
+    await ours.refresh(OURS)
+    assert own_directory(store, OURS[1:]) == store.within("cluster-aa"), "old terms leave a history"
+    assert own_directory(store, (OURS[0], TermMark(2, "dd"))) is None, "disks were put back before term 2"
+    with pytest.raises(StoreFailed, match="another cluster's"):
+        own_directory(store.within("cluster-aa"), THEIRS)
+
+
+async def test_expired_files_are_deleted_and_the_rest_is_listed(
+    store: Remote, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    backups, files = [backup(1), backup(5), backup(8)], [log(1, 4), log(4, 6), log(6, 9)]
+    directory = ClusterDirectory(store, tmp_path)
+    place = Path((await directory.make(OURS)).path)
+    contents = {name: bytes(size) for name, size in listing(backups, files)[0].items()}
+    for name, data in (contents | {manifest_name(each.name): each.encoded() for each in backups}).items():
+        (place / name).parent.mkdir(exist_ok=True)
+        (place / name).write_bytes(data)
+    await directory.refresh(OURS, now=True)
+    assert await directory.expire(START + 70) == 4
+    left = read_catalog(store.within(place.name))
+    assert (left.backups, left.files) == (backups[1:], files[1:])
+    with pytest.raises(SystemExit, match="0"):
+        main(["backup", "list", store.path])
+    told = capsys.readouterr().out
+    assert f"{place} (db-2.x): restorable {left.shown_times()}\n  {backups[1].name}  ended" in told
+
+
+def test_failures_name_their_cause(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    config = tmp_path / "rclone.conf"
+    remote = Remote(target="store:db", config=config)
+    with pytest.raises(StoreFailed, match=r"rclone\.conf is missing"):
+        remote.names()
+    config.touch()
+    with pytest.raises(StoreFailed, match="didn't find section in config file"):
+        remote.names()
+    with pytest.raises(StoreFailed, match="is gone"):
+        Remote(target=str(tmp_path)).get(["expired"], tmp_path / "copy", size=0)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(StoreFailed, match="rclone is not installed"):
+        remote.names()

@@ -1,0 +1,238 @@
+"""A cluster with a `[backup]` section uploads by itself, and is restored after all of its nodes are lost."""
+
+import itertools
+import os
+import re
+import signal
+import threading
+import time
+import urllib.request
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+
+import pymysql
+import pytest
+import trio
+
+from tests.support.cluster.commands import config_of, run, wolfscale
+from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.object_store import ENVIRONMENT, TARGET, ObjectStore
+from tests.support.requirements import Requirement
+from wolfscale.api.models import BackupStatus
+from wolfscale.backup.store.catalog import shown_time
+from wolfscale.cli.exits import Exit
+from wolfscale.demo.plan import Settings
+
+pytestmark = pytest.mark.cluster
+
+NOTES = "CREATE TABLE demo.notes (id INT PRIMARY KEY, text LONGBLOB)"
+IDS = "SELECT id FROM demo.notes"
+MARKER = "a-row-in-clear"
+
+
+def backing_up(target: str, **more: object) -> Settings:
+    # The schedule's time is hours away, so that only the test's events lead to a backup.
+    at_utc = time.strftime("%H:%M", time.gmtime(time.time() + 12 * 3600))
+    return {"backup": {"target": target, "archive_every_seconds": 1, "at_utc": at_utc, **more}}
+
+
+@asynccontextmanager
+async def planned(nodes: int, settings: Settings) -> AsyncIterator[ClusterUnderTest]:
+    cluster = ClusterUnderTest(nodes=nodes, settings=settings)
+    cluster.plan.write()
+    try:
+        yield cluster
+    except BaseException:
+        for number in cluster.numbers:
+            print(f"--- node-{number}\n{cluster.log_tail(number, 40)}")
+        raise
+    finally:
+        with trio.CancelScope(shield=True):
+            await cluster.stop()
+        cluster.remove_files()
+
+
+async def wait_backup(
+    cluster: ClusterUnderTest, number: int, holds: Callable[[BackupStatus], object]
+) -> BackupStatus:
+    backup = None
+    with trio.move_on_after(2 * PATIENCE):
+        while (backup := (await cluster.status_of(number)).backup) is None or not holds(backup):
+            await trio.sleep(5 * POLL_SECONDS)
+        return backup
+    raise AssertionError(f"the backups did not get there: {backup!r}")
+
+
+async def wait_uploaded(cluster: ClusterUnderTest, number: int) -> BackupStatus:
+    """Wait until the store has all that was committed before the call."""
+    now = time.time()
+    return await wait_backup(
+        cluster, number, lambda seen: (seen.restorable_to or 0) > now and not seen.problem
+    )
+
+
+class Writer:
+    """One client inserts numbered rows through a node, and notes when each began and was acknowledged."""
+
+    def __init__(self, cluster: ClusterUnderTest) -> None:
+        self.through = 1
+        self.began: dict[int, float] = {}
+        self.acknowledged: dict[int, float] = {}
+        self.stopped = threading.Event()
+        self._cluster = cluster
+
+    def write(self) -> None:
+        numbers = itertools.count(1)
+        while not self.stopped.wait(POLL_SECONDS):
+            with suppress(pymysql.MySQLError), self._cluster.clients.connect(self.through) as connection:
+                while not self.stopped.wait(POLL_SECONDS):
+                    self.began[number := next(numbers)] = time.time()
+                    connection.cursor().execute(f"INSERT INTO demo.notes VALUES ({number}, '{MARKER}')")
+                    self.acknowledged[number] = time.time()
+
+    async def wait_more(self, count: int) -> None:
+        wanted = len(self.acknowledged) + count
+        with trio.fail_after(PATIENCE):
+            while len(self.acknowledged) < wanted:
+                await trio.sleep(POLL_SECONDS)
+
+
+def keeper_processes(cluster: ClusterUnderTest, number: int) -> list[int]:
+    node = cluster.process_id(number)
+    children = Path(f"/proc/{node}/task/{node}/children").read_text().split()
+    found = []
+    for child in children:
+        with suppress(OSError):
+            if b"backups.process" in Path(f"/proc/{child}/cmdline").read_bytes():
+                found.append(int(child))
+    return found
+
+
+def number_of(name: str) -> int:
+    return int(name.removeprefix("node-"))
+
+
+async def disturb(cluster: ClusterUnderTest, store: ObjectStore, writer: Writer) -> None:
+    """Let each thing fail once; commits continue, and the store catches up."""
+    leader = await cluster.wait_writable()
+    await wait_backup(cluster, leader, lambda seen: seen.keeper not in ("", f"node-{leader}"))
+    await wait_uploaded(cluster, leader)
+    with store.stalled():
+        await writer.wait_more(100)
+    with store.full():
+        first = await wait_backup(cluster, leader, lambda seen: seen.problem)
+        await wait_backup(cluster, leader, lambda seen: seen.keeper not in ("", first.keeper))
+    await wait_uploaded(cluster, leader)
+    store.kill()
+    await wait_backup(cluster, leader, lambda seen: "connection refused" in seen.problem)
+    _, told, _ = await wolfscale("status", *config_of(cluster, leader))
+    assert b"restorable from " in told
+    await store.start()
+    keeper = number_of((await wait_uploaded(cluster, leader)).keeper)
+    for process in keeper_processes(cluster, keeper):
+        os.kill(process, signal.SIGKILL)
+    await wait_uploaded(cluster, leader)
+    writer.through = keeper
+    cluster.kill(leader)
+    leader = await cluster.wait_writable(other_than=leader)
+    await writer.wait_more(10)
+    await wait_backup(cluster, leader, lambda seen: seen.keeper not in ("", f"node-{leader}"))
+
+
+@pytest.mark.requires(Requirement.S3_SERVER)
+async def test_cluster_that_is_lost_entirely_is_restored_to_a_chosen_second(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
+) -> None:
+    for name, value in ENVIRONMENT.items():
+        monkeypatch.setenv(name, value)
+    store = ObjectStore(tmp_path)
+    request.addfinalizer(store.kill)
+    await store.start()
+    settings = backing_up(TARGET, rclone_config=str(store.config))
+    async with planned(3, settings) as cluster, trio.open_nursery() as nursery:
+        await cluster.start()
+        await run(cluster, 1, [NOTES])
+        writer = Writer(cluster)
+        nursery.start_soon(trio.to_thread.run_sync, writer.write)
+        try:
+            await disturb(cluster, store, writer)
+            second = int(time.time()) + 1
+            last = await wait_backup(cluster, writer.through, lambda seen: (seen.restorable_to or 0) > second)
+        finally:
+            writer.stopped.set()
+        assert last.gaps == 0
+        assert last.restorable_from == int(last.backup_at) + 1, "no failure has cost another backup"
+        cluster.kill_together([number for number in cluster.numbers if cluster.is_running(number)])
+    assert not any(
+        MARKER.encode() in path.read_bytes() for path in store.objects.rglob("*") if path.is_file()
+    )
+
+    async with planned(1, settings) as restored:
+        config = config_of(restored, 1)
+        code, _, words = await wolfscale("restore", TARGET, "--until", shown_time(second), *config)
+        assert code == Exit.OK, words
+        await restored.start()
+        [rows] = await run(restored, 1, [IDS])
+        found = {number for (number,) in rows}
+        assert found >= {number for number, at in writer.acknowledged.items() if at < second}
+        assert found <= {number for number, at in writer.began.items() if at < second}
+
+        # The restored cluster is a second one with the same target.
+        new = await wait_backup(restored, 1, lambda seen: seen.place)
+        code, told, _ = await wolfscale("backup", "list", *config)
+        assert code == Exit.OK
+        assert f"{last.place} (node-1" in told.decode()
+        assert f"{new.place} (node-1): restorable from" in told.decode()
+        assert new.place != last.place
+        code, _, words = await wolfscale("backup", "verify", TARGET, *config)
+        assert (code, "has the backups of 2 clusters" in words) == (Exit.USAGE, True)
+
+
+async def test_log_that_is_purged_before_its_upload_leads_to_a_new_backup(tmp_path: Path) -> None:
+    target, away = tmp_path / "store", tmp_path / "away"
+    target.mkdir()
+    settings = {**backing_up(str(target)), "wal": {"segment_size_mb": 1, "max_size_mb": 4}}
+    noise = f"CONCAT({', '.join(['RANDOM_BYTES(1000)'] * 10)})"
+    async with planned(1, settings) as cluster:
+        await cluster.start()
+        config = config_of(cluster, 1)
+        await wait_backup(cluster, 1, lambda seen: seen.backup_at)
+        await run(cluster, 1, [NOTES, "INSERT INTO demo.notes VALUES (0, 'first')"])
+        before = await wait_uploaded(cluster, 1)
+
+        target.rename(away)
+        await wait_backup(cluster, 1, lambda seen: seen.problem)
+        unsent = (await cluster.status_of(1)).log.commit_index
+        await run(cluster, 1, [f"INSERT INTO demo.notes SELECT seq, {noise} FROM demo.seq_1_to_800"])
+        await run(cluster, 1, ["DELETE FROM demo.notes WHERE id > 1"])
+        await cluster.wait_for(lambda seen: seen[1] and seen[1].log.first_index > unsent + 2, "a purge", 120)
+        assert not target.exists(), "a mount that is gone is not replaced by the machine's own disk"
+        away.rename(target)
+        after = await wait_backup(cluster, 1, lambda seen: seen.backup_at != before.backup_at)
+        assert after.gaps == 1
+        assert after.restorable_from > before.restorable_to
+        await run(cluster, 1, ["INSERT INTO demo.notes VALUES (2, 'last')", "DROP TABLE demo.notes"])
+        await wait_uploaded(cluster, 1)
+        with await trio.to_thread.run_sync(
+            urllib.request.urlopen, f"{cluster.node(1).endpoint}/metrics"
+        ) as page:
+            metrics = page.read().decode()
+        assert "wolfscale_backup_gaps 1.0" in metrics
+        [first] = re.findall(
+            r"^wolfscale_backup_restorable_from_timestamp_seconds (.*)", metrics, re.MULTILINE
+        )
+        assert float(first) == after.restorable_from
+        code, told, words = await wolfscale("archive", "find", str(target), "drop table", *config)
+        assert code == Exit.OK, words
+
+    assert {path.stat().st_mode & 0o077 for path in target.rglob("*")} == {0}
+    async with planned(1, {}) as restored:
+        config = config_of(restored, 1)
+        in_gap = shown_time(after.restorable_from - 1)
+        code, _, words = await wolfscale("restore", str(target), "--until", in_gap, *config)
+        assert (code, f"does not reach {in_gap}" in words) == (Exit.FAILED, True), words
+        code, _, words = await wolfscale("restore", str(target), "--until", told.split()[2].decode(), *config)
+        assert code == Exit.OK, words
+        await restored.start()
+        assert await run(restored, 1, [IDS]) == [((0,), (1,), (2,))]
