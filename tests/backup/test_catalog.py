@@ -138,3 +138,9 @@ def test_no_listing_and_no_manifest_costs_a_complete_backup(others, text, cut) -
 def test_backups_are_due_at_the_times_of_the_schedule() -> None:
     schedule = Schedule(every=6 * 3600, offset=3 * 3600, keep=0, archive_every=1)
     assert [schedule.next_after(hours * 3600) / 3600 for hours in (0, 3, 8.9, 22)] == [3, 9, 9, 27]
+    assert [schedule.is_due(22 * 3600, hours * 3600) for hours in (0, 21, 26, 27)] == [
+        True,
+        False,
+        False,
+        True,
+    ]

@@ -172,7 +172,7 @@ class Keeper:
         backups = self._directory.catalog.backups
         if self._needs_backup or not backups:
             return self._has_asked
-        is_time = time.time() >= self._schedule.next_after(backups[-1].began_at)
+        is_time = self._schedule.is_due(backups[-1].began_at, time.time())
         # After a last resort, the data is no longer what the log makes of an older backup.
         return self._has_asked and (is_time or backups[-1].lineage != self._orders.lineage)
 

@@ -26,6 +26,10 @@ class Schedule(msgspec.Struct, frozen=True, kw_only=True):
         """Return when the next backup is due after one that began at this time."""
         return ((began_at - self.offset) // self.every + 1) * self.every + self.offset
 
+    def is_due(self, began_at: float, now: float) -> bool:
+        """Return whether a backup is due after one that began then, perhaps by a clock that was far ahead."""
+        return not began_at - self.every <= now < self.next_after(began_at)
+
 
 class Source(msgspec.Struct, frozen=True, kw_only=True):
     """A backup is taken from this server; `program` is its mariadbd."""

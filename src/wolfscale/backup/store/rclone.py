@@ -68,7 +68,7 @@ class Remote:
         Raises:
             StoreFailed: rclone failed.
         """
-        return self._run("lsf", self.path, may_be_missing=True).splitlines()
+        return self._run("lsf", self.path, may_be_missing=True).split("\n")[:-1]
 
     def sizes(self) -> dict[str, int]:
         """Return the size of each file at any depth, by its path within the remote.
@@ -77,7 +77,7 @@ class Remote:
             StoreFailed: rclone failed.
         """
         options = ("--recursive", "--files-only", "--format=sp", "--separator= ")
-        lines = self._run("lsf", *options, self.path, may_be_missing=True).splitlines()
+        lines = self._run("lsf", *options, self.path, may_be_missing=True).split("\n")[:-1]
         return {name: int(size) for size, _, name in (line.partition(" ") for line in lines) if name}
 
     def text(self) -> str:
