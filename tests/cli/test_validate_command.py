@@ -82,3 +82,62 @@ def test_options_of_an_external_server_are_read_from_its_files(
     )
     named = named_options(tmp_path, capsys, keys)
     assert named == ["warning: password_reuse_check", "warning: secure_timestamp"]
+
+
+def clear_places(directory: Path, capsys: pytest.CaptureFixture[str], keys: str) -> set[str]:
+    """The places that are listed, relative to the node's data directory."""
+    config = directory / "wolfscale.toml"
+    config.write_text(f'[node]\nid = "db1"\ndata_dir = "{directory}"\n[database]\n{keys}')
+    with pytest.raises(SystemExit):
+        main(["validate", "--config", str(config)])
+    listed = (
+        capsys.readouterr()
+        .out.partition("hold rows of encrypted tables in clear:\n")[2]
+        .partition("so do")[0]
+    )
+    return {line.strip().partition(": ")[0].removeprefix(f"{directory}/") for line in listed.splitlines()}
+
+
+KEYS = ["--plugin-load-add=file_key_management", "--file-key-management-filename=/etc/mysql/keys"]
+
+
+@pytest.mark.mariadb
+def test_files_in_clear_are_listed_unless_an_option_encrypts_them(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert not clear_places(tmp_path, capsys, 'options = ["--general-log"]')
+    always = {"wal/", "replaced-rows/", "backup/", "server/*.err", "mysql/", "mysql/mysql/column_stats.*"}
+    always |= {"mysql/binlog-cluster.*", "mysql/relay-wolfscale.*"}
+    options = [*KEYS, "--innodb-undo-tablespaces=3", "--encrypt-binlog"]
+    others = {"mysql/ib_logfile*", "mysql/ibdata1", "mysql/undo*", "mysql/ibtmp1", "server/tmp/"}
+    assert clear_places(tmp_path, capsys, f"options = {options}") == always | others
+    options += ["--innodb-encrypt-log", "--innodb-encrypt-tables", "--innodb-encryption-threads=1"]
+    options += ["--innodb-encrypt-temporary-tables", "--encrypt-tmp-files", "--encrypt-tmp-disk-tables"]
+    options += ["--aria-encrypt-tables"]
+    assert clear_places(tmp_path, capsys, f"options = {options}") == always | {"mysql/aria_log.*"}
+
+
+@pytest.mark.mariadb
+def test_files_in_clear_of_an_external_server_are_where_its_options_put_them(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (tmp_path / "data").mkdir()
+    lines = [f"datadir={tmp_path}/data", f"tmpdir={tmp_path}/a:{tmp_path}/b", f"log_error={tmp_path}/errors"]
+    lines += ["slow_query_log", "slow_query_log_file=slow.log", "log_output=FILE,TABLE"]
+    file = tmp_path / "my.cnf"
+    file.write_text("\n".join(["[mariadbd]", *lines, *(key.removeprefix("--") for key in KEYS), ""]))
+    keys = (
+        f'host = "127.0.0.1"\npassword = "secret"\noptions = ["--defaults-file={file}"]\n'
+        f'socket = "{tmp_path}/socket"\n'
+        'start_command = "true"\nstop_command = "true"\nkill_command = "true"\n'
+    )
+    expected = {
+        "wal/",
+        "data/binlog-cluster.*",
+        "a/",
+        "b/",
+        "errors.err",
+        "data/slow.log",
+        "data/mysql/slow_log.CSV",
+    }
+    assert clear_places(tmp_path, capsys, keys) >= expected

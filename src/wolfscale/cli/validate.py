@@ -8,6 +8,7 @@ from pathlib import Path
 import trio
 import typer
 
+from wolfscale.app.node.clear_files import clear_files
 from wolfscale.app.node.database import build_external_server
 from wolfscale.app.node.identity import certificate_files, given_certificates, node_account
 from wolfscale.app.node.option_effects import option_effects
@@ -21,7 +22,7 @@ from wolfscale.config import Config, DatabaseMode
 from wolfscale.errors import WolfScaleError
 from wolfscale.node.peers.tls import Credentials
 from wolfscale.replication.mariadb.adoption import Obstacle
-from wolfscale.replication.mariadb.hardening import hardening_of
+from wolfscale.replication.mariadb.hardening import encryption_option, hardening_of
 from wolfscale.replication.mariadb.managed import find_program
 from wolfscale.replication.mariadb.server_files import read_server_files
 from wolfscale.replication.mariadb.settings import ServerOptions, managed_arguments
@@ -35,8 +36,9 @@ def command(config: ConfigOption = None) -> None:
     """Check the configuration and list all that is wrong with it, with line and likely intended key.
 
     Certificates that it names are loaded, and a warning tells which of them expires soon. Options
-    of MariaDB that act otherwise in a cluster are named with their effect. It shows the numbers that
-    "auto" stands for within the limits of this shell; a service may have other limits.
+    of MariaDB that act otherwise in a cluster are named with their effect. If tables can be encrypted, it
+    lists the files that hold their rows in clear. It shows the numbers that "auto" stands for within the
+    limits of this shell; a service may have other limits.
 
     With an external MariaDB server that the node has not taken over yet, also show what the server lacks,
     as commands for root; the exit code is 1 as long as it cannot be taken over. Nothing is changed or
@@ -84,9 +86,20 @@ def _show_options(settings: Config) -> None:
     except (WolfScaleError, OSError) as error:
         typer.echo(f"warning: MariaDB's options were not checked: {error}")
         variables = {}
-    for found in option_effects(settings, hardening_of(variables)):
+    hardening = hardening_of(variables)
+    for found in option_effects(settings, hardening):
         typer.echo(f"{'warning' if found.harmful else 'note'}: {found.option}: {found.effect}")
         typer.echo(f"  next: {found.remedy}")
+    if encryption_option(hardening):
+        _show_clear_files(settings, variables)
+
+
+def _show_clear_files(settings: Config, variables: Mapping[str, str]) -> None:
+    typer.echo("these files hold rows of encrypted tables in clear:")
+    for files in clear_files(settings, variables):
+        options = f"; to encrypt, set {', '.join(files.encrypted_by)}" if files.encrypted_by else ""
+        typer.echo(f"  {files.place}: {files.content}{options}")
+    typer.echo("so do a witness's log, and backups and archives outside an rclone remote of type crypt")
 
 
 def _show_store(settings: Config) -> None:

@@ -4,7 +4,12 @@ from collections.abc import Iterator, Mapping
 
 from wolfscale.config import Config, parse_address
 from wolfscale.config.addresses import is_loopback
-from wolfscale.replication.mariadb.hardening import blocks_hosts_early, requires_tls, tls_1_3_only
+from wolfscale.replication.mariadb.hardening import (
+    blocks_hosts_early,
+    encryption_option,
+    requires_tls,
+    tls_1_3_only,
+)
 from wolfscale.replication.mariadb.settings import overruled, variable_of
 from wolfscale.replication.members.notice import OptionEffect
 
@@ -37,7 +42,6 @@ _WHEN_SET = {
         remedy="set tls_version=TLSv1.3 to rule out the ciphers of TLS 1.2",
     ),
 }
-_ENCRYPTION = ("innodb_encrypt_tables", "innodb_encrypt_log", "aria_encrypt_tables")
 
 
 def option_effects(config: Config, hardening: Mapping[str, str]) -> Iterator[OptionEffect]:
@@ -64,11 +68,12 @@ def option_effects(config: Config, hardening: Mapping[str, str]) -> Iterator[Opt
             effect="a follower counts each login by ed25519 or parsec as an error, until it blocks the host",
             remedy="set skip_name_resolve if accounts use these plugins, which turns the counting off",
         )
-    if encryption := next((name for name in _ENCRYPTION if name in hardening), None):
+    if encryption := encryption_option(hardening):
         yield OptionEffect(
             option=encryption,
-            effect="the replicated log, binary logs and archives hold the changed rows unencrypted",
-            remedy="keep the data directories and archives on an encrypted file system",
+            effect="the replicated log, binary logs, relay logs and other files hold the rows of encrypted "
+            "tables in clear",
+            remedy="keep the files that `wolfscale validate` lists on an encrypted file system",
         )
 
 

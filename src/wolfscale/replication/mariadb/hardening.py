@@ -8,7 +8,15 @@ from collections.abc import Mapping
 
 from wolfscale.mysql.literals import literal
 
+_KEY_SOURCES = (
+    "aws_key_management_master_key_id",
+    "file_key_management_filename",
+    "hashicorp_key_management_vault_url",
+)
+"""A key management plugin alone lets a table be made with `ENCRYPTED=YES`."""
+_ENCRYPTION = ("innodb_encrypt_tables", "innodb_encrypt_log", "aria_encrypt_tables", *_KEY_SOURCES)
 _NEUTRAL = {
+    **dict.fromkeys(_KEY_SOURCES, ""),
     "aria_encrypt_tables": "OFF",
     "init_connect": "",
     "innodb_encrypt_log": "OFF",
@@ -32,7 +40,7 @@ _PASSWORD_RULES = (
     "simple_password_check_other_characters",
 )
 """These variables exist only while their plugins are loaded."""
-_FREE_TEXT = frozenset({"cracklib_password_check_dictionary", "init_connect", "ssl_cipher"})
+_FREE_TEXT = frozenset({"cracklib_password_check_dictionary", "init_connect", "ssl_cipher", *_KEY_SOURCES})
 """Peers learn only that these variables are set."""
 
 WATCHED = (*_NEUTRAL, *_PASSWORD_RULES)
@@ -63,6 +71,11 @@ def blocks_hosts_early(hardening: Mapping[str, str]) -> bool:
     default = _NEUTRAL["max_connect_errors"]
     limit = hardening.get("max_connect_errors", default)
     return int(limit) < int(default) and "skip_name_resolve" not in hardening
+
+
+def encryption_option(hardening: Mapping[str, str]) -> str | None:
+    """Return an option that shows that the server may have encrypted tables, or None."""
+    return next((name for name in _ENCRYPTION if name in hardening), None)
 
 
 def password_rules(hardening: Mapping[str, str]) -> dict[str, str]:

@@ -60,6 +60,12 @@ START_SECONDS = 600.0
 STOP_SECONDS = 300.0
 """InnoDB has this long to flush its buffer pool at shutdown; the kill that follows loses no data."""
 
+DATA_NAME = "mysql"
+"""The server's data directory has this name in the node's."""
+RUN_NAME = "server"
+"""This directory beside it has the server's socket, its error logs and the directory `TEMPORARY_NAME`."""
+TEMPORARY_NAME = "tmp"
+
 _PLACES = ("/usr/sbin", "/usr/local/sbin", "/usr/bin", "/usr/local/bin", "/usr/libexec")
 _PACKAGES = {
     "mariadb-backup": "mariadb-backup",
@@ -131,11 +137,11 @@ class ManagedServer:
                 f"the node runs as root, MariaDB must not, and the user {_ACCOUNT_NAME!r} that would run it "
                 "does not exist. Install mariadb-server, or run the node as another user."
             ) from error
-        self.data_directory = directory / "mysql"
-        self.run_directory = directory / "server"
+        self.data_directory = directory / DATA_NAME
+        self.run_directory = directory / RUN_NAME
         self.error_log = self.run_directory / "mysql.err"
         self.recovery_log = self.run_directory / "recovery.err"
-        self.temporary_directory = self.run_directory / "tmp"
+        self.temporary_directory = self.run_directory / TEMPORARY_NAME
         self.socket_path = _socket_path(self.run_directory)
         self.version = ""
         self._is_supported = False
