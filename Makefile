@@ -56,7 +56,7 @@ newer-rclone:
 	@docker/newer-rclone
 
 test-packages: older-mariadb newer-rclone
-	@docker/install-packages chromium docker-compose e2fsprogs nftables percona-toolkit sysbench systemd
+	@docker/install-packages chromium docker-compose e2fsprogs haproxy nftables percona-toolkit sysbench systemd
 
 check: export WOLFSCALE_HYPOTHESIS ?= brief
 check: lint types imports test-fast ## The gate for each commit: format, lint, types, imports, fast tests with fewer examples

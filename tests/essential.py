@@ -54,6 +54,7 @@ PROMISES = {
     "Nothing leaks between accounts": [
         "proxy/login/test_accounts.py",
         "proxy/login/test_client_tls.py",
+        "proxy/login/test_origin.py::test_header_that",
         "proxy/session/test_session_isolation.py",
         "proxy/session/test_statement_list.py",
     ],

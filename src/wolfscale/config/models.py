@@ -3,6 +3,7 @@
 The rules between keys are in `relations`. The descriptions become docs/configuration.md.
 """
 
+import ipaddress
 import os
 import re
 from enum import Enum, StrEnum
@@ -83,6 +84,15 @@ def _time_of_day(text: str) -> str:
     return text
 
 
+def _network(text: str) -> str:
+    try:
+        if text != "*":
+            ipaddress.ip_network(text, strict=False)
+    except ValueError:
+        raise ValueError("is no network: write an address or a network, as in '10.0.0.0/24'") from None
+    return text
+
+
 def _auto_or_between(least: int, most: int) -> BeforeValidator:
     """Return a check that reports one error, where a union would report one for each of its types."""
 
@@ -101,6 +111,7 @@ def _auto_or_between(least: int, most: int) -> BeforeValidator:
 
 OriginText = Annotated[str, AfterValidator(_origin)]
 HostText = Annotated[str, AfterValidator(_host)]
+NetworkText = Annotated[str, AfterValidator(_network)]
 AddressText = Annotated[str, AfterValidator(_address)]
 AbsolutePath = Annotated[Path, Field(strict=False), AfterValidator(_absolute)]
 Text = Annotated[str, AfterValidator(_not_blank)]
@@ -424,6 +435,11 @@ class ProxyConfig(Section):
         default=True,
         description="Whether a new session may log in on the connection to MariaDB that an ended one of "
         "the same account and address has left; see docs/security.md. Without, each has new ones of its own.",
+    )
+    proxy_protocol_networks: Annotated[tuple[NetworkText, ...], Field(strict=False)] = Field(
+        default=(),
+        description="The load balancers that may send a client's address by the PROXY protocol, as in "
+        '`["10.0.0.5", "10.0.1.0/24"]`. They can claim any address; see docs/security.md.',
     )
     write_wait_ms: int = Field(
         default=15_000,

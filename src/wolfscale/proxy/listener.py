@@ -33,6 +33,7 @@ from wolfscale.proxy.login.admission import Admission
 from wolfscale.proxy.login.authentication import LoginRefused
 from wolfscale.proxy.login.client_tls import ClientTls
 from wolfscale.proxy.login.login import LoggedIn, relay_login
+from wolfscale.proxy.login.origin import TrustedNetworks
 from wolfscale.proxy.login.recent_accounts import RecentAccounts
 from wolfscale.proxy.relay.relay import Relay
 from wolfscale.proxy.rules.classifier import Classifier
@@ -73,6 +74,7 @@ class Listener:
         server_connections: int = 0,
         reuse_connections: bool = True,
         tls: ClientTls | None = None,
+        proxy_protocol_networks: Sequence[str] = (),
         acknowledged: Acknowledged | None = None,
         of_session: Callable[[], AbstractContextManager[Backends]] | None = None,
     ) -> None:
@@ -86,6 +88,7 @@ class Listener:
             server_connections: how many MariaDB connections idle sessions may hold; 0 means no limit.
             reuse_connections: a session may reuse the pooled connection of an ended session.
             tls: the TLS that clients are offered; None offers no TLS.
+            proxy_protocol_networks: the networks whose peers may send a PROXY header.
             acknowledged: the state shared with the proxy's other workers; None if there are no others.
             of_session: a factory for each session's own backends, if sessions read from different servers.
         """
@@ -93,6 +96,7 @@ class Listener:
         self._backends = backends
         self._of_session = of_session or (lambda: contextlib.nullcontext(backends))
         self._tls = tls
+        self._trusted = TrustedNetworks(proxy_protocol_networks)
         self._max_sessions = max_sessions
         self._admission = Admission(max_sessions=max_sessions, max_logins=max_logins)
         self._server_connections = server_connections
@@ -218,7 +222,7 @@ class Listener:
     def _welcome(self, stream: NonblockingStream) -> None:
         """Start a session for an accepted client, or turn the client away if there are too many."""
         try:
-            client = Client(stream)
+            client = Client(stream, self._trusted)
         except OSError:
             stream.close()
             return
@@ -269,11 +273,12 @@ class Listener:
         packets, seconds = client.packets, self._worker.limits.login_seconds
         try:
             with trio.fail_after(seconds):
+                await self._count_by_origin(client)
                 async with self._admission.turn(client.address):
                     return await relay_login(
                         packets,
                         backends,
-                        client.proxy_header,
+                        client.origin,
                         self._tls,
                         client.id,
                         recent_accounts=self._recent_accounts,
@@ -297,6 +302,16 @@ class Listener:
             pass
         self.statistics.log_ins_failed += 1
         return None
+
+    async def _count_by_origin(self, client: Client) -> None:
+        """Count a login for the address in its PROXY header, so that one client cannot lock out the rest."""
+        await client.origin.read_before_greeting(client.packets)
+        if (address := client.origin.address) != client.address:
+            if not self._admission.arrive(address):
+                self.statistics.refused_connections += 1
+                raise ProxyError(Errno.CON_COUNT_ERROR, "08004", "Too many connections", fatal=True)
+            self._admission.leave(client.address)
+            client.address = address
 
 
 async def _turn_away(client: PacketStream) -> None:

@@ -107,6 +107,7 @@ async def _run(options: WorkerOptions) -> None:
                 server_connections=options.server_connections,
                 reuse_connections=options.reuse_connections,
                 tls=client_tls(options.tls, options.secret),
+                proxy_protocol_networks=options.proxy_protocol_networks,
                 acknowledged=acknowledged,
             )
             control.handler = listener.answer

@@ -35,6 +35,7 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
         log_format: the format of log lines.
         log_level: the lowest level that is logged.
         reuse_connections: whether a new session may reuse the pooled connections of an ended session.
+        proxy_protocol_networks: the networks whose peers may send a PROXY header.
     """
 
     name: str
@@ -58,6 +59,7 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
     transaction_replay: bool = True
     reuse_connections: bool = True
     max_staleness: int = 0
+    proxy_protocol_networks: tuple[str, ...] = ()
 
 
 def encoded(options: WorkerOptions) -> bytes:

@@ -282,6 +282,7 @@ class Workers:
             max_lag=proxy.max_lag,
             max_staleness=proxy.max_staleness_seconds,
             tls=self._tls,
+            proxy_protocol_networks=proxy.proxy_protocol_networks,
             log_format=logs.current_format(),
             log_level=logs.current_level(),
         )

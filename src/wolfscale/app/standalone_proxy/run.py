@@ -74,6 +74,7 @@ async def _run(config: Config, listen: str, peers: tuple[str, ...]) -> int:
         server_connections=config.proxy.server_connections,
         reuse_connections=config.proxy.reuse_connections,
         tls=client_tls(tls, secret),
+        proxy_protocol_networks=config.proxy.proxy_protocol_networks,
         of_session=functools.partial(session_backends, cluster),
     )
     cluster.handler = proxy.answer

@@ -63,6 +63,7 @@ from wolfscale.proxy.login.login_server import (
     open_server,
     wait_for_accounts,
 )
+from wolfscale.proxy.login.origin import Origin
 from wolfscale.proxy.login.recent_accounts import RecentAccounts
 from wolfscale.proxy.login.restrictions import leader_only, refuse_node_account
 from wolfscale.proxy.sql.node_choice import user_and_node
@@ -132,7 +133,7 @@ class _Handshake(msgspec.Struct, frozen=True, kw_only=True):
 async def relay_login(
     client: PacketStream,
     backends: Backends,
-    proxy_header: bytes,
+    origin: Origin,
     tls: ClientTls | None,
     session_id: int,
     *,
@@ -144,7 +145,7 @@ async def relay_login(
     Args:
         client: the newly accepted client.
         backends: the servers that can handle the login.
-        proxy_header: the PROXY header with the client's address.
+        origin: the client's address, which a PROXY header after the greeting may still replace.
         tls: the TLS that the client is offered; None offers no TLS.
         session_id: the connection id for the client's greeting.
         recent_accounts: the worker's cache of accounts.
@@ -156,6 +157,7 @@ async def relay_login(
         ConnectionLost: the client or the server went away.
         RemoteProtocolError: the client broke the protocol; the caller must send it this error's number.
     """
+    proxy_header = origin.certain_part
     async with contextlib.AsyncExitStack() as on_failure:
 
         async def connect() -> LoginServer:
@@ -165,15 +167,16 @@ async def relay_login(
 
         # Greet the client. If a pooled connection may serve it, no server is needed for that.
         server, greeting = None, recent_accounts.greeting
-        if greeting is not None and pool.has_local(proxy_header) and await _is_current(backends):
+        if greeting is not None and pool.has_local(origin.proxy_header) and await _is_current(backends):
             # An eavesdropper could replay the response to a challenge that was used before.
             greeting = replace(greeting, salt=new_salt())
         else:
             server = await connect()
             greeting = server.greeting
-        handshake = await _shake_hands(
-            client, greeting, tls, session_id, proxy_header, view=backends.views.current
-        )
+        handshake = await _shake_hands(client, greeting, tls, session_id, origin, view=backends.views.current)
+        if server is not None:
+            server.packets.queue_raw(origin.proxy_header.removeprefix(proxy_header))
+        proxy_header = origin.proxy_header
         response, proof, encrypted = handshake.response, handshake.proof(), is_secure(client)
         user = response.user_name
         refuse_node_account(backends, user)
@@ -258,7 +261,7 @@ async def _shake_hands(
     greeting: Greeting,
     tls: ClientTls | None,
     session_id: int,
-    proxy_header: bytes,
+    origin: Origin,
     *,
     view: View,
 ) -> _Handshake:
@@ -268,6 +271,7 @@ async def _shake_hands(
     greeting = replace(greeting, capabilities=shown, connection_id=session_id)
     client.max_payload_bytes = MAX_LOGIN_BYTES
     await client.write(build_greeting(greeting), sequence=0)
+    await origin.read_after_greeting(client)
     payload, fingerprint = await client.read(), b""
     if is_tls_request(payload):
         if tls is None:
@@ -291,7 +295,7 @@ async def _shake_hands(
         compresses=bool(response.capabilities & Capability.COMPRESS),
         fingerprint=fingerprint,
         node=node,
-        proxy_header=proxy_header,
+        proxy_header=origin.proxy_header,
     )
 
 

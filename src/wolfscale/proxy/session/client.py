@@ -7,6 +7,7 @@ from wolfscale.mysql.proxy_protocol import build_local, build_v1
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.connection import RECEIVE_BYTES
+from wolfscale.proxy.login.origin import Origin, TrustedNetworks
 
 
 class Client:
@@ -15,14 +16,14 @@ class Client:
     Attributes:
         stream: the stream as it was accepted.
         packets: the packet stream, which may later switch to TLS or compression.
-        address: the client's IP address; "" for all clients that have none.
-        proxy_header: the PROXY header that gives a server the client's address.
+        address: the IP address for which the login counts; "" for all clients that have none.
+        origin: the address that servers are given, which a load balancer's PROXY header may replace.
         id: the session id; 0 until the client is admitted.
     """
 
-    __slots__ = ("address", "id", "packets", "proxy_header", "stream")
+    __slots__ = ("address", "id", "origin", "packets", "stream")
 
-    def __init__(self, stream: NonblockingStream) -> None:
+    def __init__(self, stream: NonblockingStream, trusted: TrustedNetworks) -> None:
         """Read the peer address of an accepted socket, and set its TCP options.
 
         Raises:
@@ -34,9 +35,10 @@ class Client:
         sock = stream.plain_socket
         peer = sock.getpeername()
         if isinstance(peer, tuple):
-            self.address, self.proxy_header = str(peer[0]), build_v1(peer[:2], sock.getsockname()[:2])
+            self.address, header = str(peer[0]), build_v1(peer[:2], sock.getsockname()[:2])
         else:
-            self.address, self.proxy_header = "", build_local()
+            self.address, header = "", build_local()
+        self.origin = Origin(self.address, header, trusted)
         with contextlib.suppress(OSError):
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             # MariaDB does the same. Otherwise a lost client machine keeps its locks until `wait_timeout`.
