@@ -241,7 +241,11 @@ OTHERS: Final = (
         "checks",
         "`FLUSH HOSTS`; let the load balancer [ask `/health`](connecting.md#which-address)",
     ),
-    Row(1130, "the account does not exist for the client's address", "create it for that address"),
+    Row(
+        1130,
+        "the account does not exist for the client's address, or a PROXY header is not accepted from there",
+        "create it for that address, or [list the load balancer](security.md#proxy-protocol)",
+    ),
     Row(1203, "the account has too many connections", "use a pool, or raise `max_user_connections`"),
     Row(
         1226,
