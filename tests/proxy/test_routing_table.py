@@ -1,4 +1,4 @@
-"""Every row of the tables in docs/routing.md and docs/refused.md holds, and names the proxy's own reason."""
+"""Every row of docs/routing.md, docs/refused.md and routing_examples.md holds, with the proxy's reason."""
 
 import re
 
@@ -14,18 +14,19 @@ from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.transaction.machine import Transaction
 from wolfscale.proxy.state.transaction.states import IDLE, Open
 
-DOCS = ROOT / "docs"
-ROUTED = (DOCS / "routing.md").read_text(encoding="utf-8")
-REFUSED = (
-    (DOCS / "refused.md")
-    .read_text(encoding="utf-8")
-    .partition("\n## Refused for every account\n")[2]
-    .partition("\n## ")[0]
+ROUTING, REFUSALS, EXAMPLES = (
+    (ROOT / name).read_text(encoding="utf-8")
+    for name in ("docs/routing.md", "docs/refused.md", "tests/proxy/routing_examples.md")
 )
+_HEADING = "\n## Refused for every account\n"
+ROUTED = ROUTING + EXAMPLES.partition(_HEADING)[0]
+REFUSED = REFUSALS.partition(_HEADING)[2].partition("\n## ")[0] + EXAMPLES.partition(_HEADING)[2]
+# A row may name similar statements after its example. EXAMPLES has them in full.
+_STATEMENT = r"^\| `([^`]+)`[^|]* \|"
 _ROUTED_ROW = re.compile(
-    r"^\| `(.+)` \| (this node|leader|previous|both) \|( yes)? \| (.+) \|$", re.MULTILINE
+    rf"{_STATEMENT} (this node|leader|previous|both)(, marked)? \| (.+) \|$", re.MULTILINE
 )
-_REFUSED_ROW = re.compile(r"^\| `([^`]+)` \| (.+) \|$", re.MULTILINE)
+_REFUSED_ROW = re.compile(rf"{_STATEMENT} (.+) \|$", re.MULTILINE)
 _WORDS = {
     Target.LOCAL: "this node",
     Target.LEADER: "leader",
@@ -48,7 +49,7 @@ def classifier() -> Classifier:
 
 
 def test_the_table_is_read() -> None:
-    assert len(ROWS) > 130
+    assert len(ROWS) > 220
     assert len(ROWS) == (ROUTED + REFUSED).count("\n| `")
     assert {where for _, where, _, _ in ROWS} == {*_WORDS.values(), "refused"}
 
