@@ -169,7 +169,7 @@ async def _short(clusters: list[ClusterUnderTest]) -> float:
 
 
 async def main(seconds: float, only: list[str]) -> None:
-    """Print the figures of docs/migrations.md."""
+    """Print the figures for "A long ALTER" in docs/performance.md."""
     async with _cluster(two_phases=True) as beside, _cluster(two_phases=False) as afterwards:
         if "short" in only:
             print(

@@ -31,8 +31,13 @@ def section(heading: str, values: Values) -> str:
 
 def write(sections: Mapping[str, str]) -> None:
     """Write the whole page. A section that is missing keeps its heading, since other pages link to it."""
-    texts = (sections.get(heading, f"## {heading}\nThis benchmark failed.\n") for heading in _TEMPLATES)
+    texts = (sections.get(heading) or _without_figures(heading) for heading in _TEMPLATES)
     (ROOT / "docs" / "performance.md").write_text(_INTRODUCTION + "\n".join(texts), encoding="utf-8")
+
+
+def _without_figures(heading: str) -> str:
+    """Return a section that this run has not filled. One without placeholders is complete as it is."""
+    return f"## {heading}\nThis benchmark failed.\n" if "{" in _TEMPLATES[heading] else section(heading, {})
 
 
 def rows(table: Iterable[Sequence[object]]) -> str:

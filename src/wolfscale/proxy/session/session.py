@@ -1,6 +1,6 @@
 """A session runs one client's commands in order, and responds to each before it reads the next.
 
-An idle session costs about 10 KiB of memory, or 30 KiB with TLS.
+docs/performance.md has the memory that an idle session takes.
 """
 
 import contextlib
