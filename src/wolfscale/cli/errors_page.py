@@ -60,19 +60,19 @@ PROXY: Final = (
     Row(
         int(Errno.MASTER_FATAL_ERROR_READING_BINLOG),
         "a replica outside the cluster asks for what the log cannot give it",
-        "the message says what: [outside-replicas.md](outside-replicas.md)",
+        "the message says what: [Outside replicas and change data capture](outside-replicas.md)",
     ),
     Row(
         OutcomeUnknown(""),
         "the leader was lost while it committed, and nobody can tell whether it did, or its answer",
-        "check before you repeat it, or make it repeatable: [connecting.md]"
+        "check before you repeat it, or make it repeatable: [Connecting applications]"
         "(connecting.md#what-happens-when-the-leader-dies)",
     ),
     Row(
         SessionLost(""),
         "something that the session needs was lost with the leader, such as a temporary table or a lock; or "
         "somebody ended it with `KILL`",
-        "connect again: [sessions.md](sessions.md#what-survives-a-change-of-leader)",
+        "connect again: [Sessions](sessions.md#what-survives-a-change-of-leader)",
     ),
     Row(
         NoLeader(0),
@@ -82,7 +82,7 @@ PROXY: Final = (
     Row(
         DataTooOld(0),
         "the node's data may be older than `max_staleness_seconds`, and no leader took the read",
-        "connect to another node: [consistency.md](consistency.md#how-old-a-read-can-be)",
+        "connect to another node: [What a read sees](consistency.md#how-old-a-read-can-be)",
     ),
     Row(
         ProxyStopping(),
@@ -105,18 +105,18 @@ PROXY: Final = (
         Errno.SPECIFIC_ACCESS_DENIED_ERROR,
         "the statement would change one server only, or a stored program did so; or the account lacks a "
         "privilege",
-        "follow the message: [refused.md](refused.md)",
+        "follow the message: [Refused statements](refused.md)",
     ),
     Row(
         Errno.NOT_SUPPORTED_YET,
         "the statement would have different results on each server, or cannot be sent in this form",
-        "follow the message: [refused.md](refused.md), [sizing.md](sizing.md#long-commands), "
-        "[ids.md](ids.md#in-sql)",
+        "follow the message: [Refused statements](refused.md), [Sizing and limits](sizing.md#long-commands), "
+        "[Ids](ids.md#in-sql)",
     ),
     Row(
         Errno.CON_COUNT_ERROR,
         "too many clients",
-        "raise `max_connections`, or use a pool: [sizing.md](sizing.md#limits)",
+        "raise `max_connections`, or use a pool: [Sizing and limits](sizing.md#limits)",
     ),
     Row(
         LeaderFull(0),
@@ -132,17 +132,17 @@ PROXY: Final = (
         Errno.ACCESS_DENIED_ERROR,
         "wrong password or unknown account; `REQUIRE X509` and the like; the node's own account; a password "
         "that was changed since the session began",
-        "check the account: [accounts.md](accounts.md)",
+        "check the account: [Accounts and TLS](accounts.md)",
     ),
     Row(
         Errno.NOT_SUPPORTED_AUTH_MODE,
         "the proxy does not support the account's plugin, or only with TLS",
-        "use TLS, or give the account another plugin: [accounts.md](accounts.md#plugins)",
+        "use TLS, or give the account another plugin: [Accounts and TLS](accounts.md#plugins)",
     ),
     Row(
         Errno.ACCESS_DENIED_NO_PASSWORD_ERROR,
         "the account logs in by `unix_socket`, which works only at MariaDB's own socket",
-        "give it a password as well: [accounts.md](accounts.md#plugins)",
+        "give it a password as well: [Accounts and TLS](accounts.md#plugins)",
     ),
     Row(InsecureTransport(), "`require_tls` is set, and the client does not use TLS", "connect with TLS"),
     Row(
@@ -158,7 +158,7 @@ PROXY: Final = (
     Row(
         CommandTooLong(),
         "a command is too long for the proxy to judge",
-        "send it in parts: [sizing.md](sizing.md#long-commands)",
+        "send it in parts: [Sizing and limits](sizing.md#long-commands)",
     ),
     Row(
         LongDataLost(),
@@ -175,7 +175,7 @@ PROXY: Final = (
     Row(
         Errno.NO_SUCH_THREAD,
         "`KILL` or `SHOW EXPLAIN FOR` names a session that does not exist, or that runs on another node",
-        "use the ids of `SHOW PROCESSLIST`: [sessions.md](sessions.md#connection_id-and-kill)",
+        "use the ids of `SHOW PROCESSLIST`: [Sessions](sessions.md#connection_id-and-kill)",
     ),
     Row(
         Errno.KILL_DENIED_ERROR,
@@ -191,7 +191,7 @@ PROXY: Final = (
     Row(
         Errno.UNKNOWN_COM_ERROR,
         "a command of the protocol that the proxy does not pass on, such as COM_TABLE_DUMP",
-        "see [differences.md](differences.md#protocol)",
+        "see [Differences from one MariaDB server](differences.md#protocol)",
     ),
     Row(Errno.WRONG_VALUE_FOR_VAR, "no such consistency level", "use one of [these](consistency.md)"),
     Row(
@@ -207,7 +207,7 @@ PROXY: Final = (
     Row(
         Errno.MAX_PREPARED_STMT_COUNT_REACHED,
         "too many prepared statements in one session",
-        "close some: [sizing.md](sizing.md#limits)",
+        "close some: [Sizing and limits](sizing.md#limits)",
     ),
     Row(
         Errno.UNKNOWN_STMT_HANDLER,
@@ -231,7 +231,7 @@ OTHERS: Final = (
     Row(
         1020,
         "another transaction has changed the row since this one's first read",
-        "run the transaction again: [upgrades.md](upgrades.md#what-changes-for-applications)",
+        "run the transaction again: [Upgrades](upgrades.md#what-changes-for-applications)",
     ),
     Row(1044, "the account may not use the database", "`GRANT`, on any node"),
     Row(1049, "the database does not exist", "create it, on any node"),
@@ -250,13 +250,13 @@ OTHERS: Final = (
     Row(
         1226,
         "a limit of the account is reached; or the session has set too many combinations of variables",
-        "raise the account's limit; reset the session: [sizing.md](sizing.md#limits)",
+        "raise the account's limit; reset the session: [Sizing and limits](sizing.md#limits)",
     ),
     Row(4151, "the account is locked", "`ALTER USER ... ACCOUNT UNLOCK`"),
     Row(
         2003,
         "from the driver: the node is down or unreachable",
-        "connect to another: [connecting.md](connecting.md#which-address)",
+        "connect to another: [Connecting applications](connecting.md#which-address)",
     ),
     Row(2006, "from the driver: the connection was closed before the statement", "connect again"),
     Row(
@@ -264,7 +264,7 @@ OTHERS: Final = (
         "from the driver: the connection was lost during the statement, which may have been executed",
         f"connect again, then as for {OutcomeUnknown('').errno}",
     ),
-    Row(2026, "from the driver: TLS failed", "see [accounts.md](accounts.md#tls)"),
+    Row(2026, "from the driver: TLS failed", "see [Accounts and TLS](accounts.md#tls)"),
 )
 """These errors come from MariaDB or a driver, but have a particular cause or remedy in a cluster."""
 
@@ -275,7 +275,7 @@ For developers and administrators: error numbers that a client of the proxy may 
 
 The messages say what happened, and mostly what to do next. MariaDB's own errors pass through
 unchanged; this page has those with a particular cause in a cluster. The errors of the HTTP API are
-in [http.md](http.md#errors).
+in [The HTTP API](http.md#errors).
 
 Tell errors apart by their numbers. Drivers take a SQLSTATE of class 08 for a lost connection, so
 where the session continues, the proxy's 1040, 1153 and 1158 have another state than MariaDB's.

@@ -1,7 +1,9 @@
 """This module generates docs/command-line.md from the commands, so that the page always matches `--help`."""
 
 import inspect
+import re
 import textwrap
+from collections import Counter
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -11,6 +13,9 @@ from wolfscale.cli.commands import COMMANDS, HIDDEN, build, build_command
 from wolfscale.cli.exits import Exit
 
 _WIDTH: Final = 100
+_COMMON_FROM: Final = 4
+"""An option that this many commands share is described once."""
+_TABLE: Final = "\n| option | meaning |\n|---|---|\n"
 
 _HEAD: Final = """\
 # Command line
@@ -20,9 +25,9 @@ For whoever runs WolfScale: every command, option and exit code, as in `wolfscal
 An error is one line with what happened, and a line `next:` with what to do. Only a bug in WolfScale
 shows a traceback.
 
-[operations.md](operations.md#the-service) describes the systemd service, and
-[troubleshooting.md](troubleshooting.md#the-logs-format) the events that `start` and `proxy` write
-to standard error.
+[Operations](operations.md#the-service) describes the systemd service, and
+[Troubleshooting](troubleshooting.md#the-logs-format) the events that `start` and `proxy` write to
+standard error.
 
 ## Exit codes
 
@@ -73,24 +78,36 @@ def command_line_page() -> str:
     parts += [f"| {code.value} | {meaning} |\n" for code, meaning in _EXITS.items()]
     parts.append(_MORE)
     context = typer.Context(build(), info_name="wolfscale")
-    for name in COMMANDS:
-        if name not in HIDDEN:
-            parts += _sections(f"wolfscale {name}", build_command(name), context)
+    commands = {
+        path: (command.help or "", [_row(one, context) for one in command.params if not one.hidden])
+        for name in COMMANDS
+        if name not in HIDDEN
+        for path, command in _leaves(f"wolfscale {name}", build_command(name))
+    }
+    uses = Counter(row for _, rows in commands.values() for row in rows)
+    common = {
+        row: option[1]
+        for row, count in uses.items()
+        if count >= _COMMON_FROM and (option := re.match(r"\| `[^`]*?(--[\w-]+)", row))
+    }
+    parts += ["\n## Common options\n", _TABLE, *common]
+    for path, (text, rows) in commands.items():
+        parts.append(f"\n## {path}\n\n{_wrapped(text)}\n")
+        if own := [row for row in rows if row not in common]:
+            parts += [_TABLE, *own]
+        if shared := [f"`{common[row]}`" for row in rows if row in common]:
+            parts.append(f"\nCommon options: {', '.join(shared)}.\n")
     parts.append(_FOOT)
     return "".join(parts)
 
 
-def _sections(path: str, command: Any, context: Any) -> Iterator[str]:
-    """Yield the Markdown section of a command, or the sections of its subcommands if it has any."""
+def _leaves(path: str, command: Any) -> Iterator[tuple[str, Any]]:
+    """Yield a command with its path, or its subcommands if it has any."""
     commands = getattr(command, "commands", {})
     for name, inner in commands.items():
-        yield from _sections(f"{path} {name}", inner, context)
+        yield from _leaves(f"{path} {name}", inner)
     if not commands:
-        yield f"\n## {path}\n\n{_wrapped(command.help or '')}\n"
-        yield "\n| option | meaning |\n|---|---|\n"
-        for parameter in command.params:
-            if not parameter.hidden:
-                yield _row(parameter, context)
+        yield path, command
 
 
 def _wrapped(text: str) -> str:
@@ -105,7 +122,7 @@ def _row(parameter: Any, context: Any) -> str:
     names = (
         names.removesuffix(" <path>")
         .removesuffix(" <str>")
-        .replace("|", " \\| ")
+        .replace("|", "` or `")
         .replace("<", "")
         .replace(">", "")
     )

@@ -52,6 +52,18 @@ _FOOT = """\
 This page is written by `make reference`; change `src/wolfscale/config/models.py` instead.
 """
 
+_TITLES = {
+    "backup.md": "Backup",
+    "accounts": "Accounts and TLS",
+    "consistency": "What a read sees",
+    "existing-server": "From a running MariaDB to a cluster",
+    "http-access": "Access to the HTTP API",
+    "migrations": "Schema changes",
+    "sizing": "Sizing and limits",
+    "transaction-reads": "Reads in transactions",
+}
+"""These pages of the manual have another title than their file's name."""
+
 
 def configuration_reference() -> str:
     """Return docs/configuration.md as Markdown: an example, then a table for each section."""
@@ -61,10 +73,15 @@ def configuration_reference() -> str:
         parts.append(f"\n## [{name}]\n{summary}\n\n| key | type | default | meaning |\n|---|---|---|---|\n")
         for key, field in model.model_fields.items():
             meaning = (field.description or "").replace("|", "\\|")
-            meaning = re.sub(r"docs/([\w-]+\.md)", r"[\1](\1)", meaning)
+            meaning = re.sub(r"docs/([\w-]+)\.md", _link, meaning)
             parts.append(f"| `{key}` | {_type(field)} | {_default(field)} | {meaning} |\n")
     parts.append(_FOOT)
     return "".join(parts)
+
+
+def _link(page: re.Match[str]) -> str:
+    name = page[1]
+    return f"[{_TITLES.get(name, name.replace('-', ' ').capitalize())}]({name}.md)"
 
 
 def _type(field: FieldInfo) -> str:
