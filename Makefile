@@ -32,6 +32,10 @@ older-mariadb:
 	@$(BIN)/pip install --quiet --disable-pip-version-check -c requirements.txt -e '.[dev]'
 	@touch $@
 
+.venv/docs-installed: .venv/installed
+	@$(BIN)/pip install --quiet --disable-pip-version-check -c requirements.txt -e '.[docs]'
+	@touch $@
+
 setup: packages .venv/installed ## Install everything that is missing
 
 fmt: .venv/installed ## Format the code
@@ -129,12 +133,20 @@ tour: setup ## The demo with a scripted tour: kill the leader while writers run,
 	@$(BIN)/wolfscale demo --tour $(ARGS)
 
 clean: ## Remove what the tools leave behind; the Python environment stays
-	@rm -rf .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache build dist
+	@rm -rf .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache .cache build dist
 	@find src tests bench -name __pycache__ -type d -prune -exec rm -rf {} +
 
 screenshots: setup browser-packages ## Take the dashboard's pictures in docs/images, of a real cluster (five minutes)
 	@docker/install-packages fonts-inter
 	@$(BIN)/python -m tests.dashboard.take_screenshots
+
+# The site gets a copy of each file outside docs/ that a page links to, such as the alert rules.
+.PHONY: docs
+docs: .venv/docs-installed ## Build the manual as a site in build/site; a dead link or anchor fails
+	@rm -rf build/docs && mkdir -p build && cp -r docs build/docs
+	@grep -ohP '\]\(\.\./\K[^)#]+' docs/*.md | sort -u | xargs -r cp --parents -t build/docs
+	@sed -i 's|](\.\./|](|g' build/docs/*.md
+	@$(BIN)/zensical build --strict --clean
 
 reference: .venv/installed ## Write the pages of docs/ that come from the code: configuration, metrics, command-line, errors
 	@for page in configuration metrics command-line errors; do \

@@ -93,9 +93,14 @@ def texts() -> str:
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
-def test_page_is_in_the_table_of_the_readme(page: Path) -> None:
-    table = (ROOT / "README.md").read_text(encoding="utf-8").partition("## Documentation")[2]
-    assert f"](docs/{page.name})" in table
+def test_page_is_in_the_navigation_and_the_index(page: Path) -> None:
+    assert f" - {page.name}\n" in (ROOT / "mkdocs.yml").read_text(encoding="utf-8").partition("\nnav:")[2]
+    assert page.name == "index.md" or f"]({page.name})" in (DOCS / "index.md").read_text(encoding="utf-8")
+
+
+def test_manual_stays_short() -> None:
+    pages = (ROOT / "README.md", *PAGES)
+    assert sum(len(page.read_text(encoding="utf-8").split()) for page in pages) < 54_000
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
@@ -119,7 +124,7 @@ def test_links_of_a_page_lead_somewhere(page: Path) -> None:
 def test_lines_and_cells_of_a_page_are_short(page: Path) -> None:
     for kind, line in parts(page):
         if kind == "table":
-            assert max(map(len, cells(line))) <= MAX_CELL, line
+            assert max(map(len, cells(LINK.sub("", line)))) <= MAX_CELL, line
         elif kind == "prose":
             assert len(line) <= MAX_LINE, line
 
