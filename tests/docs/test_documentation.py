@@ -120,6 +120,11 @@ def test_links_of_a_page_lead_somewhere(page: Path) -> None:
             assert fragment in set(anchors(found)), f"{target}#{fragment}"
 
 
+@pytest.mark.parametrize("page", [ROOT / "README.md", *PAGES], ids=lambda page: page.name)
+def test_links_of_a_page_are_not_named_by_their_file(page: Path) -> None:
+    assert not re.findall(r"\[[^\]]*\.md`?\]\(", page.read_text(encoding="utf-8")), "use the page's title"
+
+
 @ANY_PAGE
 def test_lines_and_cells_of_a_page_are_short(page: Path) -> None:
     for kind, line in parts(page):
