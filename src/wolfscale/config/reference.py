@@ -53,7 +53,6 @@ This page is written by `make reference`; change `src/wolfscale/config/models.py
 """
 
 _TITLES = {
-    "backup.md": "Backup",
     "accounts": "Accounts and TLS",
     "consistency": "What a read sees",
     "existing-server": "From a running MariaDB to a cluster",
