@@ -421,8 +421,8 @@ class ProxyConfig(Section):
         default=2000,
         ge=1,
         le=1_000_000,
-        description="Clients at once; further ones get error 1040. An external MariaDB needs a "
-        "`max_connections` of its own that is enough for the clients of all nodes.",
+        description="Clients at once; further ones get error 1040, except three administrators. An external "
+        "MariaDB needs a `max_connections` of its own that is enough for the clients of all nodes.",
     )
     server_connections: int = Field(
         default=1000,

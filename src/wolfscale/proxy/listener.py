@@ -1,6 +1,7 @@
 """The listener accepts clients, and limits their number and the time that they take to log in."""
 
 import contextlib
+import functools
 import socket
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
@@ -17,6 +18,7 @@ from wolfscale.mysql.results import build_error
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.net.hangups import Hangups
 from wolfscale.net.streams import NonblockingStream
+from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.pool import ConnectionPool
 from wolfscale.proxy.backend.position_requests import PositionRequests
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
@@ -35,6 +37,7 @@ from wolfscale.proxy.login.client_tls import ClientTls
 from wolfscale.proxy.login.login import LoggedIn, relay_login
 from wolfscale.proxy.login.origin import TrustedNetworks
 from wolfscale.proxy.login.recent_accounts import RecentAccounts
+from wolfscale.proxy.login.reserve import LOGIN_SECONDS, Reserve, TooManyConnections, reserved_for
 from wolfscale.proxy.relay.relay import Relay
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.session.assembly import Worker
@@ -83,7 +86,7 @@ class Listener:
         Args:
             backends: the servers that sessions use.
             limits: the timeouts and staleness limits of sessions.
-            max_sessions: how many clients may be connected.
+            max_sessions: how many clients may be connected, apart from a few administrators.
             max_logins: how many clients may be logging in at a time.
             server_connections: how many MariaDB connections idle sessions may hold; 0 means no limit.
             reuse_connections: a session may reuse the pooled connection of an ended session.
@@ -99,6 +102,7 @@ class Listener:
         self._trusted = TrustedNetworks(proxy_protocol_networks)
         self._max_sessions = max_sessions
         self._admission = Admission(max_sessions=max_sessions, max_logins=max_logins)
+        self._reserve = Reserve()
         self._server_connections = server_connections
         # A standalone proxy has no local server whose connections it could pool.
         self._reuse_connections = reuse_connections and of_session is None
@@ -227,7 +231,7 @@ class Listener:
             stream.close()
             return
         is_full = self._worker.acknowledged.clients >= self._max_sessions
-        if is_full or not self._admission.arrive(client.address):
+        if not (self._reserve if is_full else self._admission).arrive(client.address):
             self.statistics.refused_connections += 1
             self._start(_turn_away, client.packets)
             return
@@ -235,18 +239,41 @@ class Listener:
         client.id = self._ids.take(first_id(views.current.number, views.place), self._taken_ids)
         self._start(self._serve_client, client)
         self._taken_ids.add(client.id)
+        if is_full:
+            self._reserve.candidates.add(client.id)
         statistics.sessions += 1
         statistics.sessions_total += 1
-        self._worker.acknowledged.count_clients(statistics.sessions)
+        self._count_clients()
         self._worker.classifier.node_account = views.current.node_account
 
+    def _count_clients(self) -> None:
+        self._worker.acknowledged.count_clients(self.statistics.sessions - len(self._reserve.candidates))
+
+    async def _take_place(
+        self, client: Client, backends: Backends, connection: BackendConnection, user: str
+    ) -> None:
+        """Give a client that has connected beyond the limit a place that is free by now, or a reserved one.
+
+        Raises:
+            TooManyConnections: there is no place for the client's account.
+        """
+        if client.id not in self._reserve.candidates:
+            return
+        places = self._max_sessions + await reserved_for(backends, connection, user)
+        if self._worker.acknowledged.clients >= places:
+            await connection.quit()  # MariaDB would log an aborted connection
+            raise TooManyConnections
+        self._reserve.candidates.remove(client.id)
+        self._count_clients()
+
     async def _serve_client(self, client: Client) -> None:
+        admission = self._reserve.admission if client.id in self._reserve.candidates else self._admission
         try:
             with self._of_session() as backends:
                 try:
-                    logged_in = await self._log_in(client, backends)
+                    logged_in = await self._log_in(client, backends, admission)
                 finally:
-                    self._admission.leave(client.address)
+                    admission.leave(client.address)
                 if logged_in is not None:
                     self._sessions[client.id] = session = Session(client, logged_in, backends, self._worker)
                     await session.run()
@@ -262,19 +289,22 @@ class Listener:
     def _count_out(self, client: Client) -> None:
         statistics, worker = self.statistics, self._worker
         statistics.sessions -= 1
-        worker.acknowledged.count_clients(statistics.sessions)
+        self._reserve.candidates.discard(client.id)
+        self._count_clients()
         self._taken_ids.discard(client.id)
         statistics.reused_connections = worker.pool.taken
         statistics.classified_from_cache = worker.classifier.hits
         statistics.classified_anew = worker.classifier.misses
 
-    async def _log_in(self, client: Client, backends: Backends) -> LoggedIn | None:
+    async def _log_in(self, client: Client, backends: Backends, admission: Admission) -> LoggedIn | None:
         """Log a client in, or report the failure to the client and return None."""
         packets, seconds = client.packets, self._worker.limits.login_seconds
+        if admission is self._reserve.admission:
+            seconds = min(seconds, LOGIN_SECONDS)
         try:
             with trio.fail_after(seconds):
-                await self._count_by_origin(client)
-                async with self._admission.turn(client.address):
+                await self._count_by_origin(client, admission)
+                async with admission.turn(client.address):
                     return await relay_login(
                         packets,
                         backends,
@@ -283,9 +313,14 @@ class Listener:
                         client.id,
                         recent_accounts=self._recent_accounts,
                         pool=self._worker.pool,
+                        take_place=functools.partial(self._take_place, client, backends),
                     )
         except LoginRefused:
             pass
+        except TooManyConnections:
+            self.statistics.refused_connections += 1
+            await _turn_away(packets, sequence=None)
+            return None
         except ProxyError as error:
             await _tell(packets, error.errno, error.sqlstate, str(error))
         except RemoteProtocolError as error:
@@ -293,6 +328,10 @@ class Listener:
         except ServerError as error:
             await _tell(packets, error.errno, error.sqlstate, error.message)
         except trio.TooSlowError:
+            if client.id in self._reserve.candidates:
+                self.statistics.refused_connections += 1
+                await _turn_away(packets, sequence=None)
+                return None
             message = (
                 f"No login within {seconds:g} s: the client was slow, too many others "
                 "were logging in, or no MariaDB could be reached: is the cluster up? See `wolfscale status`"
@@ -303,20 +342,19 @@ class Listener:
         self.statistics.log_ins_failed += 1
         return None
 
-    async def _count_by_origin(self, client: Client) -> None:
+    async def _count_by_origin(self, client: Client, admission: Admission) -> None:
         """Count a login for the address in its PROXY header, so that one client cannot lock out the rest."""
         await client.origin.read_before_greeting(client.packets)
         if (address := client.origin.address) != client.address:
-            if not self._admission.arrive(address):
-                self.statistics.refused_connections += 1
-                raise ProxyError(Errno.CON_COUNT_ERROR, "08004", "Too many connections", fatal=True)
-            self._admission.leave(client.address)
+            if not admission.arrive(address):
+                raise TooManyConnections
+            admission.leave(client.address)
             client.address = address
 
 
-async def _turn_away(client: PacketStream) -> None:
+async def _turn_away(client: PacketStream, sequence: int | None = 0) -> None:
     try:
-        await _tell(client, Errno.CON_COUNT_ERROR, "08004", "Too many connections", sequence=0)
+        await _tell(client, Errno.CON_COUNT_ERROR, "08004", "Too many connections", sequence=sequence)
     finally:
         await client.aclose_forcefully()
 

@@ -50,7 +50,7 @@ def test_account_of_one_method_is_parsed() -> None:
 
 
 def test_account_that_names_no_plugin_has_a_native_password() -> None:
-    assert parse_accounts(rows(access=1)) == (account(Method(NATIVE_PASSWORD)),)
+    assert parse_accounts(rows(access=0)) == (account(Method(NATIVE_PASSWORD)),)
 
 
 def test_alternatives_are_parsed_in_their_order() -> None:

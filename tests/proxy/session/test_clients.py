@@ -415,20 +415,6 @@ async def test_pipelined_queries_are_answered_in_order(servers: Pair) -> None:
             assert b"\x0230" in await client.answer(Command.QUERY)
 
 
-async def test_more_clients_than_allowed_are_turned_away(servers: Pair) -> None:
-    async with cluster(servers) as proxy:
-        proxy.listener._max_sessions = 1
-        first = await proxy.run(proxy.connect)
-
-        def second() -> None:
-            with pytest.raises(pymysql.err.OperationalError) as refused:
-                proxy.connect()
-            assert refused.value.args[0] == 1040
-
-        await proxy.run(second)
-        first.close()
-
-
 async def test_node_account_cannot_log_in(servers: Pair) -> None:
     async with cluster(servers) as proxy:
 

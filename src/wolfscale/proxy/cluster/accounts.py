@@ -26,6 +26,8 @@ _KEY_BYTES = 32
 _CHALLENGE_BYTES = 32
 _SOCKET_PLUGINS = frozenset({"unix_socket", "auth_socket", "named_pipe"})
 """These server plugins authenticate the operating system user at the other end of the server's socket."""
+# These are bits of `access` in mysql.global_priv (MariaDB's sql/privilege.h).
+_GRANT_OPTION, _SUPER, _CONNECTION_ADMIN = 1 << 10, 1 << 15, 1 << 32
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +53,7 @@ class Account:
         methods: the authentication methods, in the order in which the server tries them.
         tls: the account requires TLS (REQUIRE SSL, X509, SUBJECT ...).
         certificate: the account requires a client certificate.
+        access: the bits of the account's own global privileges, without those of its roles.
     """
 
     user: str
@@ -58,6 +61,22 @@ class Account:
     methods: tuple[Method, ...]
     tls: bool = False
     certificate: bool = False
+    access: int = 0
+
+    @property
+    def has_super(self) -> bool:
+        """Return whether the account has the privilege SUPER."""
+        return bool(self.access & _SUPER)
+
+    @property
+    def is_superuser(self) -> bool:
+        """Return whether the account has SUPER and may grant it."""
+        return self.has_super and bool(self.access & _GRANT_OPTION)
+
+    @property
+    def administers_connections(self) -> bool:
+        """Return whether the account has CONNECTION ADMIN, or SUPER, which includes it before 11.0."""
+        return bool(self.access & (_CONNECTION_ADMIN | _SUPER))
 
     @property
     def trusts_the_socket(self) -> bool:
@@ -133,7 +152,11 @@ def _account(user: str, host: str, privileges: Mapping[str, Any]) -> Account:
         ]
     kind = privileges.get("ssl_type")
     kind = kind if isinstance(kind, int) else 0
-    return Account(user=user, host=host, methods=tuple(methods), tls=kind > 0, certificate=kind > 1)
+    access = privileges.get("access")
+    access = access if isinstance(access, int) else 0
+    return Account(
+        user=user, host=host, methods=tuple(methods), tls=kind > 0, certificate=kind > 1, access=access
+    )
 
 
 def matched(accounts: Sequence[Account], current_user: str) -> tuple[Account, ...]:

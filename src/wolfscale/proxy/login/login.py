@@ -15,7 +15,7 @@ COM_CHANGE_USER. Every other client, and a client that is refused there, gets a 
 """
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec
 from msgspec.structs import replace
@@ -139,6 +139,7 @@ async def relay_login(
     *,
     recent_accounts: RecentAccounts,
     pool: ConnectionPool,
+    take_place: Callable[[BackendConnection, str], Awaitable[None]],
 ) -> LoggedIn:
     """Log a client in, on a pooled connection or on a new one.
 
@@ -150,6 +151,7 @@ async def relay_login(
         session_id: the connection id for the client's greeting.
         recent_accounts: the worker's cache of accounts.
         pool: the worker's pool of connections.
+        take_place: the last check before the client's OK, given the connection and the user name.
 
     Raises:
         LoginRefused: the client has been sent the error.
@@ -187,6 +189,7 @@ async def relay_login(
             if known and (pooled := await _log_in_pooled(handshake, known, backends, pool)):
                 connection, ok = pooled
                 on_failure.push_async_callback(connection.abort)
+                await take_place(connection, user)
                 logged_in = await _admit(client, handshake, connection, ok, proof, known, tls_account=False)
                 on_failure.pop_all()
                 return logged_in
@@ -229,6 +232,7 @@ async def relay_login(
         except ServerError as error:
             raise ProxyError(error.errno, error.sqlstate, error.message, fatal=True) from error
 
+        await take_place(connection, user)
         logged_in = await _admit(client, handshake, connection, ok, proof, proven, tls_account=tls_account)
         on_failure.pop_all()
         return logged_in
