@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.lexer import LexerMode, Token, decode_sql, encode_sql, quoted, sql_of, tokenize, words_of
 from wolfscale.mysql.privileges import SHIELDED
+from wolfscale.proxy.rewrites.role_grants import with_named_grantees
 from wolfscale.proxy.rewrites.stored_programs import edited, in_literals
 from wolfscale.proxy.rules.refusals import Refusal
 from wolfscale.proxy.rules.system_grants import DatabaseGrant, matched_schemas, open_privileges, parse_grant
@@ -36,6 +37,8 @@ def mentions_grants(sql: bytes) -> bool:
 def with_closed_schemas(sql: bytes, mode: LexerMode, character_set: str) -> bytes:
     """Rewrite each GRANT and REVOKE that bears on a system schema, also in programs and dynamic SQL.
 
+    The same pass applies `role_grants`.
+
     Raises:
         RefusedStatement: the SQL has characters that Python's codec would change.
     """
@@ -53,8 +56,10 @@ def _rewritten(text: str, mode: LexerMode) -> str:
     for _, group in itertools.groupby(tokens, lambda token: token.word == ";"):
         statement = _from_verb(list(group))
         if (grant := parse_grant(statement)) is None:
-            continue
-        if steps := "".join(_Steps(text, grant, account, mode).sql() for account in grant.accounts):
+            steps = with_named_grantees(text, statement, mode)
+        else:
+            steps = "".join(_Steps(text, grant, account, mode).sql() for account in grant.accounts)
+        if steps:
             # Unlike BEGIN, IF is written alike inside and outside of stored programs.
             edits.append((statement[0].start, statement[0].end, f"IF 1 THEN {steps}END IF"))
             # What lies between the tokens stays, since it may be one end of an executable comment.
