@@ -58,6 +58,7 @@ PROMISES = {
         "proxy/session/test_session_isolation.py",
         "proxy/session/test_statement_list.py",
     ],
+    "A superuser cannot change a follower": ["proxy/session/test_superuser.py::test_reads_that_write"],
     "A new node clones the data and joins": [
         "cluster/test_members.py::test_new_node_joins_a_cluster_with_data"
     ],

@@ -42,7 +42,7 @@ def said(capsys: pytest.CaptureFixture[str]) -> str:
 
 def test_account_without_rights_is_refused(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert run("create", "a", "--config", str(config)) == Exit.USAGE
-    assert "--database DATABASE, --administrator or --replica" in said(capsys)
+    assert "--database DATABASE, --administrator, --superuser or --replica" in said(capsys)
 
 
 def test_account_without_a_secret_says_where_it_belongs(

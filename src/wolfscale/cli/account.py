@@ -46,6 +46,13 @@ def create(
             help="Give all rights outside the system schemas, with the right to hand them on.",
         ),
     ] = False,
+    superuser: Annotated[
+        bool,
+        typer.Option(
+            "--superuser",
+            help="Give all that root has on a plain MariaDB: for restoring dumps, Ansible and the like.",
+        ),
+    ] = False,
     replica: Annotated[
         bool,
         typer.Option(
@@ -57,17 +64,23 @@ def create(
     config: ConfigOption = None,
 ) -> None:
     """Create an account for clients from any address; run it on any node's machine, as the node's user."""
-    if database is None and not administrator and not replica:
+    if database is None and not (administrator or superuser or replica):
         raise CommandError(
             "an account without rights is of no use",
             exit_code=Exit.USAGE,
-            next_step="add --database DATABASE, --administrator or --replica",
+            next_step="add --database DATABASE, --administrator, --superuser or --replica",
         )
     settings = read_with_secret(config)
     password = _password(password_file)
     run_as_owner(
         lambda: create_account(
-            settings, name, password, database=database, administrator=administrator, replica=replica
+            settings,
+            name,
+            password,
+            database=database,
+            administrator=administrator,
+            superuser=superuser,
+            replica=replica,
         )
     )
     typer.echo(f"created {name}; it can log in at every node")

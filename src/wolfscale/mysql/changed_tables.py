@@ -87,6 +87,12 @@ def changed_tables(
     return frozenset(tables)
 
 
+def tables_in_definition(tokens: Sequence[Token]) -> list[TableName]:
+    """Return what may be the tables of one DDL statement, or [] for any other statement."""
+    is_ddl = _changes_rows([token.word for token in tokens[:_HEAD_WORDS]])
+    return list(_names(tokens)) if is_ddl else []
+
+
 def without_settings(tokens: Sequence[Token]) -> Sequence[Token]:
     """Return a statement's tokens without a leading SET STATEMENT ... FOR."""
     words = [token.word for token in tokens]

@@ -15,6 +15,7 @@ from wolfscale.replication.lifecycle.first_database import (
     password_hash,
     password_statement,
     replica_statement,
+    superuser_statements,
 )
 
 _LAST_OF_NAMES = 0xFFFF
@@ -26,7 +27,14 @@ class AccountError(WolfScaleError):
 
 
 async def create_account(
-    config: Config, user: str, password: str, *, database: str | None, administrator: bool, replica: bool
+    config: Config,
+    user: str,
+    password: str,
+    *,
+    database: str | None,
+    administrator: bool,
+    superuser: bool,
+    replica: bool,
 ) -> None:
     """Create an account for clients from any address.
 
@@ -37,6 +45,7 @@ async def create_account(
         database: a database on which the account gets all privileges; created if it does not exist.
         administrator: whether the account gets all privileges outside the system schemas, with the grant
             option.
+        superuser: whether the account gets all privileges, with the grant option.
         replica: whether the account may read all data and the binary log.
 
     Raises:
@@ -57,6 +66,8 @@ async def create_account(
         ]
     if administrator:
         statements += administrator_statements(user, password_hash(password))
+    if superuser:
+        statements += superuser_statements(user, password_hash(password))
     if replica:
         statements.append(replica_statement(user, password_hash(password)))
 

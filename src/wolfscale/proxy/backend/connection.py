@@ -37,6 +37,8 @@ RECEIVE_BYTES = 1 << 15
 
 ROLLBACK = _QUERY + b"ROLLBACK AND NO CHAIN NO RELEASE"
 """This command ends a transaction and does nothing else, whatever `completion_type` says."""
+READ_ONLY = _QUERY + b"SET SESSION TRANSACTION READ ONLY"
+"""This command keeps a connection from writing; the server's read_only does not stop a superuser."""
 _NOTHING = bytes((Command.STMT_CLOSE,)) + bytes(4)
 """This keepalive closes a nonexistent statement.
 
@@ -78,6 +80,7 @@ class BackendConnection:
             since an error reports no GTID.
         may_have_run_programs: the connection has run more than read-only statements, SETs and transaction
             control.
+        may_be_writable: the connection must be read-only, but a view's function may have changed that.
         tracks_characteristics: the server reports the characteristics of transactions.
         version: the server's version.
         used: when the last command began, by the monotonic clock.
@@ -120,6 +123,7 @@ class BackendConnection:
         self._heads = heads_of(packets.stream)
         self.may_have_logged = False
         self.may_have_run_programs = False
+        self.may_be_writable = False
         self.tracks_characteristics = False
         self.used = time.monotonic()
         self.interrupted = 0.0
@@ -169,6 +173,7 @@ class BackendConnection:
             not self.closed
             and not self.sandboxed
             and not self.is_lent
+            and not self.may_be_writable
             and self.applied_settings == applied_settings
             and isinstance(self.packets.stream, NonblockingStream)
             and not self.packets.buffered_bytes

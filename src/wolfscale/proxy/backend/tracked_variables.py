@@ -56,6 +56,8 @@ KEEP_TRACKING = (
     "SET SESSION session_track_system_variables=IF(@@session_track_system_variables='*','*',"
     f"CONCAT_WS(',',NULLIF(@@session_track_system_variables,''),'character_set_client,{_OURS}',"
     f"IF(VERSION()<'{_ENGINE_UNTIL}','storage_engine',NULL),"
+    f"IF(CONCAT(@@read_only) IN ('0','OFF'),NULL,CONCAT_WS(',','tx_read_only',"
+    f"IF(VERSION()<'{_ISOLATION_SINCE}',NULL,'transaction_read_only'))),"
     f"IF(VERSION()<'{_ISOLATION_SINCE}','tx_isolation','transaction_isolation')))"
 ).encode()
 """This statement restores the proxy's tracking after a client sets `session_track_system_variables`."""
@@ -67,12 +69,14 @@ def setup_statement(version: Version, *, read_only: bool) -> bytes:
 
     Args:
         version: the server's version.
-        read_only: also make the session's transactions read-only.
+        read_only: also make the session's transactions read-only, and have a change of that reported.
     """
     # Use the name that causes no deprecation warning, which the client would see.
     prefix = "transaction" if TRANSACTION_VARIABLES.is_in(version) else "tx"
     engine = ",storage_engine" if STORAGE_ENGINE.is_in(version) else ""
     tracked = f"{TRACKED_VARIABLES},{_OURS}{engine},{prefix}_isolation"
+    if read_only:
+        tracked += "".join(f",{each}_read_only" for each in sorted({"tx", prefix}))
     # The server reports only changes, so set these variables to themselves to have them reported once.
     sql = (
         f"SET SESSION session_track_system_variables='{tracked}', "

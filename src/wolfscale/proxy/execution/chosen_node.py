@@ -6,9 +6,8 @@ leader or for the server to catch up.
 
 import trio
 
-from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
-from wolfscale.proxy.backend.connection import ROLLBACK, BackendConnection
+from wolfscale.proxy.backend.connection import READ_ONLY, ROLLBACK, BackendConnection
 from wolfscale.proxy.backend.login import log_in
 from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.cluster.backends import Backends
@@ -18,8 +17,6 @@ from wolfscale.proxy.execution.connections import ChosenNode
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.sql.node_choice import LOCAL_NODE
-
-_READ_ONLY = bytes((Command.QUERY,)) + b"SET SESSION TRANSACTION READ ONLY"
 
 
 async def run_on_chosen_node(runner: Runner, statement: Statement, request: Request, sql: bytes) -> None:
@@ -63,7 +60,7 @@ async def _ready_connection(runner: Runner, name: str, statement: Statement) -> 
             await connections.bring_up_to_date(chosen.connection)
             if statement.kind is not Kind.DIAGNOSTICS:
                 # A view's function may have changed the mode, and the leader's server has no other guard.
-                await chosen.connection.run((_READ_ONLY,))
+                await chosen.connection.run((READ_ONLY,))
     except BaseException:
         await connections.drop_chosen()  # a response may be outstanding
         raise

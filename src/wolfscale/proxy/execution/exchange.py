@@ -193,9 +193,13 @@ class Exchange:
 
     def consequences(self) -> Consequences:
         """Decide what the complete response means for the session."""
-        has_writer = self._connections.writer is not None
+        connection, has_writer = self.connection, self._connections.writer is not None
+        if not connection.leader and self.statement.kind is _READ and self.command != _STMT_PREPARE:
+            # The server raises this flag when a view's function sets the access mode; an error has no flags.
+            tracker = connection.tracker
+            connection.may_be_writable |= tracker.error is not None or bool(tracker.status & _STATE_CHANGED)
         return consequences(
-            self.connection, self.statement, self._settings, self._backends.views, has_writer=has_writer
+            connection, self.statement, self._settings, self._backends.views, has_writer=has_writer
         )
 
     def accept(self, end: bytes | bytearray) -> Response | None:

@@ -18,7 +18,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.prepared_commands import opens_cursor
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.backend.connection import READ_ONLY, BackendConnection
 from wolfscale.proxy.backend.remote_login import RemoteLoginRefused, finish_login
 from wolfscale.proxy.backend.requests import CommandCutShort, NotExecuted, Request, TextRequest
 from wolfscale.proxy.backend.response import PartlySent, relay_response
@@ -50,7 +50,7 @@ from wolfscale.proxy.execution.table_checks import NotAlone, TableChecks
 from wolfscale.proxy.execution.user_variable_reads import UserVariableReads
 from wolfscale.proxy.execution.waits import LeaderWait
 from wolfscale.proxy.routing import Route, Target, Wait, route, wait_for_leader
-from wolfscale.proxy.rules.statement import Effect, Statement
+from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 from wolfscale.proxy.state.tracking import SettingsTracker
@@ -399,6 +399,8 @@ class Runner:
 
         Raises: see `Executor.execute`; also `ConnectionLost`.
         """
+        if connection.may_be_writable and statement.kind is not Kind.DIAGNOSTICS:
+            connection.deferred, connection.may_be_writable = (*connection.deferred, READ_ONLY), False
         if connection.deferred:
             await connection.run(())
         payload = await request.payload_for(connection)

@@ -8,12 +8,14 @@ have (BINLOG ADMIN, REPLICATION SLAVE ADMIN, ...). Its changes to session variab
 see `WATCHED_VARIABLES`.
 """
 
+import itertools
 import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from wolfscale.mysql.changed_tables import without_settings
 from wolfscale.mysql.error_numbers import Errno
-from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, starts_with, tokenize
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, starts_with, tokenize, words_of
 from wolfscale.proxy.errors import RefusedStatement
 from wolfscale.proxy.rules.global_variables import NESTED, why_not_global
 from wolfscale.proxy.rules.system_grants import why_not_granted
@@ -51,8 +53,12 @@ NESTED_KILL = Refusal(
     "its own and not prepared",
     Errno.NOT_SUPPORTED_YET,
 )
-_NODE_ACCOUNT = Refusal("that account belongs to the node itself; it is changed in the node's configuration")
+NODE_ACCOUNT = Refusal("that account belongs to the node itself; it is changed in the node's configuration")
 _PLUGIN = Refusal("plugins do not replicate; load them in the configuration of every node's MariaDB")
+_WRITABLE = Refusal(
+    "a view could call this function on a follower, and let the session write there; set the access mode "
+    "outside the function"
+)
 NESTED_GLOBAL = Refusal(NESTED, Errno.NOT_SUPPORTED_YET)
 _FILLED = Refusal(
     "each server would fill the new column with values of its own; send the ALTER TABLE by the MySQL "
@@ -244,25 +250,23 @@ def refusal_of(tokens: Sequence[Token], node_account: str = "", *, nested: bool 
         return _TABLE_FILE
     if keeps_rows_elsewhere(tokens):
         return ROWS_ELSEWHERE
-    if starts_with(tokens, ("PREPARE",)) or starts_with(tokens, ("EXECUTE", "IMMEDIATE")):
-        return _literal_refusal(tokens, node_account)
+    for inner in _literal_sql(tokens):
+        if (refusal_within := compound_refusal(inner, node_account)) is not None:
+            return refusal_within
     if (reason := why_not_granted(tokens)) is not None:
         return Refusal(reason)
     if node_account and any(starts_with(tokens, head) for head in _ACCOUNT_HEADS):
-        return _NODE_ACCOUNT if _names_account(tokens, node_account) else None
+        return NODE_ACCOUNT if _names_account(tokens, node_account) else None
     return None
 
 
-def _literal_refusal(tokens: Sequence[Token], node_account: str) -> Refusal | None:
-    """Check the literal of PREPARE s FROM '...' or EXECUTE IMMEDIATE '...', with and without escapes."""
-    for token in tokens[2:4]:
-        if token.kind is TokenKind.STRING:
-            for backslash_escapes in (True, False):
-                inner = tokenize(token.value, LexerMode(backslash_escapes, False, sys.maxsize))
-                refusal = compound_refusal(inner.tokens, node_account)
-                if refusal is not None:
-                    return refusal
-    return None
+def _literal_sql(tokens: Sequence[Token]) -> Iterator[Sequence[Token]]:
+    """Yield the SQL in PREPARE s FROM '...' or EXECUTE IMMEDIATE '...', read with and without escapes."""
+    if starts_with(tokens, ("PREPARE",)) or starts_with(tokens, ("EXECUTE", "IMMEDIATE")):
+        for token in tokens[2:4]:
+            if token.kind is TokenKind.STRING:
+                for backslash_escapes in (True, False):
+                    yield tokenize(token.value, LexerMode(backslash_escapes, False, sys.maxsize)).tokens
 
 
 def _is_harmless(tokens: Sequence[Token], words: tuple[str, ...]) -> bool:
@@ -272,6 +276,35 @@ def _is_harmless(tokens: Sequence[Token], words: tuple[str, ...]) -> bool:
 
 def compound_refusal(tokens: Sequence[Token], node_account: str = "") -> Refusal | None:
     """Return the first refusal for a statement inside a compound statement or stored program, if any."""
+    is_function = "FUNCTION" in itertools.takewhile(lambda word: word != "(", (each.word for each in tokens))
+    for statement in _statements(tokens):
+        refusal = refusal_of(statement, node_account, nested=True)
+        if refusal is not None:
+            return refusal
+        if is_function and _lets_next_transaction_write(statement):
+            return _WRITABLE
+    return None
+
+
+def _lets_next_transaction_write(tokens: Sequence[Token]) -> bool:
+    """Return whether a statement may end read-only mode in the one way that MariaDB does not report."""
+    assignments = parse_assignments(tokens[1:]) if starts_with(tokens, ("SET",)) else None
+    return any(
+        item.scope is Scope.NEXT_TRANSACTION
+        and (item.name.endswith("READ_ONLY") or "WRITE" in words_of(item.tokens))
+        for item in assignments or ()
+    )
+
+
+def statements_in(tokens: Sequence[Token]) -> Iterator[Sequence[Token]]:
+    """Yield whatever may be a statement in SQL, also in its stored programs and its dynamic SQL."""
+    for statement in filter(None, map(without_settings, _statements(tokens))):
+        yield statement
+        for inner in _literal_sql(statement):
+            yield from statements_in(inner)
+
+
+def _statements(tokens: Sequence[Token]) -> Iterator[Sequence[Token]]:
     for start in _statement_starts(tokens):
         end = next(
             (
@@ -281,10 +314,7 @@ def compound_refusal(tokens: Sequence[Token], node_account: str = "") -> Refusal
             ),
             len(tokens),
         )
-        refusal = refusal_of(tokens[start:end], node_account, nested=True)
-        if refusal is not None:
-            return refusal
-    return None
+        yield tokens[start:end]
 
 
 def _statement_starts(tokens: Sequence[Token]) -> Iterator[int]:
@@ -335,7 +365,7 @@ def _after_clause(tokens: Sequence[Token], start: int) -> int:
 
 def _set_refusal(tokens: Sequence[Token], node_account: str, *, nested: bool) -> Refusal | None:
     if starts_with(tokens, ("SESSION", "AUTHORIZATION")):
-        return _NODE_ACCOUNT if node_account and _names_account(tokens[2:], node_account) else None
+        return NODE_ACCOUNT if node_account and _names_account(tokens[2:], node_account) else None
     if starts_with(tokens, ("STATEMENT",)):
         split = next((number for number, token in enumerate(tokens) if token.word == "FOR"), len(tokens))
         return _assignments_refusal(tokens[1:split], node_account, nested=True) or refusal_of(
@@ -369,7 +399,7 @@ def _assignment_refusal(assignment: Assignment, node_account: str, *, nested: bo
             return Refusal(reason)
         return NESTED_GLOBAL if nested else None
     if assignment.scope is Scope.ACCOUNT and node_account and _names_account(assignment.tokens, node_account):
-        return _NODE_ACCOUNT
+        return NODE_ACCOUNT
     return None
 
 

@@ -45,6 +45,7 @@ from wolfscale.proxy.rules.table_definitions import LOSSLESS
 from wolfscale.proxy.rules.table_engines import REMOTE_ENGINES, with_engine
 from wolfscale.proxy.session.admin.delegation import delegate_globals
 from wolfscale.proxy.session.admin.kill import Killing
+from wolfscale.proxy.session.admin.privilege_limits import check_limits
 from wolfscale.proxy.session.admin.process_lists import SHOWN, ProcessLists
 from wolfscale.proxy.session.admin.proxy_responses import ProxyResponses
 from wolfscale.proxy.session.admin.proxy_statements import (
@@ -190,6 +191,7 @@ class QueryHandler:
         if statement.refusal is not None:
             self._statistics.refused_statements += 1
             raise statement.refusal.error()
+        await check_limits(runner, statement, read, short)
         if statement.kill:
             await self._send_ok(affected_rows=await self._killing.run(sql))
             return
@@ -390,6 +392,7 @@ class QueryHandler:
         if refusal is not None:
             self._statistics.refused_statements += 1
             raise refusal.error()
+        await check_limits(runner, inner, inner_sql, inner_sql)
         if mentions_fixed_variables(inner_sql):
             inner_sql = with_fixed_variables(inner_sql, inner_sql, mode, "")
         inner_sql = _with_programs_and_grants(inner_sql, inner_sql, runner.settings)
@@ -425,6 +428,7 @@ class QueryHandler:
             self._statistics.refused_statements += 1
         if statement.kill:
             raise NESTED_KILL.error()
+        await check_limits(runner, statement, read, short)
         # Rewrite it now, whatever sql_mode it is later executed in. No CREATE TABLE contains generated ids.
         statement, sql = _as_logged(statement, sql, settings)
         sql = _with_programs_and_grants(sql, short, settings)
@@ -449,7 +453,7 @@ class QueryHandler:
         runner, settings = self._runner, self._runner.settings
         sql = upload.head[1:]
         runner.meter.begin(self._describe(sql), runner.journal.schema, monotonic())
-        if settings.character_set or hinted_node(sql, settings.mode):
+        if settings.character_set or runner.facts.system_schema or hinted_node(sql, settings.mode):
             return False
         scan = LongStatementScanner(settings.mode)
         for piece in text_pieces(sql):

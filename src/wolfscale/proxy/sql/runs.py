@@ -11,7 +11,7 @@ from wolfscale.mysql.lexer import ELSE_NOTHING, WORD_CHARACTER, LexerMode
 
 COUNTS = ("found_rows", "row_count")
 """These functions refer to earlier statements; without a parenthesis the names are columns."""
-SYSTEM_SCHEMAS = ("mysql", "sys", "information_schema", "performance_schema")
+SYSTEM_SCHEMAS = ("mysql", "sys", "information_schema", "performance_schema", "wolfscale")
 """These schemas hold system tables, not an application's tables."""
 LOCK_FUNCTIONS = ("get_lock", "release_lock", "release_all_locks", "is_free_lock", "is_used_lock")
 _FUNCTIONS = (*LOCK_FUNCTIONS, "last_insert_id", "load_file")

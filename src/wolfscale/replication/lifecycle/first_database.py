@@ -120,6 +120,17 @@ def administrator_statements(user: str, native_hash: str) -> list[str]:
     ]
 
 
+def superuser_statements(user: str, native_hash: str) -> list[str]:
+    """Return the statements that create an account with the privileges of a new MariaDB server's root."""
+    return [
+        f"GRANT ALL PRIVILEGES ON *.* TO {_account(user)} {_identified(native_hash)} WITH GRANT OPTION",
+        # Only an account that has PROXY can grant it, and the node's does not.
+        "REPLACE INTO mysql.proxies_priv (Host, User, Proxied_host, Proxied_user, With_grant) "
+        f"VALUES ('%', {literal(user)}, '', '', 1)",
+        "FLUSH PRIVILEGES",
+    ]
+
+
 def replica_statement(user: str, native_hash: str) -> str:
     """Return the statement that creates an account for an outside replica to dump all data and replicate.
 

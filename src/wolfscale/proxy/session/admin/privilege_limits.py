@@ -1,0 +1,88 @@
+"""The proxy keeps privileged accounts from changing the nodes' tables and from taking over a superuser.
+
+MariaDB would allow both. Unlike the classifier's refusals, these depend on the session and on the accounts.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+
+from wolfscale.mysql.lexer import Token, TokenKind, decode_sql, tokenize
+from wolfscale.mysql.own_queries import select
+from wolfscale.proxy.cluster.accounts import matched
+from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.login.authentication import find_accounts
+from wolfscale.proxy.login.login_server import wait_for_accounts
+from wolfscale.proxy.rules.digest import MAX_WHOLE_BYTES
+from wolfscale.proxy.rules.own_tables import mentions_own_tables, own_tables_refusal
+from wolfscale.proxy.rules.refusals import Refusal, statements_in
+from wolfscale.proxy.rules.statement import Kind, Statement
+
+_mentions_credentials = re.compile(rb"IDENTIFIED\b", re.IGNORECASE).search
+_AFTER_NAME = frozenset({"@", "IDENTIFIED"})
+_OF_SUPERUSER = Refusal(
+    "only an account with SUPER may change how a superuser logs in; use one, or `wolfscale account password`"
+)
+
+
+async def check_limits(runner: Runner, statement: Statement, sql: bytes, short: bytes) -> None:
+    """Refuse SQL that would change the nodes' own tables, or give its account a superuser's privileges.
+
+    Args:
+        runner: the session's runner.
+        statement: the classification of the SQL.
+        sql: the SQL as the client sent it.
+        short: the result of `shortened` for that SQL.
+
+    Raises:
+        RefusedStatement: the SQL is refused.
+        ProxyError, ServerError: the accounts cannot be read now.
+    """
+    in_system_schema = runner.facts.system_schema
+    if statement.kind is not Kind.OTHER and not (in_system_schema and statement.kind is Kind.WRITE):
+        return
+    settings, refusal = runner.settings, None
+    if in_system_schema or mentions_own_tables(short):
+        schema, node_account = (
+            runner.journal.schema.decode(errors="replace"),
+            runner.views.current.node_account,
+        )
+        # Long DML is shortened to what the classification needs, which does not include its table.
+        for text in {short, sql[:MAX_WHOLE_BYTES]}:
+            tokens = tokenize(decode_sql(text, settings.character_set), settings.mode).tokens
+            refusal = refusal or own_tables_refusal(tokens, schema, node_account)
+    if refusal is None and _mentions_credentials(short):
+        tokens = tokenize(decode_sql(short, settings.character_set), settings.mode).tokens
+        if users := set(_identified(tokens)):
+            refusal = await _credentials_refusal(runner, users)
+    if refusal is not None:
+        runner.statistics.refused_statements += 1
+        raise refusal.error()
+
+
+async def _credentials_refusal(runner: Runner, users: set[str]) -> Refusal | None:
+    """Return a refusal if one of these user names is a superuser's, and the session's account lacks SUPER.
+
+    MariaDB lets every account with CREATE USER set the password of every other.
+    """
+    backends = runner.connections.backends
+    await wait_for_accounts(backends.views)
+    for user in users:
+        if any(each.user == user and each.is_superuser for each in await find_accounts(backends, user)):
+            [[current]] = await runner.ask_leader(select("CURRENT_USER()"))
+            name = (current or b"").decode()
+            own = matched(await find_accounts(backends, name.rpartition("@")[0]), name)
+            return None if any(account.has_super for account in own) else _OF_SUPERUSER
+    return None
+
+
+def _identified(tokens: Sequence[Token]) -> Iterator[str]:
+    """Yield the user names to which an ALTER USER or a GRANT in the SQL gives credentials."""
+    for statement in statements_in(tokens):
+        if statement[0].word not in ("ALTER", "GRANT"):
+            continue
+        name = None
+        for place, token in enumerate(statement[:-1]):
+            if token.word in ("USER", "EXISTS", "TO", ",") and statement[place + 1].word not in _AFTER_NAME:
+                name = statement[place + 1]
+            elif token.word == "IDENTIFIED" and name is not None and name.kind is not TokenKind.SYMBOL:
+                yield name.value.encode("latin-1", "replace").decode(errors="replace").rstrip(" ")
