@@ -25,7 +25,7 @@ _MAX_DESCRIPTORS = 16
 class _Process:
     """What `Child` needs of a `subprocess.Popen`."""
 
-    stdout = None
+    stdout = stderr = None
 
     def __init__(self, pid: int, stdin: int) -> None:
         self.pid = pid

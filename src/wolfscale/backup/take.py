@@ -1,8 +1,10 @@
 """This module streams `mariadb-backup` of a running server into a file, with its GTID and a checksum."""
 
 import contextlib
+import os
+import threading
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
@@ -16,7 +18,7 @@ from wolfscale.backup.writer import BackupWriter
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.mariadb.process import Account, open_connection
 from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID
-from wolfscale.replication.recovery.backup_programs import RunningServer, send_files
+from wolfscale.replication.recovery.backup_programs import RunningServer, beside, send_files
 from wolfscale.replication.server_errors import CloneFailed
 
 OPEN_FILES = 1_000_000
@@ -88,9 +90,12 @@ async def take(
 ) -> Taken:
     """Write a backup of a running server into a file, while the server keeps working.
 
+    A failure or a cancellation does not wait for a write that is blocked. That write stays in its thread, and
+    keeps a pipe open until its reader reads on or ends.
+
     Args:
         server: the server to back up.
-        file: the file that receives the backup; it may be a pipe.
+        file: the file whose descriptor receives the backup; it may be a pipe, and may stall at any time.
         node: the member's name.
         knows_position: whether the GTID position that the server reports can be trusted.
         on_progress: a function that is called after each write, from another thread.
@@ -109,26 +114,60 @@ async def take(
         node_account=server.account.user,
         began_at=time.time(),
     )
-    writer = await trio.to_thread.run_sync(BackupWriter, file, header)
+    with _duplicate(file) as output:
+        writer = await trio.to_thread.run_sync(BackupWriter, output, header, abandon_on_cancel=True)
 
-    def write(piece: bytes) -> None:
-        writer.write(piece)
-        on_progress(writer)
+        def write(piece: bytes) -> None:
+            writer.write(piece)
+            on_progress(writer)
 
-    next_look = trio.current_time() + ROLE_SECONDS
+        async def send(piece: bytes) -> None:
+            await trio.to_thread.run_sync(write, piece, abandon_on_cancel=True)
 
-    async def send(piece: bytes) -> None:
-        nonlocal next_look
-        if trio.current_time() > next_look:
+        gtid = await _send_in_role(server, send, before, node)
+        if not knows_position:
+            gtid = ""
+        elif not gtid:
+            raise BackupNotWritten("mariadb-backup did not say at which transaction its copy stands")
+        end = End(gtid=gtid, data_bytes=writer.data_bytes, ended_at=time.time())
+        checksum = await trio.to_thread.run_sync(writer.finish, end, abandon_on_cancel=True)
+    return Taken(gtid=gtid, data_bytes=writer.data_bytes, stored_bytes=writer.stored_bytes, checksum=checksum)
+
+
+@contextlib.contextmanager
+def _duplicate(file: BinaryIO) -> Iterator[BinaryIO]:
+    """Yield a second object for a file, since an object cannot be closed while a write to it is blocked."""
+    file.flush()
+    output = os.fdopen(os.dup(file.fileno()), "wb")
+
+    def close() -> None:
+        with contextlib.suppress(OSError):
+            output.close()
+
+    try:
+        yield output
+    except BaseException:
+        threading.Thread(target=close, name="backup file", daemon=True).start()
+        raise
+    output.close()
+
+
+async def _send_in_role(
+    server: RunningServer, send: Callable[[bytes], Awaitable[None]], before: ServerResponse, node: str
+) -> str:
+    """Send a server's files and return their GTID, unless the server changes its role meanwhile."""
+
+    async def watch() -> None:
+        while True:
+            await trio.sleep(ROLE_SECONDS)
             # A server that is at its connection limit right now may well have kept its role.
             with contextlib.suppress(ConnectionLost, ServerError):
                 if (await ask(server.socket_path, server.account)).server_id != before.server_id:
                     raise _role_changed(node)
-            next_look = trio.current_time() + ROLE_SECONDS
-        await trio.to_thread.run_sync(write, piece)
 
     try:
-        gtid = await send_files(server, send)
+        async with beside(watch):
+            gtid = await send_files(server, send)
     except CloneFailed as error:
         # A server that becomes the primary ends mariadb-backup's session.
         if await _has_changed(server, before):
@@ -136,13 +175,7 @@ async def take(
         raise
     if await _has_changed(server, before):
         raise _role_changed(node)
-    if not knows_position:
-        gtid = ""
-    elif not gtid:
-        raise BackupNotWritten("mariadb-backup did not say at which transaction its copy stands")
-    end = End(gtid=gtid, data_bytes=writer.data_bytes, ended_at=time.time())
-    checksum = await trio.to_thread.run_sync(writer.finish, end)
-    return Taken(gtid=gtid, data_bytes=writer.data_bytes, stored_bytes=writer.stored_bytes, checksum=checksum)
+    return gtid
 
 
 async def _has_changed(server: RunningServer, before: ServerResponse) -> bool:

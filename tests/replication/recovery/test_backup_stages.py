@@ -17,7 +17,7 @@ def test_connection_that_breaks_during_the_greeting_is_closed(received, monkeypa
     with (
         tempfile.TemporaryDirectory() as directory,
         socket.create_server(f"{directory}/server", family=socket.AF_UNIX) as listener,
-        joined_stages(f"{directory}/server", Path(directory, "relay"), None, lambda: None),
+        joined_stages(f"{directory}/server", Path(directory, "relay"), None, None),
         socket.socket(socket.AF_UNIX) as program,
     ):
         before = set(threading.enumerate())

@@ -296,7 +296,7 @@ async def test_clone_whose_donor_cannot_copy_says_why_and_leaves_the_old_data() 
         await donor.database.kill()
         with pytest.raises(BaseExceptionGroup) as failed:
             await _clone(donor, recipient, lambda: None)
-        assert "the donor could not copy its data: mariadb-backup failed" in str(failed.value.exceptions[0])
+        assert "the donor could not copy its data: MariaDB stopped" in str(failed.value.exceptions[0])
         assert await _still_boots(recipient)
 
 

@@ -10,7 +10,7 @@ import trio
 
 from tests.replication.recovery.test_clone_mariadb import _checksums, _set_up, _still_boots, _stream
 from tests.support.single_server import Node, Primary, fresh_node, scratch_node, until_true
-from wolfscale.replication.recovery import clone_donor, clone_space
+from wolfscale.replication.recovery import backup_spool, clone_donor, clone_space
 from wolfscale.replication.recovery.clone import CloneState, receive_clone
 from wolfscale.replication.recovery.clone_donor import Donor
 from wolfscale.replication.recovery.clone_frames import Frame, Request
@@ -114,13 +114,11 @@ async def test_clone_over_each_kind_of_stream_is_complete(resumable: bool) -> No
         assert await _checksums(recipient) == await _checksums(source.node)
 
 
-@pytest.mark.parametrize("fits", [True, False], ids=["the rest is buffered", "the rest is too large"])
 async def test_recipient_that_stalls_under_the_backups_locks_does_not_block_writes(
-    fits: bool, monkeypatch: pytest.MonkeyPatch
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(clone_donor, "WINDOW_BYTES", 1)
-    if not fits:
-        monkeypatch.setattr(clone_donor, "LOCKED_WINDOW_BYTES", 1)
+    monkeypatch.setattr(backup_spool, "MEMORY_BYTES", 1)
     async with serving() as source:
         await source.primary.execute(
             "CREATE TABLE app.locked (v TEXT) ENGINE=MyISAM",
@@ -130,14 +128,9 @@ async def test_recipient_that_stalls_under_the_backups_locks_does_not_block_writ
         await inbox.header()
         while b"app/locked.MYD" not in seen:
             seen = seen[-20:] + (await inbox.next())[1]
-        monkeypatch.setattr(clone_donor, "LOCKED_WAIT_SECONDS", 0.1)
         await source.primary.execute("INSERT INTO app.locked VALUES ('')", "INSERT INTO app.t VALUES (1, '')")
-        if fits:
-            await read_to_end(inbox)
-            assert isinstance(await source.outcomes.receive(), int)
-        else:
-            await inbox.aclose()
-            assert "while the backup blocked writes" in await source.outcomes.receive()
+        await read_to_end(inbox)
+        assert isinstance(await source.outcomes.receive(), int)
 
 
 async def test_throttled_clone_blocks_no_write_and_ends_when_the_donors_server_dies() -> None:
@@ -147,7 +140,7 @@ async def test_throttled_clone_blocks_no_write_and_ends_when_the_donors_server_d
         await inbox.next()
         await source.primary.execute("INSERT INTO app.t VALUES (1, '')", "CREATE TABLE app.more (id INT)")
         await source.node.database.kill()
-        with pytest.raises(CloneFailed, match="the donor's MariaDB stopped"):
+        with pytest.raises(CloneFailed, match="MariaDB stopped"):
             await read_to_end(inbox)
 
 

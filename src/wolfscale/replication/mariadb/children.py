@@ -83,6 +83,7 @@ class Child:
         self._descriptor = os.pidfd_open(process.pid)
         self.pid = process.pid
         self.stdout = process.stdout
+        self.stderr = process.stderr
         self.stdin = process.stdin
 
     @property
@@ -128,7 +129,7 @@ class Child:
             trio.lowlevel.notify_closing(self._descriptor)
             os.close(self._descriptor)
             self._descriptor = -1
-        for pipe in (self.stdin, self.stdout):
+        for pipe in (self.stdin, self.stdout, self.stderr):
             if pipe is not None:
                 pipe.close()
 

@@ -5,29 +5,34 @@ import fcntl
 import os
 import re
 import subprocess
+import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import IO
 
 import trio
 
-from wolfscale.replication.mariadb.children import Child, Owner, run_to_end, spawn
+from wolfscale.mysql.client import Connection
+from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.replication.mariadb.children import Owner, run_to_end, spawn
 from wolfscale.replication.mariadb.managed import find_program
-from wolfscale.replication.mariadb.process import Account, excerpt
+from wolfscale.replication.mariadb.process import Account, excerpt, open_connection
+from wolfscale.replication.recovery.backup_flow import PIPE_BYTES, Flow, log_interval_seconds
+from wolfscale.replication.recovery.backup_messages import Messages
+from wolfscale.replication.recovery.backup_spool import Spool
 from wolfscale.replication.recovery.backup_stages import joined_stages
 from wolfscale.replication.recovery.clone_files import BACKUP_OPTIONS, private_options_file
-from wolfscale.replication.server_errors import CloneFailed, FileCorrupt
+from wolfscale.replication.server_errors import CloneFailed
 
 CHUNK_BYTES = 256 * 1024
 _POSITION = re.compile(r"GTID of the last change '([^']*)'")
-_CORRUPT = re.compile(r"retries\. File (.+?) seems to be corrupted")
-_LOG_OVERRUN = "Was only able to copy log"
-_LOG_ADVICE = (
-    "\nMore was written meanwhile than InnoDB's log on this server holds. Try again while less is written, "
-    "or enlarge that log: add --innodb-log-file-size=1G to [database] options, and restart the node"
-)
+DDL_SECONDS = 1.0
+"""A backup reads the server's `ddl.log` this often, so that it does not fail only at its end."""
+TURN_SECONDS = 0.1
+"""A backup that waits for another one checks this often whether that has ended."""
 _DDL_LOG = "ddl.log"
 """The server logs each DDL statement during a backup to this file in its data directory.
 
@@ -56,53 +61,80 @@ class RunningServer:
     program: Path | None = None
 
 
-class _DdlLog:
-    """This class follows the server's `ddl.log` during a backup, with blocking reads."""
+class _Stages:
+    """This class acts on the stages of a backup: it hurries the flow, and follows the server's `ddl.log`.
 
-    def __init__(self, data_directory: Path) -> None:
+    An Aria table that is renamed before mariadb-backup reaches it is copied under neither name. If it was
+    also altered, it is copied in its old state.
+    """
+
+    def __init__(self, data_directory: Path, flow: Flow) -> None:
         self._path = data_directory / _DDL_LOG
+        self._flow = flow
+        self._token = trio.lowlevel.current_trio_token()
+        self._reading = threading.Lock()
         self._read = 0
+        self._is_own_log = False
+        self._failure = ""
+
+    def started(self) -> None:
+        """Note that `ddl.log` is no longer that of an earlier backup."""
+        self._is_own_log = True
+
+    def locking(self) -> None:
+        """Hurry the flow, and read `ddl.log`; before the last stage it is complete, since DDL is blocked."""
+        with contextlib.suppress(trio.RunFinishedError):
+            self._token.run_sync_soon(self._flow.hurry)
+        self._read_log()
+
+    async def watch(self) -> None:
+        """Read and `check` the log until cancelled."""
+        while True:
+            await trio.sleep(DDL_SECONDS)
+            if self._is_own_log:
+                await trio.to_thread.run_sync(self._read_log)
+            self.check()
 
     def check(self) -> None:
-        """Check the new lines of `ddl.log` for a renamed Aria table.
+        """Check what has been read of `ddl.log`.
 
         Raises:
-            CloneFailed: the backup would lack rows. An Aria table that is renamed before mariadb-backup
-                reaches it is copied under neither name. If it was also altered, it is copied in its old
-                state.
+            CloneFailed: the backup would lack rows.
         """
-        try:
-            with self._path.open("rb") as file:
-                if file.seek(0, os.SEEK_END) < self._read:
-                    self._read = 0
-                file.seek(self._read)
-                text = file.read()
-        except FileNotFoundError:
-            return
-        self._read += text.rfind(b"\n") + 1
-        if found := _RENAMED.search(text):
-            name = b".".join(found.groups()).decode(errors="replace")
-            raise CloneFailed(
-                f"the Aria table {name} was renamed while it was copied, and mariadb-backup loses rows then: "
-                "try again while no such table is renamed"
-            )
+        if self._failure:
+            raise CloneFailed(self._failure)
+
+    def _read_log(self) -> None:
+        with self._reading:
+            try:
+                with self._path.open("rb") as file:
+                    file.seek(self._read)
+                    text = file.read()
+            except FileNotFoundError:
+                return
+            except OSError as error:
+                self._failure = f"{self._path} cannot be read: {error.strerror}"
+                return
+            self._read += text.rfind(b"\n") + 1
+            if found := _RENAMED.search(text):
+                name = b".".join(found.groups()).decode(errors="replace")
+                self._failure = (
+                    f"the Aria table {name} was renamed while it was copied, and mariadb-backup loses rows "
+                    "then: try again while no such table is renamed"
+                )
 
 
-async def send_files(
-    server: RunningServer,
-    send: Callable[[bytes], Awaitable[None]],
-    *,
-    on_locking: Callable[[], None] = lambda: None,
-) -> str:
+async def send_files(server: RunningServer, send: Callable[[bytes], Awaitable[None]]) -> str:
     """Stream a consistent backup of a running server's files as an xbstream archive.
 
-    The server keeps working. Its commits and DDL wait only while mariadb-backup reads the position.
+    The server keeps working, however long `send` takes. Its DDL and commits wait only while mariadb-backup
+    reads the last files and the position. The backup begins when the server's earlier ones have read theirs.
     Cancelling ends the program.
 
     Args:
         server: the server to back up.
-        send: receives each chunk of the archive; an exception from it ends the backup.
-        on_locking: called from another thread before the backup takes a lock for which writes wait.
+        send: receives each chunk of the archive; an exception from it ends the backup. It is cancelled when
+            the backup fails.
 
     Returns:
         The GTID of the last change in the backup as the server reported it, on primaries and replicas alike;
@@ -110,62 +142,130 @@ async def send_files(
 
     Raises:
         FileCorrupt: an InnoDB file has a corrupt page.
-        CloneFailed: mariadb-backup failed, or would have lost rows silently.
+        CloneFailed: mariadb-backup failed or would have lost rows silently, the server is gone, or its disk
+            has no room for what `send` has yet to take.
         ServerUnsupported: mariadb-backup is not installed.
         OSError: mariadb-backup cannot be started.
     """
     program = find_program("mariadb-backup", server.program)
+    position = ""
+    async with Spool(server.data_directory, CHUNK_BYTES) as spool:
+        flow = Flow(spool)
+
+        async def back_up() -> None:
+            nonlocal position
+            async with _turn(server.data_directory), _session(server) as connection:
+                position = await _run(program, server, connection, flow)
+            flow.complete()
+
+        async with beside(back_up, flow.watch_disk):
+            await flow.deliver(send)
+    return position
+
+
+@asynccontextmanager
+async def beside(*tasks: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
+    """Run tasks while the block runs; the first error ends them all, and is raised without a group."""
+    try:
+        async with trio.open_nursery() as nursery:
+            for task in tasks:
+                nursery.start_soon(task)
+            yield
+            nursery.cancel_scope.cancel()
+    except BaseExceptionGroup as group:
+        errors = [error for error in group.exceptions if not isinstance(error, trio.Cancelled)]
+        first = (errors or group.exceptions)[0]
+        raise first from first.__cause__
+
+
+@asynccontextmanager
+async def _turn(data_directory: Path) -> AsyncIterator[None]:
+    """Wait until no other process or task of WolfScale backs up a server, and keep those waiting.
+
+    MariaDB also runs one backup at a time, but one that waits there blocks all DDL. A lock on the directory
+    ends with its process, and clients cannot take it.
+    """
+    descriptor = os.open(data_directory, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        while True:
+            try:
+                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                await trio.sleep(TURN_SECONDS)
+                continue
+            except OSError:
+                pass  # on a file system without locks, MariaDB orders the backups
+            break
+        yield
+    finally:
+        os.close(descriptor)
+
+
+@asynccontextmanager
+async def _session(server: RunningServer) -> AsyncIterator[Connection]:
+    """Yield a session whose loss fails the backup; mariadb-backup notices only after InnoDB's files."""
+    try:
+        async with await open_connection(server.socket_path, server.account) as connection:
+            await connection.query("SET SESSION wait_timeout = 2147483, max_statement_time = 0")
+            yield connection
+    except (ConnectionLost, ServerError) as error:
+        raise CloneFailed(f"MariaDB stopped, or refused the backup's session: {error}") from error
+
+
+async def _run(program: Path, server: RunningServer, connection: Connection, flow: Flow) -> str:
+    """Run mariadb-backup to its end, with its output going into a flow; return the backup's GTID."""
+    [(size,)] = (await connection.query("SELECT @@innodb_log_file_size")).rows
+    log_bytes = int(size or 0)
+    stages = _Stages(server.data_directory, flow)
     with (
-        private_options_file(server.account, server.owner) as (options, errors, socket),
-        joined_stages(server.socket_path, socket, server.owner, on_locking),
+        private_options_file(server.account, server.owner) as (options, socket),
+        joined_stages(server.socket_path, socket, server.owner, stages),
     ):
-        with errors.open("wb") as error_file:
-            child = spawn(
-                [
-                    str(program),
-                    f"--defaults-file={options}",
-                    "--backup",
-                    "--stream=xbstream",
-                    f"--datadir={server.data_directory}",
-                    f"--target-dir={options.parent}",
-                    f"--tmpdir={options.parent}",
-                    f"--extra-lsndir={options.parent}",
-                ],
-                owner=server.owner,
-                stdout=subprocess.PIPE,
-                stderr=error_file,
-                own_group=True,
-                working_directory="/",
-            )
+        child = spawn(
+            [
+                str(program),
+                f"--defaults-file={options}",
+                "--backup",
+                "--stream=xbstream",
+                "--verbose",
+                f"--log-copy-interval={round(log_interval_seconds(log_bytes) * 1000)}",
+                f"--datadir={server.data_directory}",
+                f"--target-dir={options.parent}",
+                f"--tmpdir={options.parent}",
+                f"--extra-lsndir={options.parent}",
+            ],
+            owner=server.owner,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            own_group=True,
+            working_directory="/",
+        )
         try:
-            await _forward(child, send, _DdlLog(server.data_directory))
-            code = await child.wait()
+            assert child.stdout is not None
+            assert child.stderr is not None
+            _enlarge(child.stdout)
+            _enlarge(child.stderr)
+            messages = Messages(child.stderr.fileno())
+            watch_log = partial(flow.watch_log, messages, connection, log_bytes)
+            async with (
+                trio.lowlevel.FdStream(os.dup(child.stdout.fileno())) as source,
+                beside(partial(flow.follow, messages), watch_log, stages.watch),
+            ):
+                await flow.read(source)
+                code = await child.wait()
         finally:
             await child.end()
+        stages.check()
         if code != 0:
-            text = await trio.to_thread.run_sync(lambda: errors.read_text(errors="replace"))
-            if corrupt := _CORRUPT.search(text):
-                raise FileCorrupt(server.data_directory / corrupt[1])
-            advice = _LOG_ADVICE if _LOG_OVERRUN in text else ""
-            raise CloneFailed(f"mariadb-backup failed (exit code {code}):\n{excerpt(text)}{advice}")
+            raise messages.failure(code, server.data_directory)
         return await trio.to_thread.run_sync(_reported_position, options.parent)
-
-
-async def _forward(child: Child, send: Callable[[bytes], Awaitable[None]], ddl_log: _DdlLog) -> None:
-    assert child.stdout is not None
-    _enlarge(child.stdout)
-    async with trio.lowlevel.FdStream(os.dup(child.stdout.fileno())) as source:
-        while chunk := await source.receive_some(CHUNK_BYTES):
-            # One check at the end would be too late: a waiting backup has started a new log by then.
-            await trio.to_thread.run_sync(ddl_log.check)
-            await send(bytes(chunk))
 
 
 def _enlarge(pipe: IO[bytes]) -> None:
     """Enlarge a pipe, so that the child keeps working while this process is busy; 64 KiB fill quickly."""
     # An unprivileged user with many open pipes may be refused.
     with contextlib.suppress(OSError):
-        fcntl.fcntl(pipe, fcntl.F_SETPIPE_SZ, 4 * CHUNK_BYTES)
+        fcntl.fcntl(pipe, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
 
 
 def _reported_position(directory: Path) -> str:

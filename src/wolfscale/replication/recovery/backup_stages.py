@@ -12,9 +12,10 @@ import os
 import re
 import socket
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from selectors import EVENT_READ, DefaultSelector
+from typing import Protocol
 
 from msgspec.structs import replace
 
@@ -27,23 +28,31 @@ from wolfscale.replication.mariadb.children import Owner
 
 CHUNK_BYTES = 1 << 16
 """The relay reads this many bytes at a time, which is more than any command of mariadb-backup."""
-_FLUSH, _BLOCK_DDL = (
-    packet(b"%cBACKUP STAGE %b" % (Command.QUERY, stage), 0) for stage in (b"FLUSH", b"BLOCK_DDL")
+_START, _FLUSH, _BLOCK_DDL = (
+    packet(b"%cBACKUP STAGE %b" % (Command.QUERY, stage), 0) for stage in (b"START", b"FLUSH", b"BLOCK_DDL")
 )
 _LOCKING = re.compile(rb"BACKUP STAGE (FLUSH|BLOCK_)", re.IGNORECASE)
 
 
+class Stages(Protocol):
+    """The relay reports a backup's stages to these methods, from its own thread, and waits for them."""
+
+    def started(self) -> None:
+        """Note that the server has responded to BACKUP STAGE START."""
+
+    def locking(self) -> None:
+        """Note that a stage that blocks writes is about to be sent to the server."""
+
+
 @contextlib.contextmanager
-def joined_stages(
-    server: str, path: Path, owner: Owner | None, on_locking: Callable[[], None]
-) -> Iterator[None]:
+def joined_stages(server: str, path: Path, owner: Owner | None, stages: Stages) -> Iterator[None]:
     """Relay mariadb-backup's connections from a unix socket to the server while the block runs.
 
     Args:
         server: the path of the server's own socket.
         path: the socket to listen on, in a directory that only mariadb-backup uses.
         owner: the system user that runs mariadb-backup; None for this process's own user.
-        on_locking: called from the relay's thread before each stage that blocks writes.
+        stages: is told of the backup's stages.
 
     Raises:
         OSError: the socket cannot be created.
@@ -55,7 +64,7 @@ def joined_stages(
             os.chown(path, owner.uid, owner.gid)
         listener.listen()
         thread = threading.Thread(
-            target=_serve, args=(listener, server, on_locking), name="backup stages", daemon=True
+            target=_serve, args=(listener, server, stages), name="backup stages", daemon=True
         )
         thread.start()
         try:
@@ -65,18 +74,18 @@ def joined_stages(
             thread.join()
 
 
-def _serve(listener: socket.socket, server: str, on_locking: Callable[[], None]) -> None:
+def _serve(listener: socket.socket, server: str, stages: Stages) -> None:
     while True:
         try:
             program, _ = listener.accept()
         except OSError:
             return  # the block has ended
         threading.Thread(
-            target=_relay, args=(program, server, on_locking), name="backup connection", daemon=True
+            target=_relay, args=(program, server, stages), name="backup connection", daemon=True
         ).start()
 
 
-def _relay(program: socket.socket, server: str, on_locking: Callable[[], None]) -> None:
+def _relay(program: socket.socket, server: str, stages: Stages) -> None:
     """Relay packets between mariadb-backup and the server until either side disconnects."""
     with (
         program,
@@ -89,6 +98,7 @@ def _relay(program: socket.socket, server: str, on_locking: Callable[[], None]) 
         program.sendall(_without_tls(database.recv(CHUNK_BYTES)))
         selector.register(program, EVENT_READ)
         selector.register(database, EVENT_READ)
+        command = b""
         joined = b""
         """The server's response to the early BLOCK_DDL is kept for mariadb-backup's own BLOCK_DDL."""
         while True:
@@ -97,8 +107,10 @@ def _relay(program: socket.socket, server: str, on_locking: Callable[[], None]) 
                 if not data:
                     return
                 if key.fileobj is program and _LOCKING.search(data):
-                    on_locking()
+                    stages.locking()
                 if key.fileobj is database:
+                    if command == _START:
+                        stages.started()
                     program.sendall(data)
                 elif data.upper() == _FLUSH:
                     database.sendall(data)
@@ -110,6 +122,7 @@ def _relay(program: socket.socket, server: str, on_locking: Callable[[], None]) 
                 elif data.upper() == _BLOCK_DDL and joined:
                     program.sendall(joined)
                 else:
+                    command = data.upper()
                     database.sendall(data)
 
 

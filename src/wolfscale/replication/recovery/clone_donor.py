@@ -1,11 +1,9 @@
 """A donor streams its running server's data to a peer from `mariadb-backup`.
 
-While the backup copies InnoDB's files it blocks no commit, so it can wait for the throttle or the recipient.
-Once it takes locks, it is no longer throttled and gets a larger buffer, which normally holds the rest of it.
+The clone may wait for the throttle or the recipient at any time; `send_files` keeps that from the server.
 """
 
 import secrets
-import threading
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -26,10 +24,8 @@ from wolfscale.replication.recovery.clone_outbox import Outbox
 from wolfscale.replication.recovery.clone_space import measure_data
 from wolfscale.replication.server_errors import CloneFailed, FileCorrupt
 
-WINDOW_BYTES, LOCKED_WINDOW_BYTES = 8 << 20, 64 << 20
-"""The backup waits while this much is unacknowledged, before and after it takes locks."""
-LOCKED_WAIT_SECONDS = 5.0
-"""A backup that holds locks waits no longer than this for a silent recipient."""
+WINDOW_BYTES = 8 << 20
+"""The clone waits while this much is unacknowledged."""
 POLL_SECONDS = 0.1
 CLOSE_SECONDS = 5.0
 """The recipient has this long to read an error and close the stream."""
@@ -118,7 +114,6 @@ class _Clone:
         self._bytes_per_second = bytes_per_second
         self._on_corrupt = on_corrupt
         self._term, self._process_id = tenure(), database.process_id
-        self._locking = threading.Event()
         self._backed_up = False
         self._archive_bytes = 0
         self._due = trio.current_time()
@@ -135,7 +130,7 @@ class _Clone:
             except InvariantError:
                 raise
             except (WolfScaleError, OSError) as error:
-                outbox.fail(str(error) or type(error).__name__)
+                outbox.fail(self._change() or str(error) or type(error).__name__)
             if outbox.failure:
                 with trio.move_on_after(CLOSE_SECONDS):
                     await outbox.changes.wait_until(lambda: not outbox.connected)
@@ -150,7 +145,6 @@ class _Clone:
 
     async def _watch(self) -> None:
         while not self.outbox.failure:
-            # mariadb-backup would copy all of InnoDB's files before it noticed that its server is gone.
             if not self._backed_up and (change := self._change()):
                 self.outbox.fail(change)
             if trio.current_time() > self.outbox.heard_at + RESUME_SECONDS:
@@ -189,7 +183,7 @@ class _Clone:
             program=database.server.program,
         )
         try:
-            await send_files(server, self._add, on_locking=self._locking.set)
+            await send_files(server, self._add)
         except FileCorrupt as error:
             if table := await _table_in(database, error.path):
                 self._on_corrupt(table)
@@ -205,23 +199,12 @@ class _Clone:
             self.outbox.add(Frame.COMPRESSED, lz4.block.compress(chunk, store_size=False))
         else:
             self.outbox.add(Frame.DATA, chunk)
-        if self._bytes_per_second and not self._locking.is_set():
+        if self._bytes_per_second:
             # Only a short delay is made up for, so that no burst follows a pause.
             start = max(self._due, trio.current_time() - POLL_SECONDS)
             self._due = start + len(chunk) / self._bytes_per_second
             await trio.sleep_until(self._due)
-        await self._wait_for_room()
-
-    async def _wait_for_room(self) -> None:
-        outbox = self.outbox
-        while outbox.size_bytes >= (
-            LOCKED_WINDOW_BYTES if (locks := self._locking.is_set()) else WINDOW_BYTES
-        ):
-            if locks and trio.current_time() > outbox.heard_at + LOCKED_WAIT_SECONDS:
-                raise CloneFailed("the recipient stopped responding while the backup blocked writes")
-            # The backup runs ahead by the size of its pipe, so it may take its locks during this wait.
-            with trio.move_on_after(POLL_SECONDS):
-                await outbox.changes.wait()
+        await self.outbox.changes.wait_until(lambda: self.outbox.size_bytes < WINDOW_BYTES)
 
 
 async def _table_in(database: Database, path: Path) -> TableName | None:

@@ -31,10 +31,10 @@ _BINLOG_INFO = ("xtrabackup_binlog_info", "mariadb_backup_binlog_info")
 
 
 @contextmanager
-def private_options_file(account: Account, owner: Owner | None) -> Iterator[tuple[Path, Path, Path]]:
-    """Yield the paths of an options file, an error file and a socket for mariadb-backup.
+def private_options_file(account: Account, owner: Owner | None) -> Iterator[tuple[Path, Path]]:
+    """Yield the paths of an options file and a socket for mariadb-backup.
 
-    All three are in a private directory. The password goes into the options file, since other users can see
+    Both are in a private directory. The password goes into the options file, since other users can see
     command-line arguments.
 
     Raises:
@@ -42,7 +42,7 @@ def private_options_file(account: Account, owner: Owner | None) -> Iterator[tupl
     """
     directory = Path(tempfile.mkdtemp(prefix="wolfscale-backup-"))
     try:
-        options, errors, socket = directory / "options.cnf", directory / "errors", directory / "server.sock"
+        options, socket = directory / "options.cnf", directory / "server.sock"
         options.touch(mode=0o600)
         options.write_text(
             "[mariadb-backup]\n"
@@ -50,11 +50,10 @@ def private_options_file(account: Account, owner: Owner | None) -> Iterator[tupl
             # `backup_stages` offers no TLS on that socket, and newer programs would ask for it.
             f"socket={_quoted(str(socket))}\nloose-skip-ssl\n"
         )
-        errors.touch(mode=0o600)
         if owner is not None:
             for path in (directory, options):
                 os.chown(path, owner.uid, owner.gid)
-        yield options, errors, socket
+        yield options, socket
     finally:
         shutil.rmtree(directory, ignore_errors=True)
 
