@@ -59,7 +59,7 @@ spec:
                 - { name: KEEP_DAYS, value: {{ int .Values.backup.keepDays | quote }} }
               resources: {{ toJson .Values.backup.resources }}
               volumeMounts:
-                - { name: data, mountPath: /var/lib/wolfscale, readOnly: true }
+                - { name: data, mountPath: /var/lib/wolfscale } # a slow claim makes the backup spool there
                 - { name: backup, mountPath: /backup }
                 - { name: configuration, mountPath: /etc/wolfscale/backup, readOnly: true }
                 {{- include "wolfscale.mounts" . | nindent 16 }}

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from wolfscale.backup.keeper.spool import SPOOL
 from wolfscale.config import Config
 from wolfscale.node.storage.raft_storage import WAL_NAME
 from wolfscale.replication.comparison.saved_rows import REPLACED_DIRECTORY
@@ -79,10 +80,14 @@ def _of_the_cluster(config: Config, server: _Server) -> Iterator[ClearFiles]:
     yield ClearFiles(
         place=f"{config.data_dir / REPLACED_DIRECTORY}/", content="rows that repairs have replaced"
     )
-    yield ClearFiles(place=f"{config.data_dir}/backup/", content="archive files that wait for their upload")
+    yield ClearFiles(
+        place=f"{config.data_dir / SPOOL}/", content="backups and log that wait for their upload"
+    )
     yield ClearFiles(place=f"{server.data / BINLOG_BASE}.*", content="binary logs")
     yield ClearFiles(place=f"{server.data / RELAY_LOG}.*", content="relay logs")
-    yield ClearFiles(place=f"{server.data}/", content="a running repair's rows, in a file without a name")
+    yield ClearFiles(
+        place=f"{server.data}/", content="a running repair, clone or backup, in files without a name"
+    )
 
 
 def _of_engines(server: _Server) -> Iterator[ClearFiles]:
