@@ -10,7 +10,7 @@ SLOW := slow or mariadb or browser or cluster or faults
 # tests/conftest.py puts the files in their order.
 PYTEST := $(BIN)/pytest -q -n 3 --dist loadfile --no-loadscope-reorder --durations=10 --ignore=tests/compat
 
-.PHONY: help setup packages browser-packages container-packages test-packages older-mariadb newer-rclone fmt lint types imports check test test-all test-fast durations image-test kubernetes-test compat chaos chaos-network debian12 debian13 lowest fuzz fuzz-api bench demo tour screenshots reference clean
+.PHONY: help setup packages browser-packages container-packages test-packages older-mariadb newer-rclone fmt lint types imports check test test-all test-fast durations deb docs image-test kubernetes-test compat chaos chaos-network debian12 debian13 lowest fuzz fuzz-api bench demo tour screenshots reference clean
 
 help: ## Show this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -59,7 +59,12 @@ test-fast: .venv/installed
 newer-rclone:
 	@docker/newer-rclone
 
-test-packages: older-mariadb newer-rclone
+# The machines of tests/service reach no package index.
+.venv/wheels/complete: .venv/installed
+	@$(BIN)/pip download --quiet --disable-pip-version-check -c requirements.txt --dest .venv/wheels . setuptools
+	@touch $@
+
+test-packages: older-mariadb newer-rclone .venv/wheels/complete
 	@docker/install-packages chromium docker-compose e2fsprogs haproxy nftables percona-toolkit sysbench systemd
 
 check: export WOLFSCALE_HYPOTHESIS ?= brief
@@ -75,6 +80,9 @@ test-all: setup test-packages ## The tests that `make test` leaves out: more ser
 
 durations: setup test-packages ## Run the tests of both targets, and keep their times in tests/durations.json
 	@$(PYTEST) -m "$(SLOW) or not (image or compat)" --store-durations
+
+deb: ## Build the package for this machine's Debian, 12 or 13, into dist/ (needs python3-venv)
+	@packaging/build-deb dist
 
 image-test: setup container-packages ## Build the container image and try the compose file (podman, debootstrap; minutes)
 	@$(BIN)/pytest -q -m image tests/containers
@@ -141,7 +149,6 @@ screenshots: setup browser-packages ## Take the dashboard's pictures in docs/ima
 	@$(BIN)/python -m tests.dashboard.take_screenshots
 
 # The site gets a copy of each file outside docs/ that a page links to, such as the alert rules.
-.PHONY: docs
 docs: .venv/docs-installed ## Build the manual as a site in build/site; a dead link or anchor fails
 	@rm -rf build/docs && mkdir -p build && cp -r docs build/docs
 	@grep -ohP '\]\(\.\./\K[^)#]+' docs/*.md | sort -u | xargs -r cp --parents -t build/docs

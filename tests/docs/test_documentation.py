@@ -151,9 +151,10 @@ def known_options(words: list[str]) -> set[str]:
 INSTALLER_OPTIONS = {
     "--",
     *re.findall(r"^  (--[a-z-]+)", (ROOT / "install_service.sh").read_text("utf-8"), re.M),
+    *re.findall(r"^  (--[a-z-]+)", (ROOT / "packaging/setup.sh").read_text("utf-8"), re.M),
 }
 _PROGRAM = re.compile(
-    r"(?:^|[ (])(?:\./)?(wolfscale|install_service\.sh) ([a-z][a-z-]*)([^\n|#)]*)", re.MULTILINE
+    r"(?:^|[ (])(?:\./)?(wolfscale(?:-setup)?|install_service\.sh) ([a-z][a-z-]*)([^\n|#)]*)", re.MULTILINE
 )
 EXAMPLES = sorted(
     {

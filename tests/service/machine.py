@@ -47,6 +47,10 @@ class Machine:
     def shell(self, script: str) -> str:
         return self.run("bash", "-euc", script).stdout
 
+    def put(self, file: Path, path: str) -> None:
+        """Copy a file of this machine there."""
+        shutil.copyfile(file, f"/proc/{self._init}/root{path}")
+
     def until(self, what: str, script: str) -> str:
         """Run a script again and again until it succeeds, and return its output."""
 

@@ -256,5 +256,8 @@ def test_option_of_init_without_the_separator_is_told_where_it_belongs() -> None
 
 def test_help_lists_every_option() -> None:
     shown = run("--help").stdout
-    for option in re.findall(r"^ {4}(--[a-z-]+)", SCRIPT.read_text(), re.MULTILINE):
+    text = SCRIPT.read_text() + (ROOT / "packaging" / "setup.sh").read_text()
+    options = re.findall(r"^ +(--[a-z-]+)\)", text, re.MULTILINE)
+    assert len(options) == 8
+    for option in options:
         assert option in shown

@@ -1,6 +1,7 @@
-"""install_service.sh and the units that it writes, under systemd itself."""
+"""The package, install_service.sh and their units, under systemd itself."""
 
 import os
+import subprocess
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -8,11 +9,33 @@ from pathlib import Path
 import pytest
 
 from tests.service.machine import Machine, booted, needs_a_machine
+from tests.support.paths import ROOT
 
 pytestmark = [pytest.mark.cluster, needs_a_machine]
 
 WOLFSCALE = ".venv/bin/wolfscale"
 THROUGH_NODE = "mariadb --host=127.0.0.1 --port=3307 --user=shop --password=correct-horse --batch -N"
+WHEELS = ROOT / ".venv" / "wheels"
+NEXT_WORKER_RAN = "/var/lib/wolfscale/next-worker-ran"
+MAKE_NEXT_VERSION = f"""
+dpkg-deb --raw-extract /tmp/wolfscale.deb /tmp/next
+cd /tmp/next
+build=$(readlink /usr/lib/wolfscale/builds/current)
+sed -i "s/$build/0123456789abcdef/" DEBIAN/postinst usr/lib/wolfscale/environment/bin/wolfscale
+sed -i '/^Version/s/$/+next/' DEBIAN/control
+sed -i '1i open("{NEXT_WORKER_RAN}", "w").close()' usr/lib/wolfscale/*/lib/*/*/wolfscale/app/proxies/worker.py
+dpkg-deb -Znone --build . /tmp/next.deb
+"""
+
+
+@pytest.fixture(scope="module")
+def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    subprocess.run(["make", "--silent", "-C", ROOT, ".venv/wheels/complete"], check=True)
+    directory = tmp_path_factory.mktemp("package")
+    offline = {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": WHEELS.as_uri(), "TMPDIR": str(directory)}
+    subprocess.run([ROOT / "packaging" / "build-deb", directory], env=os.environ | offline, check=True)
+    [built] = directory.glob("*.deb")
+    return built
 
 
 @pytest.fixture
@@ -26,30 +49,107 @@ def processes(machine: Machine) -> list[str]:
     return machine.run("pgrep", "-af", "mariadbd|wolfscale", check=False).stdout.splitlines()
 
 
-def test_installed_node_survives_its_own_death_and_stops_its_server(machine: Machine) -> None:
+def node_process(machine: Machine) -> str:
+    return machine.shell("systemctl show -P MainPID wolfscale-node").strip()
+
+
+def add_row(machine: Machine, number: int) -> None:
+    """Wait until the node takes the row, and check that it has those before."""
+    statements = f"REPLACE INTO t VALUES ({number}); SELECT COUNT(*) FROM t"
+    assert machine.until("the node takes writes", f"{THROUGH_NODE} shop -e '{statements}'") == f"{number}\n"
+
+
+def test_package_has_licences_and_nothing_of_the_machine_that_built_it(package: Path, tmp_path: Path) -> None:
+    subprocess.run(["dpkg-deb", "--raw-extract", package, tmp_path / "tree"], check=True)
+    # The build's temporary directory was beside the package.
+    paths = ("-e", f"{package.parent}/", "-e", f"{WHEELS}", "-e", f"{ROOT}/src/wolfscale")
+    found = subprocess.run(["grep", "-rlF", *paths, tmp_path], capture_output=True, text=True, check=False)
+    assert (found.returncode, found.stdout) == (1, "")
+    licences = (tmp_path / "tree/usr/share/doc/wolfscale/copyright").read_text(encoding="utf-8")
+    assert (ROOT / "LICENSE").read_text() in licences
+    assert licences.count("\n==== ") == len(list(tmp_path.rglob("*.dist-info"))) > 20
+
+
+def test_node_goes_from_the_script_to_the_package_through_an_upgrade_and_a_purge(
+    machine: Machine, package: Path
+) -> None:
     machine.shell(
-        "./install_service.sh node --in-place --bootstrap --"
-        " --yes --id db1 --secret-file /etc/wolfscale/secret --make-secret"
+        "cp -r install_service.sh docker packaging src pyproject.toml requirements.txt README.md /tmp\n"
+        "PIP_NO_INDEX=1 PIP_FIND_LINKS=.venv/wheels /tmp/install_service.sh node --bootstrap --"
+        " --yes --id db1 --secret-file /etc/wolfscale/secret --make-secret --set proxy.workers=1"
     )
     machine.until(
         "the node makes an account",
-        f"echo correct-horse | {WOLFSCALE} account create shop --database shop --password-file -",
+        "echo correct-horse | /usr/local/bin/wolfscale account create shop --database shop --password-file -",
     )
     machine.shell(f"{THROUGH_NODE} shop -e 'CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t VALUES (1)'")
     machine.shell("systemctl kill --kill-whom=main --signal=KILL wolfscale-node")
-    rows = f"{THROUGH_NODE} shop -e 'INSERT INTO t VALUES (2); SELECT COUNT(*) FROM t'"
-    assert machine.until("systemd has started the node again", rows) == "2\n"
+    add_row(machine, 2)
     assert machine.run("systemctl", "show", "-P", "NRestarts", "wolfscale-node").stdout == "1\n"
-    assert any("wolfscale start" in process for process in processes(machine))
-    machine.shell("systemctl stop wolfscale-node")
-    assert processes(machine) == []
+
+    of_script = node_process(machine)
+    machine.put(package, "/tmp/wolfscale.deb")
+    machine.shell("dpkg --install /tmp/wolfscale.deb")
+    assert node_process(machine) == of_script
     # As somebody does who brings the secret of another cluster.
     machine.shell("cp /etc/wolfscale/secret /tmp; install -m 0600 /tmp/secret /etc/wolfscale")
-    machine.shell("./install_service.sh node --in-place")
-    machine.until("the node serves again", f"{THROUGH_NODE} -e 'SELECT 1'")
+    machine.shell("wolfscale-setup node; rm -r /opt/wolfscale; test ! -L /usr/local/bin/wolfscale")
+    add_row(machine, 3)
+    machine.shell("test -e /etc/systemd/system/multi-user.target.wants/wolfscale-node.service")
+
+    before_upgrade = node_process(machine)
+    machine.shell(f"{MAKE_NEXT_VERSION}\ndpkg --install /tmp/next.deb")
+    worker = "pgrep -f 'wolfscale.app.proxies.[w]orker'"
+    killed = machine.shell(worker).strip()
+    machine.shell(f"kill -KILL {killed}")
+    machine.until("another worker runs", f"{worker} | grep -vx {killed}")
+    add_row(machine, 4)
+    assert node_process(machine) == before_upgrade
+    machine.shell(f"test ! -e {NEXT_WORKER_RAN}; wolfscale-setup node")
+    machine.until("a worker of the next version runs", f"test -e {NEXT_WORKER_RAN}")
+
+    machine.shell("dpkg --remove wolfscale")
+    assert processes(machine) == []
+    list_data = "find /etc/wolfscale /var/lib/wolfscale -printf '%p %u %s %T@\\n' | sort"
+    data = machine.shell(list_data)
+    assert "/etc/wolfscale/secret root" in data
+    assert "/mysql/shop/t.ibd wolfscale" in data
+    machine.shell("dpkg --purge wolfscale")
+    assert machine.shell("find /usr/lib /etc/systemd -maxdepth 3 -name 'wolfscale*'") == ""
+    assert machine.shell(list_data) == data
 
 
-def test_node_takes_over_the_server_that_the_machine_has(machine: Machine) -> None:
+def test_build_is_deleted_once_it_is_neither_current_nor_running(tmp_path: Path) -> None:
+    old, running, new = (os.urandom(8).hex() for _ in range(3))
+    for name in (old, running, new):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "pyvenv.cfg").touch()
+    (tmp_path / "somebody-else-s-").mkdir()
+    with subprocess.Popen(
+        [f"{tmp_path}/{running}/bin/python"], executable="cat", stdin=subprocess.PIPE, stdout=subprocess.PIPE
+    ) as process:
+        # Until it answers, its command line may be empty.
+        os.write(process.stdin.fileno(), b"\n")
+        process.stdout.readline()
+        subprocess.run([ROOT / "packaging" / "switch-build", tmp_path, new], check=True)
+    assert set(os.listdir(tmp_path)) == {"current", running, new, "somebody-else-s-"}
+    assert os.readlink(tmp_path / "current") == new
+
+
+def test_node_takes_over_the_server_that_the_machine_has(machine: Machine, package: Path) -> None:
+    machine.put(package, "/tmp/wolfscale.deb")
+    machine.shell("dpkg --install /tmp/wolfscale.deb")
+    assert processes(machine) == []
+    units = "wolfscale-node.service wolfscale-proxy.service"
+    assert machine.shell(f"systemctl is-enabled {units} || true").split() == ["disabled"] * 2
+    assert machine.shell("ls -d /etc/wolfscale /var/lib/wolfscale || true") == ""
+    assert machine.shell(f"systemd-analyze verify --man=no {units} 2>&1 | grep wolfscale || true") == ""
+    completed = machine.shell(
+        ". /usr/share/bash-completion/completions/wolfscale\n"
+        'COMP_WORDS=(wolfscale swi) COMP_CWORD=1; _wolfscale_completion wolfscale; echo "${COMPREPLY[@]}"'
+    )
+    assert completed == "switch-over\n"
+
     machine.shell(
         "systemctl start mariadb\n"
         "mariadb -e 'CREATE DATABASE shop; CREATE TABLE shop.t (id INT PRIMARY KEY)'\n"
@@ -57,32 +157,32 @@ def test_node_takes_over_the_server_that_the_machine_has(machine: Machine) -> No
         "mariadb -e 'CREATE USER shop IDENTIFIED BY \"correct-horse\"; GRANT ALL ON shop.* TO shop'"
     )
     machine.shell(
-        "./install_service.sh node --in-place --no-start -- --yes --id db1 --external 127.0.0.1:3306"
+        "wolfscale-setup node --no-start -- --yes --id db1 --external 127.0.0.1:3306"
         " --secret-file /etc/wolfscale/secret --password-file /etc/wolfscale/database-password --make-secret"
     )
-    lacks = machine.run(WOLFSCALE, "validate", check=False).stdout
+    lacks = machine.run("wolfscale", "validate", check=False).stdout
     _, _, commands = lacks.partition("as root:\n")
     machine.shell(commands.replace("on the cluster's first machine", "# on the cluster's first machine"))
-    machine.shell("./install_service.sh node --in-place --bootstrap")
+    machine.shell("wolfscale-setup node --bootstrap")
     rows = f"{THROUGH_NODE} shop -e 'INSERT INTO t VALUES (2); SELECT COUNT(*) FROM t'"
     assert machine.until("the node takes writes", rows) == "2\n"
-    machine.shell(f"{WOLFSCALE} backup --leader /tmp/backup")
+    machine.shell("wolfscale backup --leader /tmp/backup")
     machine.shell("systemctl stop wolfscale-node")
     assert processes(machine) == []
 
     machine.shell("rm -r /var/lib/wolfscale/node")
-    refused = machine.run(WOLFSCALE, "restore", "/tmp/backup", check=False).stderr
+    refused = machine.run("wolfscale", "restore", "/tmp/backup", check=False).stderr
     assert "has databases (shop, wolfscale)" in refused
     machine.shell(refused.partition("move them away: ")[2])
-    machine.shell(f"{WOLFSCALE} restore /tmp/backup")
-    assert "can be taken over" in machine.run(WOLFSCALE, "validate").stdout
-    machine.shell("./install_service.sh node --in-place --bootstrap")
+    machine.shell("wolfscale restore /tmp/backup")
+    assert "can be taken over" in machine.run("wolfscale", "validate").stdout
+    machine.shell("wolfscale-setup node --bootstrap")
     assert machine.until("the restored node takes writes", rows.replace("(2)", "(3)")) == "3\n"
 
 
 def test_node_runs_from_a_temporary_directory_with_a_space_and_keeps_its_data_there(machine: Machine) -> None:
     machine.shell(
-        "mkdir -p '/tmp/a b/100%/.venv/bin'; cp -r install_service.sh docker '/tmp/a b/100%'\n"
+        "mkdir -p '/tmp/a b/100%/.venv/bin'; cp -r install_service.sh docker packaging '/tmp/a b/100%'\n"
         f"cp {WOLFSCALE} '/tmp/a b/100%/.venv/bin'\n"
         "'/tmp/a b/100%/install_service.sh' node --in-place --bootstrap --"
         " --yes --id db1 --data-dir '/var/tmp/c d'"
