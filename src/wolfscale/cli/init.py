@@ -103,7 +103,7 @@ def command(
             help="Any other key, as in --set wal.retention_hours=24; may be given several times.",
         ),
     ] = None,
-    # install_service.sh takes the next steps itself.
+    # packaging/setup.sh takes the next steps itself.
     for_service: Annotated[bool, typer.Option("--for-service", hidden=True)] = False,
 ) -> None:
     """Write a commented configuration file. Asks for anything not given as an option.
