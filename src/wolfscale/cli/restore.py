@@ -101,6 +101,7 @@ def command(
     if restored.aside is not None:
         typer.echo(f"what the server had before is in {restored.aside}: delete it if you do not need it")
     typer.echo(f"next: make the new cluster with `wolfscale start --bootstrap --config {path}`")
+    typer.echo("      or, as a service, with `wolfscale-setup node --bootstrap`")
 
 
 def _claim(settings: Config, config: Path) -> None:
