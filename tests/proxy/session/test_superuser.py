@@ -154,3 +154,69 @@ async def test_role_granted_to_the_current_account_has_the_same_grantee_on_repli
     assert _on_both(servers, grants) == (("a", "b"),)
     assert _on_both(servers, "SELECT Role FROM mysql.roles_mapping WHERE Role = 'c'") == ()
     servers.change("DROP ROLE a, b, c, `it's`")
+
+
+_ROUTINES = (
+    "CREATE DEFINER=shop PROCEDURE p() COMMENT 'é' BEGIN /* it's */ SELECT '\\\\?'; END;",
+    "CREATE DEFINER=shop PROCEDURE p() DO 1",
+    "CREATE DEFINER=`sh``op é`@localhost PROCEDURE IF NOT EXISTS p() DO 1",
+    "GRANT EXECUTE ON PROCEDURE p TO shop",
+    "create or replace definer = 'shop'@'%' procedure demo.P() DO 2",
+    "/*!50003 CREATE*/ /*!50020 DEFINER=`sh``op é`@`LocalHost`*/ /*!50003 FUNCTION `a``. é`() RETURNS INT"
+    " RETURN 1 */",
+    "GRANT ALTER ROUTINE ON FUNCTION `a``. é` TO `sh``op é`@localhost",
+    "CREATE OR REPLACE DEFINER=`sh``op é`@localhost FUNCTION `a``. é`() RETURNS INT RETURN 2",
+    "CREATE DEFINER=shop@10.0.0.1 FUNCTION pi() RETURNS INT RETURN 3",
+    "CREATE DEFINER=shop PROCEDURE deprecated() SELECT id FROM t LIMIT 1 INTO @a",
+    "CREATE DEFINER=shop PROCEDURE wrong() SELEC",
+    *("LOCK TABLES t READ", "CREATE DEFINER=shop PROCEDURE locked() DO 1", "UNLOCK TABLES"),
+    "CREATE DEFINER=CURRENT_USER() PROCEDURE own() DO 1",
+    "SET sql_mode = 'ANSI_QUOTES,NO_BACKSLASH_ESCAPES', autocommit = 0, sql_select_limit = 0",
+    'CREATE DEFINER="shop" PROCEDURE "back\\slash"() DO 1',
+    "CREATE DEFINER=staff PROCEDURE of_role() DO 1",
+    "CREATE DEFINER=nobody@nowhere PROCEDURE of_nobody() DO 1",
+    "SET NAMES sjis",
+    "CREATE DEFINER=shop PROCEDURE `表`() DO '表'",
+    "SET NAMES utf8mb4, sql_mode = ORACLE",
+    "CREATE DEFINER=shop PACKAGE k AS PROCEDURE a; END",
+    "CREATE DEFINER=shop PACKAGE BODY k AS PROCEDURE a AS BEGIN NULL; END; END",
+)
+
+
+def _responses(connection):
+    """Create the routines, and return each response with its warnings and the session's sql_mode."""
+    found = []
+    with connection, connection.cursor() as cursor:
+        for sql in _ROUTINES:
+            try:
+                found.append(
+                    (cursor.execute(sql.encode("sjis" if "表" in sql else "utf8")), cursor.warning_count)
+                )
+            except pymysql.err.MySQLError as error:
+                found.append(error.args)
+            found.append(connection.show_warnings() if cursor.warning_count else ())
+            found.append(rows(connection, "SELECT @@sql_mode, ROW_COUNT(), @@in_transaction LIMIT 1"))
+    return found
+
+
+async def test_routine_of_another_definer_leaves_the_grants_of_one_server(servers: Pair) -> None:
+    definers = "shop, shop@10.0.0.1, `sh``op é`@localhost"
+    state = (
+        "SELECT User, Host FROM mysql.global_priv ORDER BY 1, 2",
+        "SELECT User, Host, Routine_name, Proc_priv FROM mysql.procs_priv WHERE Db = 'demo' ORDER BY 1, 2, 3",
+        "SELECT name, type, definer, body, body_utf8, comment, sql_mode, character_set_client, "
+        "collation_connection FROM mysql.proc WHERE db = 'demo' ORDER BY 1, 2",
+    )
+    anew = ("DROP DATABASE demo", "CREATE DATABASE demo", "CREATE TABLE demo.t (id INT)")
+    anew += (f"CREATE OR REPLACE USER {definers}, staff@'%'", "CREATE OR REPLACE ROLE staff")
+    anew += (f"GRANT SELECT, EXECUTE ON demo.* TO {definers}, staff",)
+    servers.change(*anew)
+    login = {"user": "boss", "password": PASSWORD, "database": "demo", "autocommit": True}
+    expected = _responses(pymysql.connect(unix_socket=servers.primary.socket_path, **login))
+    plain = [servers.primary.execute(query) for query in state]
+    servers.change(*anew)
+    async with cluster(servers) as proxy:
+        assert await proxy.run(lambda: _responses(proxy.connect(**login))) == expected
+    assert [_on_both(servers, query) for query in state] == plain
+    assert len(plain[-1]) == 11
+    servers.change(f"DROP USER {definers}, staff@'%'", "DROP ROLE staff")

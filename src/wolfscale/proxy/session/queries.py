@@ -43,6 +43,7 @@ from wolfscale.proxy.rules.refusals import NESTED_GLOBAL, NESTED_KILL
 from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.rules.table_definitions import LOSSLESS
 from wolfscale.proxy.rules.table_engines import REMOTE_ENGINES, with_engine
+from wolfscale.proxy.session.admin.definer_grants import definer_step, run_with_step
 from wolfscale.proxy.session.admin.delegation import delegate_globals
 from wolfscale.proxy.session.admin.kill import Killing
 from wolfscale.proxy.session.admin.privilege_limits import check_limits
@@ -213,7 +214,10 @@ class QueryHandler:
         # A long command that is sent unchanged is not copied.
         request = TextRequest(payload if logged is received else payload[:1] + logged)
         try:
-            await self._executor.execute(statement, request, sql)
+            if step := await definer_step(runner, statement, logged):
+                await run_with_step(self._client, self._executor, statement, logged, step)
+            else:
+                await self._executor.execute(statement, request, sql)
         except NotAlone:
             may_split = options & Capability.MULTI_STATEMENTS and not settings.character_set
             if not may_split or not await can_run_one_by_one(asked, settings.mode):
