@@ -290,7 +290,11 @@ async def test_copy_at_another_address_is_sent_nothing_of_the_log(tmp_path: Path
 async def test_leader_that_moved_is_known_under_its_new_address(tmp_path: Path) -> None:
     async with cluster(tmp_path) as nodes:
         one, two, mover = await nodes.grow(3)
-        for each in (one, two, mover):
+        # A voter with a longer log would stand itself, so the mover has all, and the leader stops last.
+        await mover.node.log.changes.wait_until(
+            lambda: mover.node.commit_index == one.node.status().last_index
+        )
+        for each in (two, mover, one):
             await each.stop()
         # Only the node that has moved stands for election.
         voters = [
