@@ -1,6 +1,7 @@
 """Uploads to a store and downloads from it, with the real rclone and a directory."""
 
 import hashlib
+import os
 import random
 import tracemalloc
 from pathlib import Path
@@ -9,6 +10,7 @@ import pytest
 import trio
 
 from tests.backup.test_catalog import START, backup, listing, log
+from tests.support.requirements import Requirement
 from wolfscale.backup.errors import StoreFailed
 from wolfscale.backup.keeper import spool
 from wolfscale.backup.keeper.directory import ClusterDirectory
@@ -122,6 +124,14 @@ async def test_expired_files_are_deleted_and_the_rest_is_listed(
         main(["backup", "list", store.path])
     told = capsys.readouterr().out
     assert f"{place} (db-2.x): restorable {left.shown_times()}\n  {backups[1].name}  ended" in told
+
+
+@pytest.mark.requires(Requirement.ROOT)
+def test_root_refuses_another_user_s_configuration(tmp_path: Path) -> None:
+    (config := tmp_path / "rclone.conf").touch()
+    os.chown(config, 7400, 7400)
+    with pytest.raises(StoreFailed, match="root does not trust"):
+        Remote(target="store:db", config=config).names()
 
 
 def test_failures_name_their_cause(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -184,6 +184,9 @@ class Remote:
             raise StoreFailed(
                 f"rclone's configuration {config} is missing, or the node's user may not read it"
             )
+        # The file can make rclone run commands, and the node's user may create it beside the configuration.
+        if os.geteuid() == 0 and (config.lstat().st_uid or config.stat().st_uid):
+            raise StoreFailed(f"root does not trust another user's {config}: check it, and `chown root` it")
         return [f"--config={config}"]
 
 
