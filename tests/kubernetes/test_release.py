@@ -227,6 +227,7 @@ def test_backups_of_the_nodes_and_of_the_cron_job_become_a_new_release(
         os.utime(path, (0, 0))
     cron_job = {"enabled": True, "claim": "backups", "schedule": "0 3 29 2 *"}
     release.upgrade(backup={"sharedClaim": "backups", **cron_job})
+    release.wait_ready()
     release.lead("db-0")
     with writing(release) as writers:
         api.run("kubectl", "create", "job", "now", "--from=cronjob/db-backup")

@@ -141,6 +141,11 @@ def test_home_is_hidden_unless_something_is_there(config: Path) -> None:
     assert settings(written_unit(dry("node", config)))["ProtectHome"] == "no"
 
 
+def test_directory_of_backups_is_writable(config: Path) -> None:
+    config.write_text(f'{config.read_text()}[backup]\ntarget = "/mnt/backup/db"\n')
+    assert "-/mnt/backup/db" in settings(written_unit(dry("node", config)))["ReadWritePaths"].split()
+
+
 def test_temporary_directory_is_private_unless_something_is_there(config: Path) -> None:
     elsewhere = run(
         "node", "--dry-run", "--config", "/etc/none/wolfscale.toml", "--prefix", "/opt/none"
