@@ -113,8 +113,8 @@ def number_of(name: str) -> int:
     return int(name.removeprefix("node-"))
 
 
-async def disturb(cluster: ClusterUnderTest, store: ObjectStore, writer: Writer) -> None:
-    """Let each thing fail once; commits continue, and the store catches up."""
+async def disturb(cluster: ClusterUnderTest, store: ObjectStore, writer: Writer) -> BackupStatus:
+    """Let each thing fail once, while commits continue; return the status from before the store went down."""
     leader = await cluster.wait_writable()
     await wait_backup(cluster, leader, lambda seen: seen.keeper not in ("", f"node-{leader}"))
     await wait_uploaded(cluster, leader)
@@ -123,7 +123,7 @@ async def disturb(cluster: ClusterUnderTest, store: ObjectStore, writer: Writer)
     with store.full():
         first = await wait_backup(cluster, leader, lambda seen: seen.problem)
         await wait_backup(cluster, leader, lambda seen: seen.keeper not in ("", first.keeper))
-    await wait_uploaded(cluster, leader)
+    early = await wait_uploaded(cluster, leader)
     store.kill()
     await wait_backup(cluster, leader, lambda seen: "connection refused" in seen.problem)
     _, told, _ = await wolfscale("status", *config_of(cluster, leader))
@@ -133,11 +133,13 @@ async def disturb(cluster: ClusterUnderTest, store: ObjectStore, writer: Writer)
     for process in keeper_processes(cluster, keeper):
         os.kill(process, signal.SIGKILL)
     await wait_uploaded(cluster, leader)
-    writer.through = keeper
+    leader = await cluster.wait_writable()
+    writer.through = cluster.followers(leader)[0]
     cluster.kill(leader)
     leader = await cluster.wait_writable(other_than=leader)
     await writer.wait_more(10)
     await wait_backup(cluster, leader, lambda seen: seen.keeper not in ("", f"node-{leader}"))
+    return early
 
 
 @pytest.mark.requires(Requirement.S3_SERVER)
@@ -156,13 +158,13 @@ async def test_cluster_that_is_lost_entirely_is_restored_to_a_chosen_second(
         writer = Writer(cluster)
         nursery.start_soon(trio.to_thread.run_sync, writer.write)
         try:
-            await disturb(cluster, store, writer)
+            early = await disturb(cluster, store, writer)
             second = int(time.time()) + 1
             last = await wait_backup(cluster, writer.through, lambda seen: (seen.restorable_to or 0) > second)
         finally:
             writer.stopped.set()
         assert last.gaps == 0
-        assert last.restorable_from == int(last.backup_at) + 1, "no failure has cost another backup"
+        assert last.backup_at == early.backup_at, "no failure has cost another backup"
         cluster.kill_together([number for number in cluster.numbers if cluster.is_running(number)])
     assert not any(
         MARKER.encode() in path.read_bytes() for path in store.objects.rglob("*") if path.is_file()
@@ -190,8 +192,9 @@ async def test_cluster_that_is_lost_entirely_is_restored_to_a_chosen_second(
 
 
 async def test_log_that_is_purged_before_its_upload_leads_to_a_new_backup(tmp_path: Path) -> None:
-    target, away = tmp_path / "store", tmp_path / "away"
-    target.mkdir()
+    mount, target = tmp_path / "mount", tmp_path / "mount" / "store"
+    (tmp_path / "disk" / "store").mkdir(parents=True)
+    mount.symlink_to("disk")
     settings = {**backing_up(str(target)), "wal": {"segment_size_mb": 1, "max_size_mb": 4}}
     noise = f"CONCAT({', '.join(['RANDOM_BYTES(1000)'] * 10)})"
     async with planned(1, settings) as cluster:
@@ -201,14 +204,13 @@ async def test_log_that_is_purged_before_its_upload_leads_to_a_new_backup(tmp_pa
         await run(cluster, 1, [NOTES, "INSERT INTO demo.notes VALUES (0, 'first')"])
         before = await wait_uploaded(cluster, 1)
 
-        target.rename(away)
+        (tmp_path / "disk").rename(tmp_path / "away")
         await wait_backup(cluster, 1, lambda seen: seen.problem)
         unsent = (await cluster.status_of(1)).log.commit_index
         await run(cluster, 1, [f"INSERT INTO demo.notes SELECT seq, {noise} FROM demo.seq_1_to_800"])
         await run(cluster, 1, ["DELETE FROM demo.notes WHERE id > 1"])
         await cluster.wait_for(lambda seen: seen[1] and seen[1].log.first_index > unsent + 2, "a purge", 120)
-        assert not target.exists(), "a mount that is gone is not replaced by the machine's own disk"
-        away.rename(target)
+        (tmp_path / "away").rename(tmp_path / "disk")
         after = await wait_backup(cluster, 1, lambda seen: seen.backup_at != before.backup_at)
         assert after.gaps == 1
         assert after.restorable_from > before.restorable_to

@@ -1,5 +1,6 @@
 """The page in a real browser, over data that the test decides on."""
 
+import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -11,7 +12,14 @@ from tests.dashboard.page_node import FakeNode
 from tests.support.browser.chromium import Chromium, Page
 from tests.support.statuses import altering
 from wolfscale.api.dashboard_models import Event, Finding, Severity
-from wolfscale.api.models import CloneStatus, DatabaseState, DatabaseStatus, FailoverStatus, RaftRole
+from wolfscale.api.models import (
+    BackupStatus,
+    CloneStatus,
+    DatabaseState,
+    DatabaseStatus,
+    FailoverStatus,
+    RaftRole,
+)
 
 pytestmark = pytest.mark.browser
 
@@ -69,6 +77,14 @@ async def test_none_may_fail_while_no_member_could_take_over(chromium: Chromium,
     async with shown(chromium, node) as page:
         facts = (await page.text("#verdict-facts")).replace("\n\n", "\n").splitlines()
         assert facts[5:10] == ["3 of 3", "May still fail", "none", "A failover now", "not possible"]
+
+
+async def test_restorable_times_are_shown(chromium: Chromium, node: FakeNode) -> None:
+    backup = BackupStatus(targets={}, restorable_from=1_600_000_007, restorable_to=1_601_000_009)
+    node.data = data(healthy_node().model_copy(update={"backup": backup}))
+    async with shown(chromium, node) as page:
+        times = r"Restorable\s+from 1\d Sep\w* [\d:]+:47 to 2\d Sep\w* [\d:]+:29"
+        assert re.search(times, await page.text("#verdict-facts"))
 
 
 async def test_links_lead_to_the_other_members_pages(chromium: Chromium, node: FakeNode) -> None:
