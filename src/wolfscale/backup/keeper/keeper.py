@@ -65,7 +65,7 @@ class Keeper:
         self._changes = Changes()
         self._lost: set[Gtid] = set()  # no live member's log continues these positions
         self._restorable: Restorable | None = None
-        self._has_asked = False  # whether it is known if the members' logs continue the archive
+        self._has_asked = False  # a backup waits for the members' response on the archive's end
         self._needs_backup = False
         self._failed_backups = 0
         self._copied_bytes: int | None = None
@@ -138,6 +138,7 @@ class Keeper:
                     await self._directory.add_log(file)
                 return ended
         if failure is not None:
+            self._has_asked = True  # a log that cannot be copied must not stop the backups too
             raise failure
         log.warning("no member has the log that the archive needs next", after=position)
         self._lost.add(position)
@@ -210,7 +211,8 @@ class Keeper:
         orders, began_at = self._orders, time.time()
         assert orders.source is not None
         directory = await self._directory.make(orders.history)
-        if any(position.sequence >= orders.applied_sequence for position in self._lost):
+        ends = self._lost.intersection(span.last for span in self._directory.catalog.spans())
+        if any(end.sequence >= orders.applied_sequence for end in ends):
             raise BackupNotWritten(
                 f"{directory.path} has transactions that this cluster lacks, whose disks may have been put "
                 "back: move that directory away"

@@ -26,7 +26,7 @@ This page is written by `make reference`; change `src/wolfscale/app/observation/
 
 ## Alerts worth having
 [alerts.yml](../docker/monitoring/alerts.yml) has rules for lost nodes and leaders, lag, differing
-data, disks and certificates. Each says what to check. They expect one cluster, scraped as the job
+data, disks, backups and certificates. They expect one cluster, scraped as the job
 `wolfscale`. Copy the file to Prometheus' machine, and name it in prometheus.yml:
 
     rule_files:
