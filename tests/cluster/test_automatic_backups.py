@@ -2,11 +2,9 @@
 
 import itertools
 import os
-import re
 import signal
 import threading
 import time
-import urllib.request
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
@@ -15,6 +13,7 @@ import pymysql
 import pytest
 import trio
 
+from tests.cluster.test_metrics import scrape
 from tests.support.cluster.commands import config_of, run, wolfscale
 from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
 from tests.support.object_store import ENVIRONMENT, TARGET, ObjectStore
@@ -216,15 +215,15 @@ async def test_log_that_is_purged_before_its_upload_leads_to_a_new_backup(tmp_pa
         assert after.restorable_from > before.restorable_to
         await run(cluster, 1, ["INSERT INTO demo.notes VALUES (2, 'last')", "DROP TABLE demo.notes"])
         await wait_uploaded(cluster, 1)
-        with await trio.to_thread.run_sync(
-            urllib.request.urlopen, f"{cluster.node(1).endpoint}/metrics"
-        ) as page:
-            metrics = page.read().decode()
-        assert "wolfscale_backup_gaps 1.0" in metrics
-        [first] = re.findall(
-            r"^wolfscale_backup_restorable_from_timestamp_seconds (.*)", metrics, re.MULTILINE
-        )
-        assert float(first) == after.restorable_from
+        metrics = await scrape(cluster, 1)
+        assert metrics.pop("backup_restorable_to_timestamp_seconds") >= after.restorable_from
+        assert {name: value for name, value in metrics.items() if name.startswith("backup_")} == {
+            "backup_restorable_from_timestamp_seconds": after.restorable_from,
+            "backup_timestamp_seconds": after.backup_at,
+            "backup_stale": 0,
+            "backup_gaps": 1,
+            "backup_failing": 0,
+        }
         code, told, words = await wolfscale("archive", "find", str(target), "drop table", *config)
         assert code == Exit.OK, words
 
