@@ -59,8 +59,6 @@ class Member:
     Attributes:
         number: from 1; also its id.
         directory: its data directory.
-        after_mark: awaited when a group that is no plain transaction was marked and is about to be sent.
-        before_settling: awaited when it was sent, before anything waits for it to be applied.
         clone_reasons: why its data had to be repaired or cloned, over all its lives.
     """
 
@@ -68,15 +66,26 @@ class Member:
         self.rig = rig
         self.number = number
         self.directory = directory
-        self.after_mark: Hook | None = None
-        self.before_settling: Hook | None = None
         self.clone_reasons: list[str] = []
         self.notice = MemberNotice()
         self.alive = False
         self.two_phase_alter = True
         self._scope = trio.CancelScope()
         self._ended = trio.Event()
+        self.hook()
         self._make_parts()
+
+    def hook(self, *, after_mark: Hook | None = None, before_settling: Hook | None = None) -> None:
+        """Replace the hooks for non-transactional groups that the log commits from now on.
+
+        Earlier groups call no hook, because a replica may have applied one before its feed gets to the hook.
+
+        Args:
+            after_mark: awaited when such a group was marked and is about to be sent.
+            before_settling: awaited when it was sent, before anything waits for it to be applied.
+        """
+        self._after_mark, self._before_settling = after_mark, before_settling
+        self._hooked_after = self.rig.log.commit_index
 
     def _make_parts(self) -> None:
         """Forget everything that is only in memory."""
@@ -106,12 +115,12 @@ class Member:
 
     async def _before_not_plain(self, gtid: Gtid, index: int) -> None:
         await self.lifecycle.feed_barriers.before_not_plain(gtid, index)
-        if self.after_mark is not None:
-            await self.after_mark(self)
+        if self._after_mark is not None and index > self._hooked_after:
+            await self._after_mark(self)
 
     async def _after_not_plain(self, gtid: Gtid, index: int) -> None:
-        if self.before_settling is not None:
-            await self.before_settling(self)
+        if self._before_settling is not None and index > self._hooked_after:
+            await self._before_settling(self)
         await self.lifecycle.feed_barriers.after_not_plain(gtid, index)
 
     # Its life

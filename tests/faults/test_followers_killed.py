@@ -40,7 +40,7 @@ async def test_follower_killed_between_mark_and_group_rejoins_equal() -> None:
             dead.set()
             await trio.sleep_forever()
 
-        follower.after_mark = kill
+        follower.hook(after_mark=kill)
         await rig.on_leader(*KINDS["CREATE SELECT"])
         await dead.wait()
         await _back(rig, follower)
@@ -64,7 +64,7 @@ async def test_follower_killed_when_a_group_is_applied_and_not_settled_rejoins_e
                 dead.set()
                 await trio.sleep_forever()
 
-            follower.before_settling = kill
+            follower.hook(before_settling=kill)
             await rig.on_leader(*KINDS[kind])
             await dead.wait()
             await _back(rig, follower)
@@ -82,7 +82,7 @@ async def _kill_while_sent(
         dead.set()
         await trio.sleep_forever()
 
-    follower.before_settling = kill
+    follower.hook(before_settling=kill)
     await rig.on_leader(*statements)
     await dead.wait()
     await _back(rig, follower)
@@ -91,6 +91,6 @@ async def _kill_while_sent(
 async def _back(rig: Rig, member: Member) -> None:
     """Start a killed member again and wait until it has caught up."""
     await member.wait_dead()
-    member.after_mark = member.before_settling = None
+    member.hook()
     member.start()
     await rig.level()

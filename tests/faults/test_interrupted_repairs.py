@@ -92,10 +92,10 @@ async def test_torn_myisam_table_takes_the_log_and_is_repaired(monkeypatch, evid
         await rig.on_leader("CREATE TABLE demo.t (seq INT, hash TEXT, KEY (seq)) ENGINE=MyISAM")
         await _wait_settled(rig, follower)
         if evidence == "crash":
-            follower.before_settling = lambda _: trio.Event().wait()
+            follower.hook(before_settling=lambda _: trio.Event().wait())
         await rig.on_leader("INSERT INTO demo.t SELECT seq, MD5(seq) FROM demo.seq_1_to_999")
         await (rig.level() if evidence == "crash" else _wait_settled(rig, follower))
-        follower.before_settling = None
+        follower.hook()
         follower.kill()
         await follower.wait_dead()
         os.truncate(follower.database.data_directory / "demo" / "t.MYD", 10_001)

@@ -137,9 +137,9 @@ async def _die_during(rig: Rig, statements: tuple[str, ...], chance: random.Rand
 
     for member in followers:
         if sent:
-            member.before_settling = stay_unsettled
+            member.hook(before_settling=stay_unsettled)
         else:
-            member.after_mark = stay_unsettled
+            member.hook(after_mark=stay_unsettled)
     rig.log.hold(Stage.COMMITTED)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(partial(_run_in_vain, leader, statements))
@@ -151,7 +151,7 @@ async def _die_during(rig: Rig, statements: tuple[str, ...], chance: random.Rand
         rig.log.depose()
     for member in rig.members.values():
         await member.wait_dead()
-        member.after_mark = member.before_settling = None
+        member.hook()
     rig.log.release()
     return leader
 

@@ -135,7 +135,7 @@ async def test_what_is_no_plain_transaction_meets_no_worker_thread() -> None:
             assert member.records.current.unsettled is not None
             seen.append(await member.database.value("SELECT @@slave_parallel_mode"))
 
-        follower.after_mark = follower.before_settling = look
+        follower.hook(after_mark=look, before_settling=look)
         for statements in (*KINDS.values(), ("SELECT NEXTVAL(app.s)",)):
             await start_workers(rig, follower)
             await write(rig, chance, 100)
