@@ -4,20 +4,22 @@ from pathlib import Path
 
 import pytest
 
+from wolfscale.app.child_messages import decoded, encoded
 from wolfscale.app.proxies.client_tls import TlsOptions
-from wolfscale.app.proxies.worker_options import WorkerOptions, decoded, encoded
+from wolfscale.app.proxies.worker_options import WorkerOptions
 from wolfscale.logs import LogFormat
+from wolfscale.node.peers.tls import CertificateFiles
 
 OWN = TlsOptions(required=False, certificate=None, key=None, node="a", names=("localhost", "::1"))
 GIVEN = TlsOptions(required=True, certificate=Path("/tls/c.pem"), key=Path("/tls/c.key"), node="a", names=())
-FILES = (Path("/links/é.pem"), Path("/links/key"), Path("/links/ca"))
+FILES = CertificateFiles(
+    certificate=Path("/links/é.pem"), key=Path("/links/key"), authority=Path("/links/ca")
+)
 
 
 @pytest.mark.parametrize("tls", [None, OWN, GIVEN])
 @pytest.mark.parametrize("certificates", [None, FILES])
-def test_options_arrive_as_they_were(
-    certificates: tuple[Path, Path, Path] | None, tls: TlsOptions | None
-) -> None:
+def test_options_arrive_as_they_were(certificates: CertificateFiles | None, tls: TlsOptions | None) -> None:
     options = WorkerOptions(
         name="a",
         secret=b"a secret of sixteen",
@@ -38,4 +40,4 @@ def test_options_arrive_as_they_were(
         log_format=LogFormat.JSON,
         log_level=20,
     )
-    assert decoded(encoded(options)) == options
+    assert decoded(encoded(options), WorkerOptions) == options

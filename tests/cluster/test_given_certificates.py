@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
+from tests.cluster.test_automatic_backups import backing_up, wait_uploaded
 from tests.support.cluster.under_test import ClusterUnderTest
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK, Settings
@@ -59,10 +60,12 @@ def files() -> Iterator[Path]:
 
 @pytest.fixture
 def cluster(files: Path) -> Iterator[ClusterUnderTest]:
+    (files / "store").mkdir()
     given = {"tls_cert": str(files / "cert.pem"), "tls_key": str(files / "key.pem")}
     settings: Settings = {
         "cluster": {**given, "tls_ca": str(files / "ca.pem")},
         "proxy": {**given, "require_tls": True},
+        **backing_up(str(files / "store")),
     }
     made = ClusterUnderTest(2, settings=settings)
     try:
@@ -73,11 +76,12 @@ def cluster(files: Path) -> Iterator[ClusterUnderTest]:
         made.remove_files()
 
 
-def test_clients_of_a_follower_write_through_links_and_proxies_with_given_certificates(
+def test_writes_through_a_follower_are_forwarded_and_uploaded_with_given_certificates(
     cluster: ClusterUnderTest, files: Path
 ) -> None:
     leader = trio.run(cluster.wait_writable)
     follower = next(number for number in cluster.numbers if number != leader)
+    backed_up = trio.run(wait_uploaded, cluster, follower)
     with (
         pymysql.connect(
             host=LOOPBACK,
@@ -96,3 +100,4 @@ def test_clients_of_a_follower_write_through_links_and_proxies_with_given_certif
         cursor.execute("INSERT INTO given VALUES (7)")
         cursor.execute("SELECT a FROM given")
         assert cursor.fetchall() == ((7,),)
+    assert trio.run(wait_uploaded, cluster, follower).restorable_to > backed_up.restorable_to

@@ -12,6 +12,7 @@ from wolfscale.app.proxies import leader_links
 from wolfscale.app.proxies.leader_links import KIND, LOGIN_KIND, MAX_PIPELINED, LeaderLinks
 from wolfscale.net.shared_link import SharedLink
 from wolfscale.node import Dialer
+from wolfscale.node.peers.tls import Credentials
 from wolfscale.proxy.cluster.confirmed_socket import confirmed, heads_of
 from wolfscale.proxy.cluster.view import View
 
@@ -41,7 +42,7 @@ async def leader(directory, *, kind=LOGIN_KIND):
         one = await nodes.start(
             "node-1", bootstrap=True, prepare=lambda node: node.handle_stream(kind, handler)
         )
-        ours = LeaderLinks(Dialer.from_secret(SECRET, "test"))
+        ours = LeaderLinks(Dialer(Credentials.from_secret(SECRET, "test")))
         nursery.start_soon(ours.run)
         yield ours, view_of(one.node.address), links
         nursery.cancel_scope.cancel()
@@ -137,7 +138,7 @@ async def test_sessions_share_the_failure_to_reach_the_leader():
         with pytest.raises(OSError, match="lost"):
             await ours.open(view, b"")
 
-    ours = LeaderLinks(Dialer.from_secret(SECRET, "test"))
+    ours = LeaderLinks(Dialer(Credentials.from_secret(SECRET, "test")))
     with trio.socket.from_stdlib_socket(socket.create_server(("127.0.0.1", 0))) as listener:
         async with trio.open_nursery() as serving:
             serving.start_soon(hang_up, listener)

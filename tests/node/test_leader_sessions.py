@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 from tests.node.node_cluster import SECRET, cluster
 from wolfscale.app.proxies.leader_session import open_leader_session
 from wolfscale.node import Dialer
+from wolfscale.node.peers.tls import Credentials
 from wolfscale.proxy.cluster.confirmed_socket import Confirmer, Heads, heads_of
 from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.view import View
@@ -49,7 +50,7 @@ async def test_stream_to_an_older_leader_gives_what_mariadb_sent(tmp_path: Path)
             "node-1", bootstrap=True, prepare=lambda node: node.handle_stream("session", session)
         )
         view = View(node="n", term=1, leader="m", leader_address=one.node.address, writable=True)
-        stream = await open_leader_session(Dialer.from_secret(SECRET, "test"), view, b"PROXY")
+        stream = await open_leader_session(Dialer(Credentials.from_secret(SECRET, "test")), view, b"PROXY")
         async with stream:
             data = b""
             while more := await stream.receive_some():

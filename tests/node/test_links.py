@@ -17,6 +17,7 @@ from wolfscale.node import Dialer, SecretMismatch, StreamRefused, Unreachable
 from wolfscale.node.node import Node
 from wolfscale.node.peers import acceptor, dialer
 from wolfscale.node.peers.links import Links, RaftHello
+from wolfscale.node.peers.tls import Credentials
 
 OPENS = pytest.mark.parametrize(
     "opens", [Dialer.open_stream, Dialer.open_nonblocking_stream], ids=["trio", "nonblocking"]
@@ -48,7 +49,7 @@ async def test_stream_reaches_its_handler_with_kind_and_header(tmp_path: Path, o
         one = await nodes.start(
             "node-1", bootstrap=True, prepare=lambda node: node.handle_stream("session", echo)
         )
-        dialer = Dialer.from_secret(SECRET, "a proxy's worker process")
+        dialer = Dialer(Credentials.from_secret(SECRET, "a proxy's worker process"))
         async with await opens(dialer, one.node.address, "session", b"PROXY") as stream:
             assert await receive(stream, 14) == b"session PROXY\n"
             async with trio.open_nursery() as nursery:
@@ -61,7 +62,7 @@ async def test_more_streams_at_once_than_a_node_proves_are_all_opened(tmp_path: 
         one = await nodes.start(
             "node-1", bootstrap=True, prepare=lambda node: node.handle_stream("session", say_bye)
         )
-        dialer = Dialer.from_secret(SECRET, "a proxy's worker process")
+        dialer = Dialer(Credentials.from_secret(SECRET, "a proxy's worker process"))
         served = []
 
         async def open_one() -> None:
@@ -79,7 +80,7 @@ async def test_more_streams_at_once_than_a_node_proves_are_all_opened(tmp_path: 
 async def test_stream_that_would_be_given_up_in_the_middle_is_not_begun() -> None:
     with socket.create_server(("127.0.0.1", 0)) as nobody:
         address = f"127.0.0.1:{nobody.getsockname()[1]}"
-        opener = Dialer.from_secret(SECRET, "test")
+        opener = Dialer(Credentials.from_secret(SECRET, "test"))
         turns = opener._turns[address, "session"]
         for other in range(dialer.AT_ONCE):
             turns.acquire_on_behalf_of_nowait(other)
@@ -98,7 +99,7 @@ async def test_stream_that_would_be_given_up_in_the_middle_is_not_begun() -> Non
 async def test_stream_whose_turn_comes_late_is_opened_only_if_others_were() -> None:
     with socket.create_server(("127.0.0.1", 0)) as nobody:
         address = f"127.0.0.1:{nobody.getsockname()[1]}"
-        opener = Dialer.from_secret(SECRET, "test")
+        opener = Dialer(Credentials.from_secret(SECRET, "test"))
         failures: list[str] = []
 
         async def open_one() -> None:
@@ -127,7 +128,7 @@ async def test_stream_that_ends_on_purpose_ends_cleanly_and_a_torn_one_does_not(
 
     async with cluster(tmp_path) as nodes:
         one = await nodes.start("node-1", bootstrap=True, prepare=prepare)
-        dialer = Dialer.from_secret(SECRET, "test")
+        dialer = Dialer(Credentials.from_secret(SECRET, "test"))
         stream = await opens(dialer, one.node.address, "clone")
         assert await receive(stream, 3) == b"bye"
         assert await stream.receive_some() == b""
@@ -145,7 +146,7 @@ async def test_stream_of_an_unknown_kind_is_refused_with_the_reason(tmp_path: Pa
     async with cluster(tmp_path) as nodes:
         one = await nodes.start("node-1", bootstrap=True)
         with pytest.raises(StreamRefused, match="no streams of kind 'nonsense'"):
-            await opens(Dialer.from_secret(SECRET, "test"), one.node.address, "nonsense")
+            await opens(Dialer(Credentials.from_secret(SECRET, "test")), one.node.address, "nonsense")
 
 
 async def test_handler_that_breaks_costs_its_stream_only(tmp_path: Path) -> None:
@@ -156,7 +157,9 @@ async def test_handler_that_breaks_costs_its_stream_only(tmp_path: Path) -> None
         one = await nodes.start(
             "node-1", bootstrap=True, prepare=lambda node: node.handle_stream("session", break_down)
         )
-        stream = await Dialer.from_secret(SECRET, "test").open_stream(one.node.address, "session")
+        stream = await Dialer(Credentials.from_secret(SECRET, "test")).open_stream(
+            one.node.address, "session"
+        )
         with pytest.raises(trio.BrokenResourceError):
             await stream.receive_some()
         await trio.aclose_forcefully(stream)
@@ -168,7 +171,9 @@ async def test_dialer_with_another_secret_is_refused_and_counted(tmp_path: Path,
     async with cluster(tmp_path) as nodes:
         one = await nodes.start("node-1", bootstrap=True)
         with pytest.raises(SecretMismatch):
-            await opens(Dialer.from_secret(b"another secret of a stranger", "x"), one.node.address, "rpc")
+            await opens(
+                Dialer(Credentials.from_secret(b"another secret of a stranger", "x")), one.node.address, "rpc"
+            )
         while True:
             status = one.node.status().acceptor
             if status.failed_handshakes + status.wrong_secret:
@@ -178,7 +183,7 @@ async def test_dialer_with_another_secret_is_refused_and_counted(tmp_path: Path,
 
 @OPENS
 async def test_dialer_that_finds_nobody_says_so(tmp_path: Path, opens: Opens) -> None:
-    dialer = Dialer.from_secret(SECRET, "test")
+    dialer = Dialer(Credentials.from_secret(SECRET, "test"))
     for address in ("127.0.0.1:1", "no port", "::1:7400"):
         with pytest.raises(Unreachable, match=address):
             await opens(dialer, address, "rpc")
@@ -242,7 +247,7 @@ async def test_dialer_whose_connection_is_reset_at_once_says_so(
     with socket.create_server(("127.0.0.1", 0)) as listening:
         address = "{}:{}".format(*listening.getsockname())
         with pytest.raises(Unreachable, match="connection was lost"):
-            await opens(Dialer.from_secret(SECRET, "test"), address, "rpc")
+            await opens(Dialer(Credentials.from_secret(SECRET, "test")), address, "rpc")
 
 
 @OPENS
@@ -257,10 +262,10 @@ async def test_dialer_at_the_port_of_something_else_says_which_port_is_meant(ope
         nursery.start_soon(trio.serve_listeners, greet, [listening])
         address = "{}:{}".format(*listening.socket.getsockname())
         with pytest.raises(Unreachable, match="7400 by default"):
-            await opens(Dialer.from_secret(SECRET, "test"), address, "rpc")
+            await opens(Dialer(Credentials.from_secret(SECRET, "test")), address, "rpc")
         nursery.cancel_scope.cancel()
     with pytest.raises(Unreachable, match="Connection refused"):
-        await opens(Dialer.from_secret(SECRET, "test"), address, "rpc")
+        await opens(Dialer(Credentials.from_secret(SECRET, "test")), address, "rpc")
 
 
 async def test_half_open_connections_are_bounded_in_number_and_time(
@@ -284,7 +289,7 @@ async def test_half_open_connections_are_bounded_in_number_and_time(
 async def test_raft_stream_for_another_identity_is_refused(tmp_path: Path) -> None:
     async with cluster(tmp_path) as nodes:
         one = await nodes.start("node-1", bootstrap=True)
-        dialer = Dialer.from_secret(SECRET, "test")
+        dialer = Dialer(Credentials.from_secret(SECRET, "test"))
         hello = RaftHello(sender="node-9.x", name="node-9", address="127.0.0.1:1", recipient="node-1.old")
         with pytest.raises(StreamRefused, match=f"this node is {one.node.id}"):
             await dialer.open_stream(one.node.address, "raft", msgspec.msgpack.encode(hello))
@@ -297,7 +302,7 @@ async def test_nonsense_on_a_raft_stream_costs_that_stream_only(tmp_path: Path) 
         await nodes.grow(2)
         leader = await nodes.leader()
         hello = RaftHello(sender="node-9.x", name="9", address="127.0.0.1:1", recipient=leader.node.id)
-        dialer = Dialer.from_secret(SECRET, "test")
+        dialer = Dialer(Credentials.from_secret(SECRET, "test"))
         for nonsense in (b"\xff\xff\xff\xff", b"\0\0\0\0", b"\0\0\0\2\0\xff", b"\0\0\0\3\x09ab"):
             stream = await dialer.open_stream(leader.node.address, "raft", msgspec.msgpack.encode(hello))
             await stream.send_all(nonsense)
@@ -390,7 +395,7 @@ async def test_stream_to_a_machine_that_was_lost_meanwhile_ends(
         one = await nodes.start(
             "node-1", bootstrap=True, prepare=lambda node: node.handle_stream("session", answer)
         )
-        dialer = Dialer.from_secret(SECRET, "test")
+        dialer = Dialer(Credentials.from_secret(SECRET, "test"))
         stream = await dialer.open_nonblocking_stream(one.node.address, "session")
         lose_packets(stream.plain_socket)
         # Else this end would notice first, and say so.

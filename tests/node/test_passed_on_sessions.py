@@ -26,7 +26,7 @@ def saying(text: bytes) -> StreamHandler:
 
 async def asked(running: Running, kind: str) -> bytes:
     """What a stream of a kind is answered."""
-    dialer = Dialer.from_secret(SECRET, "a proxy elsewhere")
+    dialer = Dialer(Credentials.from_secret(SECRET, "a proxy elsewhere"))
     async with await dialer.open_nonblocking_stream(running.node.address, kind, b"header") as stream:
         data = b""
         while more := await stream.receive_some():

@@ -139,12 +139,9 @@ class Node:
             OSError: the data directory cannot be used.
         """
         identity = await trio.to_thread.run_sync(load_or_create_identity, options.data_dir, options.name)
-        if options.certificates is not None:
-            credentials = Credentials.from_files(options.certificates)
-        else:
-            credentials = await trio.to_thread.run_sync(
-                Credentials.from_secret, options.secret.value, options.name
-            )
+        credentials = await trio.to_thread.run_sync(
+            Credentials.load, options.certificates, options.secret.value, options.name
+        )
         node = cls(options=options, identity=identity, storage=storage, dialer=Dialer(credentials))
         if identity.number and not node.membership.members:
             # The node has lost its votes and acknowledged entries, so it must not return as the same member.

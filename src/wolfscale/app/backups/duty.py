@@ -7,7 +7,6 @@ import time
 from collections.abc import Sequence
 from contextlib import aclosing, suppress
 
-import msgspec
 import trio
 from msgspec.structs import replace
 
@@ -15,6 +14,7 @@ from wolfscale import logs
 from wolfscale.app.backups.appointment import best_keeper, may_back_up
 from wolfscale.app.backups.lines import lines_of, send_line
 from wolfscale.app.backups.options import KeeperOptions
+from wolfscale.app.child_messages import decoded
 from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.node.cluster import NodeCluster
 from wolfscale.app.node.identity import certificate_files
@@ -176,27 +176,27 @@ class BackupDuty:
             aclosing(lines_of(stream)) as lines,
         ):
             async for line in lines:
-                self._take_report(msgspec.json.decode(line, type=KeeperReport))
+                self._take_report(decoded(line, KeeperReport))
 
     def _history(self) -> tuple[TermMark, ...]:
         starts = self._node.history().starts_until(self._node.commit_index)
         return tuple(TermMark(start.term, start.token.hex()) for start in starts if start.token)
 
     def _options(self) -> KeeperOptions:
-        backup, files = self._config.backup, certificate_files(self._config)
+        backup = self._config.backup
         return KeeperOptions(
             name=self._node.name,
             secret=self._secret,
-            certificates=(str(files.certificate), str(files.key), str(files.authority)) if files else None,
+            certificates=certificate_files(self._config),
             target=self._own.target,
-            rclone_config=str(backup.rclone_config) if backup.rclone_config else None,
+            rclone_config=backup.rclone_config,
             schedule=Schedule(
                 every=backup.every_hours * 3600,
                 offset=backup.seconds_after_midnight,
                 keep=backup.keep_days * DAY_SECONDS,
                 archive_every=backup.archive_every_seconds,
             ),
-            spool=str(self._config.data_dir / SPOOL),
+            spool=self._config.data_dir / SPOOL,
             log_format=logs.current_format(),
             log_level=logs.current_level(),
         )

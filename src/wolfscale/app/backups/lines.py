@@ -5,10 +5,12 @@ from collections.abc import AsyncGenerator
 import msgspec
 import trio
 
+from wolfscale.app.child_messages import encoded
+
 
 async def send_line(stream: trio.abc.SendStream, message: msgspec.Struct) -> None:
     """Send a message as one line."""
-    await stream.send_all(msgspec.json.encode(message) + b"\n")
+    await stream.send_all(encoded(message) + b"\n")
 
 
 async def lines_of(stream: trio.abc.ReceiveStream) -> AsyncGenerator[bytes, None]:

@@ -1,9 +1,12 @@
 """A node passes these options to a new keeper process, as the first line of its standard input."""
 
+from pathlib import Path
+
 import msgspec
 
 from wolfscale.backup.keeper.orders import Schedule
 from wolfscale.logs import LogFormat
+from wolfscale.node.peers.tls import CertificateFiles
 
 
 class KeeperOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -23,10 +26,10 @@ class KeeperOptions(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     secret: bytes
-    certificates: tuple[str, str, str] | None
+    certificates: CertificateFiles | None
     target: str
-    rclone_config: str | None
+    rclone_config: Path | None
     schedule: Schedule
-    spool: str
+    spool: Path
     log_format: LogFormat
     log_level: int

@@ -9,14 +9,13 @@ import signal
 from collections.abc import AsyncIterator
 from contextlib import aclosing, suppress
 from functools import partial
-from pathlib import Path
 
-import msgspec
 import trio
 
 from wolfscale import logs
 from wolfscale.app.backups.lines import lines_of, send_line
 from wolfscale.app.backups.options import KeeperOptions
+from wolfscale.app.child_messages import decoded
 from wolfscale.app.proxies.leader_session import open_log
 from wolfscale.backup.keeper.keeper import Keeper
 from wolfscale.backup.keeper.orders import Orders
@@ -25,7 +24,7 @@ from wolfscale.backup.store.rclone import Remote
 from wolfscale.backup.take import OPEN_FILES
 from wolfscale.host.process import allow_open_files
 from wolfscale.node.peers.dialer import Dialer
-from wolfscale.node.peers.tls import CertificateFiles, Credentials
+from wolfscale.node.peers.tls import Credentials
 
 
 def main() -> None:
@@ -43,9 +42,9 @@ async def _run() -> None:
         aclosing(lines_of(from_node)) as lines,
     ):
         with suppress(StopAsyncIteration):
-            options = msgspec.json.decode(await anext(lines), type=KeeperOptions)
-            first = msgspec.json.decode(await anext(lines), type=Orders)
-            with emptied(Path(options.spool)):
+            options = decoded(await anext(lines), KeeperOptions)
+            first = decoded(await anext(lines), Orders)
+            with emptied(options.spool):
                 await _keep(options, first, lines, to_node)
 
 
@@ -54,31 +53,22 @@ async def _keep(
 ) -> None:
     secret = options.secret.decode(errors="replace")
     logs.configure(format=options.log_format, level=options.log_level, secrets=[secret])
-    config = Path(options.rclone_config) if options.rclone_config else None
+    dialer = Dialer(Credentials.load(options.certificates, options.secret, options.name))
     keeper = Keeper(
         node=options.name,
-        target=Remote(target=options.target, config=config),
+        target=Remote(target=options.target, config=options.rclone_config),
         schedule=options.schedule,
-        spool=Path(options.spool),
+        spool=options.spool,
         orders=first,
-        open_log=partial(open_log, _dialer(options)),
+        open_log=partial(open_log, dialer),
     )
     async with trio.open_nursery() as nursery:
         nursery.start_soon(keeper.run)
         with suppress(trio.BrokenResourceError):
             async for line in lines:
-                keeper.obey(msgspec.json.decode(line, type=Orders))
+                keeper.obey(decoded(line, Orders))
                 await send_line(to_node, keeper.report())
         nursery.cancel_scope.cancel()
-
-
-def _dialer(options: KeeperOptions) -> Dialer:
-    if options.certificates is None:
-        return Dialer.from_secret(options.secret, options.name)
-    certificate, key, authority = map(Path, options.certificates)
-    return Dialer(
-        Credentials.from_files(CertificateFiles(certificate=certificate, key=key, authority=authority))
-    )
 
 
 if __name__ == "__main__":

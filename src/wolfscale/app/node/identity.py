@@ -79,8 +79,7 @@ def peer_dialer(config: Config, secret: bytes, name: str) -> Dialer:
         secret: the cluster secret.
         name: the name by which the nodes know the caller.
     """
-    files = certificate_files(config)
-    return Dialer(Credentials.from_files(files)) if files else Dialer.from_secret(secret, name)
+    return Dialer(Credentials.load(certificate_files(config), secret, name))
 
 
 def certificate_files(config: Config) -> CertificateFiles | None:

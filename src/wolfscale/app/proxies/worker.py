@@ -12,17 +12,18 @@ from functools import partial
 import trio
 
 from wolfscale import logs
+from wolfscale.app.child_messages import decoded
 from wolfscale.app.proxies.client_tls import client_tls
 from wolfscale.app.proxies.leader_links import LeaderLinks
 from wolfscale.app.proxies.leader_session import open_log, open_read_session
 from wolfscale.app.proxies.peer_sessions import PeerSessions, serve_passed_on
 from wolfscale.app.proxies.priority import raise_priority
-from wolfscale.app.proxies.worker_options import WorkerOptions, decoded
+from wolfscale.app.proxies.worker_options import WorkerOptions
 from wolfscale.net.reactor import EventLoop
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.peers.acceptor import Acceptor
 from wolfscale.node.peers.dialer import Dialer
-from wolfscale.node.peers.tls import CertificateFiles, Credentials
+from wolfscale.node.peers.tls import Credentials
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.control_stream import ControlClient
@@ -44,7 +45,7 @@ def main() -> None:
     """Serve clients until the node exits; after SIGTERM, only let the clients finish their current work."""
     # The node stops its workers itself; a Ctrl-C in the terminal goes to the whole process group.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    options = decoded(sys.stdin.buffer.read())
+    options = decoded(sys.stdin.buffer.read(), WorkerOptions)
     logs.configure(
         format=options.log_format,
         level=options.log_level,
@@ -57,12 +58,7 @@ def main() -> None:
 
 
 async def _run(options: WorkerOptions) -> None:
-    if options.certificates is not None:
-        certificate, key, authority = options.certificates
-        files = CertificateFiles(certificate=certificate, key=key, authority=authority)
-        credentials = Credentials.from_files(files)
-    else:
-        credentials = Credentials.from_secret(options.secret, options.name)
+    credentials = Credentials.load(options.certificates, options.secret, options.name)
     dialer = Dialer(credentials)
     leader_links = LeaderLinks(dialer)
     clients = socket.socket(fileno=options.listen_descriptor)

@@ -1,13 +1,10 @@
 """A node passes these options to a new proxy worker; the module is separate to keep its imports small."""
 
-import os
-from pathlib import Path
-from typing import Any
-
 import msgspec
 
 from wolfscale.app.proxies.client_tls import TlsOptions
 from wolfscale.logs import LogFormat
+from wolfscale.node.peers.tls import CertificateFiles
 
 
 class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -40,7 +37,7 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     secret: bytes
-    certificates: tuple[Path, Path, Path] | None
+    certificates: CertificateFiles | None
     listen_descriptor: int
     control_descriptor: int
     peers_descriptor: int
@@ -60,18 +57,3 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
     reuse_connections: bool = True
     max_staleness: int = 0
     proxy_protocol_networks: tuple[str, ...] = ()
-
-
-def encoded(options: WorkerOptions) -> bytes:
-    """Encode a worker's options as JSON for its standard input, with paths as strings."""
-    return msgspec.json.encode(options, enc_hook=os.fspath)
-
-
-def decoded(text: bytes) -> WorkerOptions:
-    """Decode a worker's options from the JSON that `encoded` produced."""
-    return msgspec.json.decode(text, type=WorkerOptions, dec_hook=_path)
-
-
-def _path(_kind: type, value: Any) -> Path:
-    """Decode a `Path`, the only type in the worker options that msgspec does not support itself."""
-    return Path(value)

@@ -18,6 +18,8 @@ import trio
 
 from wolfscale import logs
 from wolfscale.api.models import ProxyStatus
+from wolfscale.app.child_messages import encoded
+from wolfscale.app.node.identity import certificate_files
 from wolfscale.app.node.ids import NodeIds
 from wolfscale.app.proxies.account_lookup import AccountLookup
 from wolfscale.app.proxies.client_tls import prepare
@@ -32,7 +34,7 @@ from wolfscale.app.proxies.session_calls import SessionCalls
 from wolfscale.app.proxies.table_watch import TableWatch
 from wolfscale.app.proxies.tls_settings import tls_options
 from wolfscale.app.proxies.views import ViewPublisher
-from wolfscale.app.proxies.worker_options import WorkerOptions, encoded
+from wolfscale.app.proxies.worker_options import WorkerOptions
 from wolfscale.changes import Changes
 from wolfscale.config import Config, parse_address
 from wolfscale.errors import WolfScaleError
@@ -258,14 +260,11 @@ class Workers:
         numbers_descriptor: int,
         place: int,
     ) -> WorkerOptions:
-        proxy, cluster = self._config.proxy, self._config.cluster
-        certificates = None
-        if cluster.tls_cert and cluster.tls_key and cluster.tls_ca:
-            certificates = (cluster.tls_cert, cluster.tls_key, cluster.tls_ca)
+        proxy = self._config.proxy
         return WorkerOptions(
             name=self._config.node.id,
             secret=self._secret,
-            certificates=certificates,
+            certificates=certificate_files(self._config),
             listen_descriptor=listen_descriptor,
             control_descriptor=control_descriptor,
             peers_descriptor=peers_descriptor,

@@ -96,11 +96,6 @@ class Dialer:
     _reached: dict[tuple[str, str], float] = field(default_factory=dict, repr=False, compare=False)
     """The dialer records when it last opened a stream, for each address and kind."""
 
-    @classmethod
-    def from_secret(cls, secret: bytes, name: str) -> "Dialer":
-        """Create a dialer whose certificate is derived from the cluster secret and carries `name`."""
-        return cls(Credentials.from_secret(secret, name))
-
     async def open_stream(
         self, address: str, kind: str, header: bytes = b"", *, timeout: float = OPEN_TIMEOUT
     ) -> trio.SSLStream[trio.SocketStream]:

@@ -112,6 +112,15 @@ class Credentials:
         seen = _identity(files)
         return cls(_contexts_from(files), files, seen)
 
+    @classmethod
+    def load(cls, files: CertificateFiles | None, secret: bytes, name: str) -> "Credentials":
+        """Load the operator's certificates if there are any, and otherwise derive them from the secret.
+
+        Raises:
+            NodeError: the operator's files cannot be used.
+        """
+        return cls.from_files(files) if files is not None else cls.from_secret(secret, name)
+
     def _current(self) -> _Contexts:
         if self._files is not None and (identity := _identity(self._files)) != self._seen:
             self._seen = identity
