@@ -4,14 +4,12 @@ from collections.abc import Iterable
 
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import MemberNotice, Soundness
-from wolfscale.replication.members.steps import DatabaseState
-
-_SERVING = (DatabaseState.REPLICA, DatabaseState.PRIMARY)
+from wolfscale.replication.members.steps import SERVING
 
 
 def is_fit(notice: MemberNotice) -> bool:
     """Return whether a member's server serves data that nothing is known against."""
-    return notice.state in _SERVING and notice.soundness is Soundness.SOUND and not notice.retiring
+    return notice.state in SERVING and notice.soundness is Soundness.SOUND and not notice.retiring
 
 
 def best_keeper(live: Iterable[Peer], leader: str) -> str:

@@ -118,11 +118,11 @@ class Catalog:
         old = [backup for backup in self.backups if first_second(backup) <= before]
         first = old[-1] if old else next(iter(self.backups), None)
         kept = {each.name for each in self.backups[self.backups.index(first) :]} if first else set()
+        aged_before = min(kept) if old else ""
         for name in self.sizes:
             if (backup := backup_of(name)) is not None and backup not in kept:
                 # A manifest that cannot be read may be a later release's, so its backup expires by age.
-                is_older = first is not None and backup < min(kept) and bool(old)
-                if is_older or manifest_name(backup) not in self.sizes:
+                if backup < aged_before or manifest_name(backup) not in self.sizes:
                     names.append(name)
             elif first is not None and (file := log_file(name)) and file.last.sequence <= first.last.sequence:
                 names.append(name)

@@ -15,10 +15,9 @@ from wolfscale.replication.log.positions import CommittedSequence, seconds_on_le
 from wolfscale.replication.mariadb.applied import AppliedTracker
 from wolfscale.replication.members.backlog import Applied, Backlog
 from wolfscale.replication.members.notice import MemberNotice
-from wolfscale.replication.members.steps import DatabaseState
+from wolfscale.replication.members.steps import SERVING, DatabaseState
 from wolfscale.replication.recovery.decision import CloneNeeded
 
-SERVING = frozenset({DatabaseState.REPLICA, DatabaseState.PRIMARY})
 DEPOSED = "its term is over"
 
 

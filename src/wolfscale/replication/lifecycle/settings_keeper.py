@@ -6,9 +6,10 @@ import trio
 
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.net.timers import sleep_aligned
-from wolfscale.replication.lifecycle.condition import SERVING, Condition
+from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.version_rules import VersionRules
+from wolfscale.replication.members.steps import SERVING
 
 POLL_SECONDS = 1.0
 HARDENING_SECONDS = 5.0

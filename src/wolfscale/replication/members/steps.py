@@ -26,6 +26,9 @@ class DatabaseState(Enum):
     """A witness has no MariaDB."""
 
 
+SERVING = frozenset({DatabaseState.REPLICA, DatabaseState.PRIMARY})
+
+
 class Step(Enum):
     """The database's lifecycle takes one of these steps next."""
 
