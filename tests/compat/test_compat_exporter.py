@@ -3,7 +3,6 @@
 import contextlib
 import functools
 import os
-import socket
 import subprocess
 import urllib.request
 
@@ -12,7 +11,7 @@ import trio
 
 from tests.compat.compat_environment import DIRECTORY
 from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
-from wolfscale.demo.plan import LOOPBACK
+from wolfscale.demo.plan import LOOPBACK, free_ports
 
 pytestmark = pytest.mark.compat
 
@@ -47,8 +46,7 @@ def fetch(address):
 async def scrape(exporter, port, directory):
     options, log = directory / "exporter.cnf", directory / "exporter.log"
     options.write_text(OPTIONS.format(port))
-    with socket.create_server((LOOPBACK, 0)) as free:
-        address = f"{LOOPBACK}:{free.getsockname()[1]}"
+    address = f"{LOOPBACK}:{free_ports(1)[0]}"
     command = [exporter, f"--config.my-cnf={options}", f"--web.listen-address={address}"]
     command += [f"--collect.{name}" for name in COLLECTORS]
     metrics = None

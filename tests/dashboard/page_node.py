@@ -1,6 +1,5 @@
 """A node's HTTP side as far as the page uses it: the real page, and data that a test decides on."""
 
-import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -15,6 +14,7 @@ from wolfscale.api.models import NodeStatus
 from wolfscale.api.problems import ProblemBody
 from wolfscale.api.routes import dashboard, statements
 from wolfscale.api.services import Services
+from wolfscale.demo.plan import free_ports
 from wolfscale.statement_report import StatementReport
 
 
@@ -35,9 +35,7 @@ class FakeNode:
         self.failure: int | None = None
         self.silent = False
         self.asked = 0
-        with socket.socket() as probe:
-            probe.bind(("127.0.0.1", 0))
-            self.port: int = probe.getsockname()[1]
+        [self.port] = free_ports(1)
 
     @property
     def url(self) -> str:

@@ -13,7 +13,8 @@ from pathlib import Path
 
 from wolfscale.demo.accounts import DATABASE
 
-FIRST_FREE_PORT, FIRST_OUTGOING_PORT = 10_000, 32_768
+FIRST_FREE_PORT, FIRST_OUTGOING_PORT = 10_100, 32_768
+"""The range of free ports begins above 10080, to which browsers refuse to connect."""
 SHARES = 16
 """The range of free ports is divided into this many shares, and each process picks from one."""
 LOOPBACK = "127.0.0.1"
