@@ -40,11 +40,10 @@ async def run_on_leader(config: Config, work: Callable[[Connection], Awaitable[S
     secret = find_secret(config)
     account = node_account(config, secret)
     dialer = peer_dialer(config, secret, NAME)
-    cluster = FollowedCluster(dialer, (_own_address(config), *config.cluster.peers), quiet=True)
+    cluster = FollowedCluster(dialer, known_addresses(config), quiet=True)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(cluster.watch)
-        leader = await _leader(cluster)
-        stream = await dialer.open_stream(leader, "session", build_local())
+        stream = await dialer.open_stream(await leader_address(cluster), "session", build_local())
         connection = await Connection.connect(user=account.user, password=account.password, stream=stream)
         async with connection:
             statements = await work(connection)
@@ -61,7 +60,12 @@ async def run_on_leader(config: Config, work: Callable[[Connection], Awaitable[S
         nursery.cancel_scope.cancel()
 
 
-async def _leader(cluster: FollowedCluster) -> str:
+async def leader_address(cluster: FollowedCluster) -> str:
+    """Wait for a leader that accepts writes, and return its peer address.
+
+    Raises:
+        NoLeader: none has appeared in time.
+    """
     with trio.move_on_after(WAIT_SECONDS):
         while True:
             view = cluster.views.current
@@ -71,6 +75,11 @@ async def _leader(cluster: FollowedCluster) -> str:
     raise NoLeader(
         f"no node took writes for {WAIT_SECONDS:.0f} s: is this node running, and a majority of the others?"
     )
+
+
+def known_addresses(config: Config) -> tuple[str, ...]:
+    """Return the peer addresses in a node's configuration, beginning with the node's own."""
+    return _own_address(config), *config.cluster.peers
 
 
 def _own_address(config: Config) -> str:

@@ -153,7 +153,7 @@ class FollowedCluster:
         self.views = Views()
         """These views show the leader according to the best-informed node."""
         self.handler: Handler | None = None
-        """This handler responds to the requests that a node sends to the proxy."""
+        """This handler responds to a node's requests; without one, the follower has no sessions."""
         self.dialer = dialer
         self.leader_links = LeaderLinks(dialer)
         self._peers = tuple(peers)
@@ -342,9 +342,7 @@ class FollowedCluster:
 
     async def _answer(self, node: FollowedNode, name: str, arguments: dict[str, Any]) -> Any:
         """Handle a node's request; report sessions to one node only, so that no session is counted twice."""
-        if self.handler is None:
-            raise ControlLost("this proxy has not begun to serve")
-        if node is not self._asked:
+        if self.handler is None or node is not self._asked:
             return {"sessions": [], "uploads": 0}.get(name, msgspec.to_builtins(Killed()))
         return await self.handler(name, arguments)
 

@@ -1,0 +1,1 @@
+"""These modules connect `wolfscale.importing` to the cluster."""

@@ -1,0 +1,144 @@
+"""An import's sessions reach the leader's MariaDB as a standalone proxy's do, by the cluster's secret."""
+
+from collections.abc import AsyncIterator, Collection, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager, suppress
+
+import trio
+
+from wolfscale.api.problems import Problem
+from wolfscale.app.http.ddl_checks import checked_ddl
+from wolfscale.app.standalone_proxy.as_owner import leader_address
+from wolfscale.app.standalone_proxy.followed_cluster import FollowedCluster
+from wolfscale.errors import WolfScaleError
+from wolfscale.importing.errors import ImportFailed
+from wolfscale.importing.source import SESSION
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.client import DEFAULT_CAPABILITIES, Connection
+from wolfscale.mysql.constants import Capability
+from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.mysql.proxy_protocol import build_local
+from wolfscale.node.peers.dialer import Dialer
+from wolfscale.replication.mariadb.process import Account
+
+CALL_SECONDS = 10.0
+
+_SESSION = (
+    f"{SESSION}, max_statement_time=0, idle_transaction_timeout=0, idle_readonly_transaction_timeout=0, "
+    "idle_write_transaction_timeout=0, sql_safe_updates=0, completion_type=NO_CHAIN, unique_checks=1"
+)
+
+
+class ClusterTarget:
+    """This is the `Target` of a real import.
+
+    Args:
+        cluster: the cluster, while it is watched.
+        account: the account of the sessions. A switchover does not end those of the node's own account.
+    """
+
+    def __init__(self, cluster: FollowedCluster, account: Account) -> None:
+        self._cluster = cluster
+        self._account = account
+        self._terms: dict[Connection, int] = {}
+
+    async def end_stale_sessions(self) -> None:
+        """Close the sessions of earlier terms, whose leader may never respond, until cancelled."""
+        views = self._cluster.views
+        while True:
+            with views.while_term_lasts():
+                for connection, term in list(self._terms.items()):
+                    if term < views.current.term:
+                        await connection.aclose_forcefully()
+                await trio.sleep_forever()
+
+    async def connect(self, *, multi_statements: bool = False) -> Connection:
+        """Open a session on the leader; see `Target.connect`."""
+        cluster, account = self._cluster, self._account
+        address = await leader_address(cluster)
+        term = cluster.views.current.term
+        capabilities = DEFAULT_CAPABILITIES | (Capability.MULTI_STATEMENTS if multi_statements else 0)
+        self._terms = {each: began for each, began in self._terms.items() if not each.closed}
+        with cluster.views.while_term_lasts(), trio.move_on_after(CALL_SECONDS):
+            with _as_lost():
+                stream = await cluster.dialer.open_stream(address, "session", build_local())
+            connection = await Connection.connect(
+                user=account.user, password=account.password, stream=stream, capabilities=int(capabilities)
+            )
+            try:
+                await connection.query(_SESSION)
+                # A switchover ends only those sessions that it finds after it has turned read_only on.
+                if await connection.value(f"SELECT @@server_id = {term} AND NOT @@read_only") == "1":
+                    self._terms[connection] = term
+                    return connection
+            finally:
+                if connection not in self._terms:
+                    await connection.aclose_forcefully()
+        raise ConnectionLost("the leader has just changed")
+
+    @asynccontextmanager
+    async def definition(
+        self, connection: Connection, tables: Collection[TableName] | None = None
+    ) -> AsyncIterator[None]:
+        """Hold the leader's intent mark; see `Target.definition`."""
+        session = {"connection_id": connection.connection_id, "term": self._terms.get(connection, -1)}
+        with _as_lost():
+            named = None if tables is None else list(tables)
+            await self._cluster.control.request("intent_begin", tables=named, **session)
+        finished = False
+        try:
+            yield
+            finished = True
+        except (ServerError, ImportFailed):
+            finished = True
+            raise
+        finally:
+            # If this call fails, the leader sees by itself when the session has ended.
+            deadline = trio.current_time() + CALL_SECONDS
+            with trio.CancelScope(shield=True, deadline=deadline), suppress(WolfScaleError):
+                await self._cluster.control.request("intent_end", finished=finished, **session)
+
+    async def checked(self, connection: Connection, ddl: str) -> str:
+        """Apply the proxy's refusals and rewrites; see `Target.checked`."""
+        return await checked_for_import(connection, ddl, self._cluster.views.current.node_account)
+
+    async def has_defined(self, *, term: int, connection_id: int, after: int) -> bool | None:
+        """Ask the log about a session's DDL; see `Target.has_defined`."""
+        with _as_lost():
+            groups = await self._cluster.control.groups_written(
+                term=term, thread_id=connection_id, after=after, definition=True, marked=False
+            )
+        return None if groups is None else any(not group.plain for group in groups)
+
+
+@asynccontextmanager
+async def open_target(
+    dialer: Dialer, addresses: Sequence[str], account: Account
+) -> AsyncIterator[ClusterTarget]:
+    """Yield the target for the cluster that has nodes at these peer addresses."""
+    cluster = FollowedCluster(dialer, addresses, quiet=True)
+    target = ClusterTarget(cluster, account)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(cluster.watch)
+        nursery.start_soon(target.end_stale_sessions)
+        yield target
+        nursery.cancel_scope.cancel()
+
+
+async def checked_for_import(connection: Connection, ddl: str, node_account: str) -> str:
+    """Check DDL as if it came over HTTP, and return the SQL to send.
+
+    Raises:
+        ImportFailed: the cluster refuses the statement.
+    """
+    try:
+        return await checked_ddl(connection, ddl, node_account)
+    except Problem as problem:
+        raise ImportFailed(problem.body.message) from problem
+
+
+@contextmanager
+def _as_lost() -> Iterator[None]:
+    try:
+        yield
+    except (WolfScaleError, OSError) as error:
+        raise ConnectionLost(f"the leader cannot be reached: {error}") from error

@@ -1,0 +1,47 @@
+"""An import derives its account's password, and the key that hides the source's, from the cluster secret."""
+
+import os
+
+import msgspec
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from wolfscale.importing.errors import ImportFailed
+from wolfscale.importing.source import Source
+from wolfscale.replication.mariadb.process import Account
+from wolfscale.security.keys import derived_key
+
+USER = "wolfscale_import"
+"""The import writes with this account at localhost, which exists only while the import does."""
+
+_NONCE_BYTES = 12
+
+
+def import_account(secret: bytes) -> Account:
+    """Return the account with which an import writes."""
+    return Account(user=USER, password=derived_key(secret, "import account").hex())
+
+
+def sealed(source: Source, secret: bytes) -> bytes:
+    """Encrypt the source's settings for a table that administrators can read."""
+    nonce = os.urandom(_NONCE_BYTES)
+    return nonce + _cipher(secret).encrypt(nonce, msgspec.json.encode(source), None)
+
+
+def unsealed(data: bytes, secret: bytes) -> Source:
+    """Decrypt the source's settings.
+
+    Raises:
+        ImportFailed: they were encrypted under another secret.
+    """
+    try:
+        text = _cipher(secret).decrypt(data[:_NONCE_BYTES], data[_NONCE_BYTES:], None)
+    except InvalidTag as error:
+        raise ImportFailed(
+            "the import began under another secret of the cluster: run `wolfscale import cancel`"
+        ) from error
+    return msgspec.json.decode(text, type=Source)
+
+
+def _cipher(secret: bytes) -> AESGCM:
+    return AESGCM(derived_key(secret, "import source"))

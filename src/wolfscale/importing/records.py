@@ -1,0 +1,190 @@
+"""An import keeps all of its state as JSON in the rows of one table, so the state fails over with the data.
+
+A row is named after the class of its record. Times are in seconds since 1970.
+"""
+
+from collections.abc import Sequence
+from enum import Enum
+from typing import TypeVar
+
+import msgspec
+
+from wolfscale.importing.source import Position
+from wolfscale.mysql.client import Connection, Row
+from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.literals import literal
+from wolfscale.replication.mariadb.schema import SCHEMA
+
+TABLE = f"{SCHEMA}.import_state"
+CREATE_TABLE = (
+    f"CREATE TABLE IF NOT EXISTS {TABLE} (name VARCHAR(64) CHARACTER SET ascii NOT NULL PRIMARY KEY, "
+    "value LONGBLOB NOT NULL) ENGINE=InnoDB"
+)
+SELECT_ALL = f"SELECT name, value FROM {TABLE}"
+
+_Record = TypeVar("_Record", bound=msgspec.Struct)
+
+
+class Phase(Enum):
+    """An import passes through these phases."""
+
+    COPYING = "copying"
+    FOLLOWING = "following"
+    OPENING = "opening"
+    """The source is no longer followed; the last steps before clients may write are under way."""
+    FINISHED = "finished"
+
+    @property
+    def is_closed(self) -> bool:
+        """Return whether clients must not write to the import's databases."""
+        return self is not Phase.FINISHED
+
+
+class Plan(msgspec.Struct, frozen=True, kw_only=True):
+    """The plan says what is imported. Only the commands write it.
+
+    Attributes:
+        id: tells this import from earlier ones.
+        address: the source's host and port.
+        sealed: the `Source`, encrypted with a key from the cluster's secret; empty once it is not needed.
+        accounts: the user and host of each account that the import has created; a role has no host.
+        way_back: the cluster's GTID position at which its data equalled the source's.
+        is_mysql: whether the source is MySQL.
+    """
+
+    id: str
+    phase: Phase
+    address: str
+    databases: tuple[str, ...]
+    sealed: bytes
+    accounts: tuple[tuple[str, str], ...] = ()
+    way_back: str = ""
+    is_mysql: bool = False
+
+
+class Copying(msgspec.Struct, frozen=True, kw_only=True):
+    """The copy reports its progress every few seconds.
+
+    Attributes:
+        share: the estimated part that is done, from 0 to 1.
+        loaded_bytes: the length of the statements that are loaded.
+    """
+
+    at: float
+    share: float = 0.0
+    loaded_bytes: int = 0
+    seconds_left: float | None = None
+
+
+class Attempt(msgspec.Struct, frozen=True, kw_only=True):
+    """An attempt names the session that runs the next DDL statement, and a GTID sequence before it."""
+
+    term: int
+    connection_id: int
+    after: int
+
+
+class Applied(msgspec.Struct, frozen=True, kw_only=True):
+    """This record changes in the same transaction as the rows; it exists only while the source is followed.
+
+    Attributes:
+        position: the end of what is applied.
+        current_at: the time up to which the cluster has the source's changes.
+        changes: the number of applied transactions and DDL statements that concern the databases.
+        attempt: the last attempt at the DDL statement after `position`, if there was one.
+    """
+
+    position: Position
+    current_at: float
+    changes: int = 0
+    attempt: Attempt | None = None
+
+
+class Trouble(msgspec.Struct, frozen=True, kw_only=True):
+    """This record exists while the source cannot be followed.
+
+    Attributes:
+        reason: what has happened; it quotes no statement, whose literals may be secret.
+        has_stopped: whether the import waits for the operator; otherwise it keeps trying.
+        statement: the statement at which it has stopped, if any.
+        position: the end of that statement.
+    """
+
+    reason: str
+    has_stopped: bool = False
+    statement: str = ""
+    position: Position | None = None
+
+
+class Decision(msgspec.Struct, frozen=True, kw_only=True):
+    """The operator has replaced the statement that ends at a position, by nothing if `instead` is empty."""
+
+    position: Position
+    instead: str = ""
+
+
+class Comparison(msgspec.Struct, frozen=True, kw_only=True):
+    """The comparison with the source has come this far; deleting the record begins another.
+
+    Attributes:
+        share: the estimated part that is done, from 0 to 1.
+        table: the database and the table at which it continues.
+        rest: the condition for the rows of that table that are left.
+        differing: the first tables that differ, each with what differs.
+        ended_at: when it ended; None while it runs.
+    """
+
+    share: float = 0.0
+    table: tuple[str, str] = ("", "")
+    rest: str = "TRUE"
+    differing: tuple[str, ...] = ()
+    ended_at: float | None = None
+
+
+class State(msgspec.Struct, frozen=True, kw_only=True):
+    """The state holds the records of an import as they were at one moment."""
+
+    plan: Plan
+    copying: Copying | None = None
+    applied: Applied | None = None
+    trouble: Trouble | None = None
+    decision: Decision | None = None
+    comparison: Comparison | None = None
+
+
+def state_of(rows: Sequence[Row]) -> State | None:
+    """Return the state in the result of `SELECT_ALL`, or None if there is no import."""
+    values = {name: msgspec.json.decode(value or "") for name, value in rows}
+    return msgspec.convert(values, State) if "plan" in values else None
+
+
+async def read_state(connection: Connection) -> State | None:
+    """Read the state of the cluster's import, or None if there is none."""
+    try:
+        return state_of((await connection.query(SELECT_ALL)).rows)
+    except ServerError as error:
+        if error.errno != Errno.NO_SUCH_TABLE:
+            raise
+        return None
+
+
+async def locked(connection: Connection, kind: type[_Record]) -> _Record | None:
+    """Read a record, and lock it until the end of the transaction."""
+    value = await connection.value(f"SELECT value FROM {TABLE} WHERE name = {_name(kind)} FOR UPDATE")
+    return None if value is None else msgspec.json.decode(value, type=kind)
+
+
+def storing(record: msgspec.Struct) -> str:
+    """Return the statement that stores a record."""
+    row = f"{_name(type(record))}, {literal(msgspec.json.encode(record))}"
+    return f"INSERT INTO {TABLE} VALUES ({row}) ON DUPLICATE KEY UPDATE value = VALUES(value)"
+
+
+def deleting(*kinds: type[msgspec.Struct]) -> str:
+    """Return the statement that deletes the records of some kinds."""
+    return f"DELETE FROM {TABLE} WHERE name IN ({', '.join(map(_name, kinds))})"
+
+
+def _name(kind: type[msgspec.Struct]) -> str:
+    return literal(kind.__name__.lower())

@@ -1,0 +1,188 @@
+"""The source is the server that an import reads. Its positions are files and offsets of its binary log.
+
+GTIDs would not serve as positions: MySQL's are of another kind, and Galera's differ from node to node.
+"""
+
+import ssl
+from enum import Enum
+
+import msgspec
+import trio
+
+from wolfscale.importing.errors import ImportFailed, SourceUnavailable
+from wolfscale.importing.login import log_in
+from wolfscale.mariadb_versions import parse_version
+from wolfscale.mysql.client import Connection
+from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.errors import ProtocolError, ServerError
+from wolfscale.replication.comparison.primary_position import READINGS
+
+LOGIN_SECONDS = 10.0
+SNAPSHOT_ATTEMPTS = 60
+RETRY_SECONDS = 0.1
+
+SESSION = (
+    "SET SESSION character_set_client=utf8mb4, character_set_results=utf8mb4, "
+    "collation_connection=utf8mb4_general_ci, sql_mode='', time_zone='+00:00', autocommit=1, "
+    "sql_select_limit=18446744073709551615, sql_big_selects=1, sql_quote_show_create=1, "
+    "wait_timeout=86400, net_write_timeout=86400"
+)
+"""Sessions on the source and on the cluster begin with these settings, so that both show values alike."""
+_MARIADB = ", max_statement_time=0, idle_transaction_timeout=0, idle_readonly_transaction_timeout=0"
+_MYSQL = ", max_execution_time=0"
+_IDENTITY = "SELECT CONCAT(@@hostname, ':', @@port, ' with server_id ', @@server_id)"
+
+
+class Tls(Enum):
+    """Connections to the source have one of these kinds of protection."""
+
+    OFF = "off"
+    UNVERIFIED = "unverified"
+    VERIFIED = "verified"
+
+
+class Position(msgspec.Struct, frozen=True, order=True):
+    """A position lies between two events of the source's binary log; later ones compare greater."""
+
+    number: int
+    offset: int
+    file: str
+
+    @classmethod
+    def at(cls, file: str, offset: int) -> "Position":
+        """Return the position at an offset of a binlog file."""
+        return cls(int(file.rpartition(".")[2]), offset, file)
+
+    def __str__(self) -> str:
+        return f"{self.file}:{self.offset}"
+
+
+class Source(msgspec.Struct, frozen=True, kw_only=True):
+    """These settings lead to the source.
+
+    Attributes:
+        authority: the certificates of the CA, as PEM; empty for those of the operating system.
+        identity: what `identity_of` must return, since positions hold for one server; empty for any.
+    """
+
+    host: str
+    port: int
+    user: str
+    password: str
+    tls: Tls = Tls.OFF
+    authority: str = ""
+    identity: str = ""
+
+    def __repr__(self) -> str:
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+    async def connect(self) -> Connection:
+        """Open a session with the settings of `SESSION` and without timeouts.
+
+        Raises:
+            SourceUnavailable: the login has failed.
+            ImportFailed: another server responds at the address.
+        """
+        try:
+            with trio.fail_after(LOGIN_SECONDS):
+                connection = await log_in(self.host, self.port, self.user, self.password, self._context())
+                try:
+                    await connection.query(SESSION + (_MYSQL if is_mysql(connection) else _MARIADB))
+                    if self.identity and (found := await identity_of(connection)) != self.identity:
+                        raise ImportFailed(
+                            f"{self} leads to the server {found}, and the import's position is one of "
+                            f"{self.identity}: name that server itself, not a load balancer"
+                        )
+                except BaseException:
+                    await connection.aclose_forcefully()
+                    raise
+        except trio.TooSlowError as error:
+            raise SourceUnavailable(f"the source {self} did not respond for {LOGIN_SECONDS:g} s") from error
+        except (OSError, ProtocolError, ServerError) as error:
+            cause = error.__cause__ if isinstance(error, OSError) and error.__cause__ else error
+            while isinstance(cause, BaseExceptionGroup):
+                cause = cause.exceptions[0]
+            raise SourceUnavailable(f"cannot log in to the source {self}: {cause}") from error
+        return connection
+
+    def _context(self) -> ssl.SSLContext | None:
+        if self.tls is Tls.OFF:
+            return None
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        if self.tls is Tls.UNVERIFIED:
+            context.check_hostname = False
+            context.verify_mode = ssl.CERT_NONE
+        elif self.authority:
+            context.load_verify_locations(cadata=self.authority)
+        else:
+            context.load_default_certs()
+        return context
+
+
+def is_mysql(connection: Connection) -> bool:
+    """Return whether a connection leads to MySQL and not to MariaDB."""
+    return "mariadb" not in connection.server_version.lower()
+
+
+async def identity_of(connection: Connection) -> str:
+    """Return what tells a server from the others that its address might lead to."""
+    return await connection.value(_IDENTITY) or ""
+
+
+async def end_of_binlog(connection: Connection) -> Position:
+    """Return the position after the last event that the source has written."""
+    is_renamed = is_mysql(connection) and (parse_version(connection.server_version) or ()) >= (8, 2)
+    result = await connection.query("SHOW BINARY LOG STATUS" if is_renamed else "SHOW MASTER STATUS")
+    if not result.rows:
+        raise SourceUnavailable("the source has no binary log")
+    file, offset, *_ = result.rows[0]
+    return Position.at(file or "", int(offset or 0))
+
+
+async def begin_snapshot(connection: Connection) -> None:
+    """Begin a transaction that reads all InnoDB tables as they are now; an open one is committed."""
+    await connection.query("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+    await connection.query("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY")
+
+
+async def open_snapshot(connection: Connection) -> Position:
+    """Begin a snapshot on the source, and return its position. Only MySQL needs a short lock for that.
+
+    Raises:
+        SourceUnavailable: the source has been too busy each time.
+    """
+    for _ in range(SNAPSHOT_ATTEMPTS):
+        await connection.query("ROLLBACK")
+        position = await (_under_lock if is_mysql(connection) else _without_lock)(connection)
+        if position is not None:
+            return position
+        await trio.sleep(RETRY_SECONDS)
+    raise SourceUnavailable("the source is too busy for a snapshot: end its long statements")
+
+
+async def _without_lock(connection: Connection) -> Position | None:
+    """Take the snapshot's position from MariaDB, which may show another session's (MARIADB.md, 39)."""
+    await begin_snapshot(connection)
+    readings = set()
+    for _ in range(READINGS):
+        [(_, file), (_, offset)] = (await connection.query("SHOW STATUS LIKE 'binlog_snapshot_%'")).rows
+        readings.add(Position.at(file or "", int(offset or 0)))
+    position = readings.pop()
+    return position if not readings and position <= await end_of_binlog(connection) else None
+
+
+async def _under_lock(connection: Connection) -> Position | None:
+    # Writers queue behind a lock that waits, so it waits briefly and leaves them time between attempts.
+    await connection.query("SET SESSION lock_wait_timeout=1")
+    try:
+        await connection.query("FLUSH LOCAL TABLES WITH READ LOCK")
+    except ServerError as error:
+        if error.errno != Errno.LOCK_WAIT_TIMEOUT:
+            raise
+        await trio.sleep(1)
+        return None
+    await begin_snapshot(connection)
+    position = await end_of_binlog(connection)
+    await connection.query("UNLOCK TABLES")
+    await connection.query("SET SESSION lock_wait_timeout=DEFAULT")
+    return position

@@ -1,0 +1,82 @@
+"""An import reaches the cluster through a `Target`, which `wolfscale.app` provides."""
+
+from collections.abc import Awaitable, Callable, Collection
+from contextlib import AbstractAsyncContextManager
+from typing import Protocol, TypeVar
+
+import trio
+
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.client import Connection
+from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.errors import ConnectionLost, ServerError
+
+RETRY_SECONDS = 0.2
+
+_PASSING = frozenset(
+    {
+        Errno.CONNECTION_KILLED,
+        Errno.LOCK_DEADLOCK,
+        Errno.LOCK_WAIT_TIMEOUT,
+        Errno.QUERY_INTERRUPTED,
+        Errno.SERVER_SHUTDOWN,
+    }
+)
+
+_Result = TypeVar("_Result")
+
+
+class Target(Protocol):
+    """A target gives sessions with all privileges on the leader's MariaDB, which end with its term."""
+
+    async def connect(self, *, multi_statements: bool = False) -> Connection:
+        """Wait for a leader, and open a session there with the settings of `source.SESSION`.
+
+        Raises:
+            ConnectionLost: the leader has just changed.
+            WolfScaleError: no leader has appeared in time.
+        """
+
+    def definition(
+        self, connection: Connection, tables: Collection[TableName] | None = None
+    ) -> AbstractAsyncContextManager[None]:
+        """Hold the leader's intent mark, which each statement needs that is no InnoDB transaction.
+
+        Args:
+            connection: the session that runs the statements.
+            tables: the tables whose rows they may change; None if these are not known.
+
+        Raises:
+            ConnectionLost: the leader has changed.
+        """
+
+    async def checked(self, connection: Connection, ddl: str) -> str:
+        """Apply the proxy's refusals and rewrites to one DDL statement, and return what to send.
+
+        Raises:
+            ImportFailed: the cluster refuses the statement; the message says why.
+        """
+
+    async def has_defined(self, *, term: int, connection_id: int, after: int) -> bool | None:
+        """Return whether a session of an earlier term has logged DDL after a GTID sequence, if known.
+
+        Raises:
+            ConnectionLost: no node can be asked now.
+        """
+
+
+def is_passing(error: BaseException) -> bool:
+    """Return whether an error comes from a lock or a change of leader, so that another attempt may work."""
+    return isinstance(error, ConnectionLost) or (isinstance(error, ServerError) and error.errno in _PASSING)
+
+
+async def on_leader(target: Target, work: Callable[[Connection], Awaitable[_Result]]) -> _Result:
+    """Run idempotent work in a new session on the leader, and again after each passing error."""
+    while True:
+        try:
+            async with await target.connect() as connection:
+                return await work(connection)
+        except (ConnectionLost, ServerError) as error:
+            if not is_passing(error):
+                raise
+        await trio.sleep(RETRY_SECONDS)

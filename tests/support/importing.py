@@ -1,0 +1,52 @@
+"""Sources for imports, and a target that is one plain MariaDB."""
+
+from contextlib import asynccontextmanager
+
+from tests.support.mariadb import ScratchMariaDB
+from wolfscale.app.importing.target import checked_for_import
+from wolfscale.importing.records import CREATE_TABLE
+from wolfscale.importing.source import SESSION, Source
+from wolfscale.mysql.client import DEFAULT_CAPABILITIES
+from wolfscale.mysql.constants import Capability
+
+SOURCE_ARGUMENTS = ("--log-bin=bin", "--server-id=1", "--binlog-format=ROW", "--character-set-server=utf8mb4")
+USER, PASSWORD = "mover", "the source's pässword"
+PRIVILEGES = "SELECT, SHOW VIEW, TRIGGER, EVENT, REPLICATION SLAVE, REPLICATION CLIENT"
+
+
+def source_server(*arguments):
+    """A server, not yet started, whose binary log an import can follow."""
+    return ScratchMariaDB(arguments=[*SOURCE_ARGUMENTS, *arguments], tcp=True)
+
+
+def as_source(server):
+    """Make the account that the manual asks for, and return the settings that lead to it."""
+    password = PASSWORD.replace("'", "''")
+    server.execute(
+        f"CREATE USER IF NOT EXISTS {USER} IDENTIFIED BY '{password}'", f"GRANT {PRIVILEGES} ON *.* TO {USER}"
+    )
+    return Source(host="127.0.0.1", port=server.port, user=USER, password=PASSWORD)
+
+
+class PlainTarget:
+    """A `Target` for the tests that need no cluster."""
+
+    def __init__(self, server):
+        self.server = server
+        server.execute("CREATE DATABASE IF NOT EXISTS wolfscale", CREATE_TABLE)
+
+    async def connect(self, *, multi_statements=False):
+        more = Capability.MULTI_STATEMENTS if multi_statements else 0
+        connection = await self.server.connect(capabilities=int(DEFAULT_CAPABILITIES | more))
+        await connection.query(SESSION)
+        return connection
+
+    @asynccontextmanager
+    async def definition(self, connection, tables=None):
+        yield
+
+    async def checked(self, connection, ddl):
+        return await checked_for_import(connection, ddl, "wolfscale")
+
+    async def has_defined(self, *, term, connection_id, after):
+        return None
