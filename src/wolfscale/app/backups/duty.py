@@ -1,8 +1,5 @@
 """A node appoints the keeper while it leads, and runs the keeper's process while it is appointed."""
 
-import os
-import subprocess
-import sys
 import time
 from collections.abc import Sequence
 from contextlib import aclosing, suppress
@@ -12,9 +9,9 @@ from msgspec.structs import replace
 
 from wolfscale import logs
 from wolfscale.app.backups.appointment import best_keeper, may_back_up
-from wolfscale.app.backups.lines import lines_of, send_line
 from wolfscale.app.backups.options import KeeperOptions
 from wolfscale.app.child_messages import decoded
+from wolfscale.app.child_process import child_process, lines_of, send_line
 from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.node.cluster import NodeCluster
 from wolfscale.app.node.identity import certificate_files
@@ -25,7 +22,6 @@ from wolfscale.config import Config
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.node import Node
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
-from wolfscale.replication.mariadb.children import Child, spawn
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.members.backups import BackupNotice, KeeperReport
 from wolfscale.replication.members.cluster import Peer
@@ -34,7 +30,6 @@ from wolfscale.replication.members.steps import DatabaseState
 log = logs.logger("wolfscale.app.backups")
 
 TICK_SECONDS = 1.0
-STOP_SECONDS = 5.0
 LEADERLESS_SECONDS = 30.0
 """A keeper that has heard of no appointment for this long may have a successor, and only uploads the log."""
 GIVE_UP_ROUNDS = 6
@@ -142,39 +137,27 @@ class BackupDuty:
 
     async def _run_process(self) -> int:
         log.info("this member keeps the backups", target=self._own.target)
-        command = [sys.executable, "-m", "wolfscale.app.backups.process"]
-        child = spawn(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=None)
-        try:
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._send_orders, child)
-                nursery.start_soon(self._read_reports, child)
-                while self._own.keeps and child.exit_code is None:
-                    with trio.move_on_after(TICK_SECONDS):
-                        await child.wait()
-                nursery.cancel_scope.cancel()
-        finally:
-            # With its input closed, the process ends its programs and removes its files.
-            with trio.CancelScope(shield=True, deadline=trio.current_time() + STOP_SECONDS):
-                await child.wait()
-            code = await child.end()
-        return code
-
-    async def _send_orders(self, child: Child) -> None:
-        assert child.stdin is not None
-        async with trio.lowlevel.FdStream(os.dup(child.stdin.fileno())) as stream:
-            child.stdin.close()
-            with suppress(trio.BrokenResourceError):
-                await send_line(stream, self._options())
-                while True:
-                    await send_line(stream, self._orders())
-                    await sleep_aligned(TICK_SECONDS)
-
-    async def _read_reports(self, child: Child) -> None:
-        assert child.stdout is not None
         async with (
-            trio.lowlevel.FdStream(os.dup(child.stdout.fileno())) as stream,
-            aclosing(lines_of(stream)) as lines,
+            child_process("wolfscale.app.backups.process") as (child, to_child, from_child),
+            trio.open_nursery() as nursery,
         ):
+            nursery.start_soon(self._send_orders, to_child)
+            nursery.start_soon(self._read_reports, from_child)
+            while self._own.keeps and child.exit_code is None:
+                with trio.move_on_after(TICK_SECONDS):
+                    await child.wait()
+            nursery.cancel_scope.cancel()
+        return await child.wait()
+
+    async def _send_orders(self, stream: trio.abc.SendStream) -> None:
+        with suppress(trio.BrokenResourceError):
+            await send_line(stream, self._options())
+            while True:
+                await send_line(stream, self._orders())
+                await sleep_aligned(TICK_SECONDS)
+
+    async def _read_reports(self, stream: trio.abc.ReceiveStream) -> None:
+        async with aclosing(lines_of(stream)) as lines:
             async for line in lines:
                 self._take_report(decoded(line, KeeperReport))
 
@@ -197,8 +180,6 @@ class BackupDuty:
                 archive_every=backup.archive_every_seconds,
             ),
             spool=self._config.data_dir / SPOOL,
-            log_format=logs.current_format(),
-            log_level=logs.current_level(),
         )
 
     def _orders(self) -> Orders:

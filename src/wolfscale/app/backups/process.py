@@ -5,17 +5,15 @@ own, it takes no time from the node's Raft loop, and whatever a store does to it
 """
 
 import os
-import signal
 from collections.abc import AsyncIterator
 from contextlib import aclosing, suppress
 from functools import partial
 
 import trio
 
-from wolfscale import logs
-from wolfscale.app.backups.lines import lines_of, send_line
 from wolfscale.app.backups.options import KeeperOptions
 from wolfscale.app.child_messages import decoded
+from wolfscale.app.child_process import ignore_interrupts, lines_of, send_line, set_up_child
 from wolfscale.app.proxies.leader_session import open_log
 from wolfscale.backup.keeper.keeper import Keeper
 from wolfscale.backup.keeper.orders import Orders
@@ -23,14 +21,11 @@ from wolfscale.backup.keeper.spool import emptied
 from wolfscale.backup.store.rclone import Remote
 from wolfscale.backup.take import OPEN_FILES
 from wolfscale.host.process import allow_open_files
-from wolfscale.node.peers.dialer import Dialer
-from wolfscale.node.peers.tls import Credentials
 
 
 def main() -> None:
     """Keep the cluster's backups until the node closes the standard input."""
-    # A Ctrl-C in the terminal goes to the whole process group.
-    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    ignore_interrupts()
     allow_open_files(OPEN_FILES)
     trio.run(_run)
 
@@ -51,9 +46,7 @@ async def _run() -> None:
 async def _keep(
     options: KeeperOptions, first: Orders, lines: AsyncIterator[bytes], to_node: trio.abc.SendStream
 ) -> None:
-    secret = options.secret.decode(errors="replace")
-    logs.configure(format=options.log_format, level=options.log_level, secrets=[secret])
-    dialer = Dialer(Credentials.load(options.certificates, options.secret, options.name))
+    dialer = set_up_child(options)
     keeper = Keeper(
         node=options.name,
         target=Remote(target=options.target, config=options.rclone_config),
