@@ -23,6 +23,7 @@ from wolfscale.app.http.api_account import api_account, keep_account
 from wolfscale.app.http.gateway import Gateway
 from wolfscale.app.http.helper_columns import HelperColumns
 from wolfscale.app.http.status import NodeStatusSource
+from wolfscale.app.importing.duty import ImportDuty
 from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.node.bootstrap import check_not_bootstrapped_before, keep_note
 from wolfscale.app.node.cluster import NodeCluster
@@ -199,6 +200,7 @@ class _Member:
         self._verifications = Verifications(node, parts.lifecycle if parts else None)
         server = (parts.database, parts.lifecycle) if parts else None
         self._backups = BackupDuty(config, secret, node, announcement, server)
+        self._imports: ImportDuty | None = None
         self._statements = StatementCalls(node, callers)
         self._api_account = api_account(secret)
         logs.hide(self._api_account.password)
@@ -218,6 +220,8 @@ class _Member:
         )
         if parts is not None:
             node.before_reading = parts.lifecycle.wait_visible
+            self._imports = ImportDuty(config, secret, node, parts.database, parts.lifecycle)
+            parts.lifecycle.before_writable = self._imports.read
             accounts = AccountLookup(node, parts.database, parts.lifecycle.is_in_doubt)
             visible = VisibleCalls(node, parts.database, parts.lifecycle)
             procedures = ProcedureCalls(node, parts.lifecycle, parts.database)
@@ -305,6 +309,8 @@ class _Member:
         nursery.start_soon(self._ids.run)
         nursery.start_soon(self._partitions.run)
         nursery.start_soon(self._backups.run)
+        if self._imports is not None:
+            nursery.start_soon(self._imports.run)
         nursery.start_soon(keep_note, self._node, self._note)
         nursery.start_soon(keep_log_short, self._node, self._storage, self._notice, self._config.wal)
         if self._parts is None:

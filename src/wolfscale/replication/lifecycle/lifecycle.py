@@ -149,6 +149,8 @@ class Lifecycle:
         """The feed waits at these barriers before it sends certain groups."""
         self.count_uploads: Callable[[], Awaitable[int]] = no_uploads
         """The callback counts the long commands that proxies are forwarding; a drain lets them finish."""
+        self.before_writable: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
+        """A new primary awaits this callback when it has all data, and before it announces itself."""
         self.feed_demand = feed.demand
         """Tasks renew this demand while a client may notice how far this MariaDB lags."""
         self.applied_demand = feed.applied_demand
@@ -227,6 +229,7 @@ class Lifecycle:
             hand_over=self._transfer,
             wait_chosen=self._leader_choice.wait_chosen,
             count_uploads=self._count_uploads,
+            before_writable=self._before_writable,
         )
 
     # State that other components read
@@ -365,6 +368,9 @@ class Lifecycle:
     async def _count_uploads(self) -> int:
         # The callback is looked up late, because the proxies start after this object is created.
         return await self.count_uploads()
+
+    async def _before_writable(self) -> None:
+        await self.before_writable()
 
     # The loop
 

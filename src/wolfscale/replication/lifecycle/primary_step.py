@@ -43,6 +43,7 @@ class PrimaryStep:
         hand_over: LeadershipTransfer,
         wait_chosen: Callable[[], Awaitable[None]],
         count_uploads: Callable[[], Awaitable[int]],
+        before_writable: Callable[[], Awaitable[None]],
     ) -> None:
         """Set up the primary step without running it.
 
@@ -55,6 +56,7 @@ class PrimaryStep:
             hand_over: the planned leadership transfer, if any, and its target.
             wait_chosen: returns when no other member should lead in this member's place.
             count_uploads: returns the number of long commands that proxies are forwarding to the server.
+            before_writable: is the last step of a promotion.
         """
         self._context = context
         self._condition = condition
@@ -64,6 +66,7 @@ class PrimaryStep:
         self._transfer = hand_over
         self._wait_chosen = wait_chosen
         self._count_uploads = count_uploads
+        self._before_writable = before_writable
         self._role: PrimaryRole | None = None
 
     async def wait_visible(self, index: int) -> None:
@@ -143,6 +146,7 @@ class PrimaryStep:
                     await role.promote(nursery)
                 watching.cancel_scope.cancel()
         await self._settings.apply()
+        await self._before_writable()
         context.barriers.settle_by(role.settler)
         self._role = role
         condition.writable_term = role.term
