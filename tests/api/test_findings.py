@@ -16,6 +16,7 @@ from wolfscale.api.models import (
     DifferingStatus,
     FailoverStatus,
     HostStatus,
+    ImportStatus,
     LoadStatus,
     LockStatus,
     LogStatus,
@@ -79,6 +80,12 @@ def backed_up(**changes: object) -> NodeStatus:
     return node().model_copy(update={"backup": backup.model_copy(update=changes)})
 
 
+def importing(**changes: object) -> NodeStatus:
+    """A healthy cluster with an import that gets on but for these changes."""
+    status = ImportStatus(source="old:3306", databases=("shop",), phase="copying", copy_silent_seconds=59.0)
+    return node().model_copy(update={"importing": status.model_copy(update=changes)})
+
+
 LED = HEALTHY[0].id
 ERROR, WARNING, INFO = Severity.ERROR, Severity.WARNING, Severity.INFO
 
@@ -88,6 +95,10 @@ ROWS: list[tuple[str, NodeStatus, Severity, str, str]] = [
     ("stale log", backed_up(log_stale_at=NOW - 1), ERROR, "lacks the last 15 minutes", "store"),
     ("stale backup", backed_up(backup_stale_at=NOW - 1), WARNING, "is 3 days old", "sound data"),
     ("failing upload", backed_up(problem="full"), WARNING, "fail on node-2: full", "tried again"),
+    ("stopped import", importing(problem="x", stopped=True), ERROR, "has stopped: x", "import resume"),
+    ("differing import", importing(differing=("shop.t",)), ERROR, "source: shop.t", "import compare"),
+    ("lost source", importing(problem="x"), WARNING, "cannot follow old:3306: x", "keeps trying"),
+    ("silent copy", importing(copy_silent_seconds=61.0), WARNING, "reported for 61 s", "import cancel"),
     ("gap", backed_up(gaps=1), INFO, "has a gap", "backup list"),
     ("two targets", backed_up(targets={"a": "/b", "b": ""}), WARNING, "a /b, b none", "[backup]"),
     (
@@ -631,7 +642,9 @@ def test_situation_is_found_with_its_next_step(
     assert next_step in matching[0].next_step
 
 
-@pytest.mark.parametrize("status", [node(), follower(), backed_up()], ids=["leader", "follower", "backups"])
+@pytest.mark.parametrize(
+    "status", [node(), follower(), backed_up(), importing()], ids=["leader", "follower", "backups", "import"]
+)
 def test_healthy_cluster_has_no_finding(status: NodeStatus) -> None:
     assert seen(status) == ()
 

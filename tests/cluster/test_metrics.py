@@ -13,7 +13,7 @@ from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnde
 from tests.support.cluster.writing import writers_running
 from wolfscale.api.client import ask
 from wolfscale.api.dashboard_models import DashboardData
-from wolfscale.app.observation.metrics import backups
+from wolfscale.app.observation.metrics import backups, imports
 from wolfscale.app.observation.metrics.metric import Kind, Metric
 from wolfscale.app.observation.metrics.process import CERTIFICATE_END
 from wolfscale.app.observation.metrics.table import METRICS
@@ -21,8 +21,8 @@ from wolfscale.demo.cluster import Part
 
 pytestmark = pytest.mark.cluster
 
-SHOWN = tuple(metric for metric in METRICS if metric not in (CERTIFICATE_END, *backups.METRICS))
-"""This cluster makes its own certificates, which never expire, and has no target for backups."""
+SHOWN = tuple(each for each in METRICS if each not in (CERTIFICATE_END, *backups.METRICS, *imports.METRICS))
+"""This cluster makes its own certificates, which never expire, and has neither backups nor an import."""
 OPENMETRICS = "application/openmetrics-text; version=1.0.0"
 READS = 50
 

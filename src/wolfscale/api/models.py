@@ -381,6 +381,38 @@ class BackupStatus(Shown):
     gaps: int = 0
 
 
+class ImportStatus(Shown):
+    """This status describes an import; a share is between 0 and 1, and None stands for a step not under way.
+
+    Attributes:
+        source: the source's host and port.
+        databases: the imported databases, which are closed to clients' writes.
+        phase: `copying`, `following`, `opening` or `finished`.
+        copied_share: the estimated part that is copied.
+        copy_seconds_left: the estimated time until all is copied.
+        copy_silent_seconds: the time since the copy last reported.
+        lag_seconds: how far the cluster is behind the source, measured about once a second.
+        compared_share: the estimated part that is compared with the source.
+        compared_seconds_ago: the time since the comparison ended; None until then.
+        differing: the first tables that differ from the source's.
+        problem: the reason why the source is not followed; empty if it is.
+        stopped: whether the import waits for the operator; otherwise it keeps trying.
+    """
+
+    source: str
+    databases: tuple[str, ...]
+    phase: str
+    copied_share: float | None = None
+    copy_seconds_left: float | None = None
+    copy_silent_seconds: float | None = None
+    lag_seconds: float | None = None
+    compared_share: float | None = None
+    compared_seconds_ago: float | None = None
+    differing: tuple[str, ...] = ()
+    problem: str = ""
+    stopped: bool = False
+
+
 class NodeStatus(Shown):
     """`GET /status` returns this complete status of one node.
 
@@ -395,6 +427,7 @@ class NodeStatus(Shown):
         verification: what the comparisons of the members' data have found; None if no member compares.
         schema_changes: the schema changes that are running on any member.
         backup: the automatic backups; None if no live member has a target.
+        importing: the import that is not finished; None without one, or without a writable leader.
     """
 
     id: str
@@ -417,6 +450,7 @@ class NodeStatus(Shown):
     verification: VerificationStatus | None = None
     schema_changes: tuple[SchemaChangeStatus, ...] = ()
     backup: BackupStatus | None = None
+    importing: ImportStatus | None = None
 
 
 class ClusterStatus(Shown):

@@ -220,7 +220,7 @@ class _Member:
         )
         if parts is not None:
             node.before_reading = parts.lifecycle.wait_visible
-            self._imports = ImportDuty(config, secret, node, parts.database, parts.lifecycle)
+            self._imports = ImportDuty(config, secret, node, announcement, parts.database, parts.lifecycle)
             parts.lifecycle.before_writable = self._imports.read
             accounts = AccountLookup(node, parts.database, parts.lifecycle.is_in_doubt)
             visible = VisibleCalls(node, parts.database, parts.lifecycle)

@@ -14,6 +14,7 @@ from rich.text import Text
 from wolfscale.api.client import Access, Diagnosis, fetch_diagnosis, fetch_status
 from wolfscale.api.dashboard_models import Severity
 from wolfscale.api.errors import ApiError
+from wolfscale.api.findings.imports import import_lines
 from wolfscale.api.findings.wording import duration, schema_progress, schema_tables
 from wolfscale.api.health import cluster_summary, health, spare_voters
 from wolfscale.api.models import NodeStatus
@@ -94,7 +95,8 @@ def _shown(diagnosis: Diagnosis) -> Group:
         )
     ]
     status = diagnosis.status
-    return Group(member_table(status), Text(_summary(status)), *_schema_changes(status), *lines)
+    importing = map(Text, import_lines(status.importing) if status.importing else ())
+    return Group(member_table(status), Text(_summary(status)), *_schema_changes(status), *importing, *lines)
 
 
 def _schema_changes(status: NodeStatus) -> Iterator[Text]:

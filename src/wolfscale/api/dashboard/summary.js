@@ -11,7 +11,7 @@ export function showVerdict(data) {
   const majority = Math.floor(cluster.voters / 2) + 1;
   const [look, headline] = verdict(cluster, majority);
   present(look, headline, `As ${data.node} sees it.`);
-  const { failover } = data.status;
+  const { failover, importing } = data.status;
   const spare = Math.min(cluster.alive_voters - majority, failover?.spare_leaders ?? Infinity);
   showPairs(document.getElementById("verdict-facts"), [
     ["Leader", cluster.leader?.name ?? "none"],
@@ -21,6 +21,7 @@ export function showVerdict(data) {
     ["A failover now", failoverText(failover)],
     ["Data found equal", equalText(data.status.verification)],
     ["Restorable", restorableText(data.status.backup)],
+    ...(importing ? [["Import", importText(importing)]] : []),
     ["Committed log entries", whole(cluster.commit_index)],
   ]);
 }
@@ -37,6 +38,19 @@ function restorableText(backup) {
   if (backup.restorable_to === null) return "not yet";
   const now = Date.now() / 1000;
   return `from ${moment(backup.restorable_from, now)} to ${moment(backup.restorable_to, now)}`;
+}
+
+function importText(status) {
+  const percent = (share) => `${Math.floor(100 * share)}%`;
+  const seconds = (value) => duration(Math.max(1, Math.round(value)));
+  const parts = [`${status.databases.join(", ")} from ${status.source}: ${status.stopped ? "stopped" : status.phase}`];
+  if (status.copied_share !== null) parts.push(percent(status.copied_share));
+  if (status.copy_seconds_left !== null) parts.push(`${seconds(status.copy_seconds_left)} left`);
+  if (status.lag_seconds !== null) parts.push(`${status.lag_seconds < 2 ? "less than 2 s" : seconds(status.lag_seconds)} behind`);
+  if (status.differing.length) parts.push("differs");
+  else if (status.compared_seconds_ago !== null) parts.push("found equal");
+  else if (status.compared_share !== null) parts.push(`${percent(status.compared_share)} compared`);
+  return parts.join(", ");
 }
 
 function failoverText(failover) {

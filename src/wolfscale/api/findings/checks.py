@@ -3,7 +3,16 @@
 from collections.abc import Callable, Iterator, Sequence
 
 from wolfscale.api.dashboard_models import Event, Finding, History, Severity
-from wolfscale.api.findings import backups, cluster, databases, failover, machines, options, saturation
+from wolfscale.api.findings import (
+    backups,
+    cluster,
+    databases,
+    failover,
+    imports,
+    machines,
+    options,
+    saturation,
+)
 from wolfscale.api.findings.seen import Seen
 from wolfscale.api.health import cluster_summary
 from wolfscale.api.models import NodeStatus
@@ -19,6 +28,7 @@ CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
     databases.damaged_tables,
     failover.no_successor,
     backups.unrestorable,
+    imports.troubled_import,
     cluster.members_cut_apart,
     cluster.members_down,
     cluster.members_unreachable,

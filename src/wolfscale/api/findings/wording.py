@@ -43,8 +43,13 @@ def clone_time_left(clone: CloneStatus) -> str:
 
 
 def schema_tables(change: SchemaChangeStatus) -> str:
-    """Format the tables of a schema change, without the control characters that a terminal would obey."""
-    return "".join(each if each.isprintable() else "?" for each in names(change.tables))
+    """Format the tables of a schema change."""
+    return printable(names(change.tables))
+
+
+def printable(text: str) -> str:
+    """Return a text without the control characters that a terminal would obey."""
+    return "".join(each if each.isprintable() else "?" for each in text)
 
 
 def schema_progress(progress: SchemaProgressStatus) -> str:

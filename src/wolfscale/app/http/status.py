@@ -30,6 +30,7 @@ from wolfscale.api.models import (
     VerificationStatus,
 )
 from wolfscale.app.http.backups import backup_status
+from wolfscale.app.http.imports import announced_import
 from wolfscale.app.http.schema_changes import schema_changes
 from wolfscale.app.node.cluster import FRESH_SECONDS
 from wolfscale.app.node.partitions import Partitions
@@ -139,6 +140,7 @@ class NodeStatusSource:
             verification=_verification(notices.values()),
             schema_changes=schema_changes(members, notices),
             backup=backup_status(own, {one.name: notices[NodeId(one.id)] for one in members if one.alive}),
+            importing=announced_import(leading),
         )
 
 

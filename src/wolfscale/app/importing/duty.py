@@ -7,7 +7,9 @@ import trio
 
 from wolfscale import logs
 from wolfscale.app.child_process import child_process, send_line
+from wolfscale.app.http.imports import for_notice
 from wolfscale.app.importing.options import ImportOptions
+from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.node.identity import certificate_files
 from wolfscale.changes import Changes
 from wolfscale.config import Config
@@ -36,16 +38,24 @@ class ImportDuty:
         config: the node's configuration.
         secret: the cluster secret.
         node: the Raft node.
+        announcement: the object that adds the import to the node's notices.
         database: the node's MariaDB.
         lifecycle: the lifecycle of that server.
     """
 
     def __init__(
-        self, config: Config, secret: bytes, node: Node, database: Database, lifecycle: Lifecycle
+        self,
+        config: Config,
+        secret: bytes,
+        node: Node,
+        announcement: Announcement,
+        database: Database,
+        lifecycle: Lifecycle,
     ) -> None:
         self._config = config
         self._secret = secret
         self._node = node
+        self._announcement = announcement
         self._database = database
         self._lifecycle = lifecycle
         self._state: State | None = None
@@ -87,7 +97,13 @@ class ImportDuty:
         self._take(state if state is not None and state.plan.phase.is_closed else None)
 
     def _take(self, state: State | None) -> None:
-        self._state = state
+        announcement, self._state = self._announcement, state
+        announcement.import_state = b"" if state is None else for_notice(state)
+        closed = () if state is None else state.plan.databases
+        if closed != announcement.closed:
+            announcement.closed = closed
+            self._lifecycle.notify_peers()
+            self._lifecycle.changes.notify()  # This node's own view follows these changes.
         self._changes.notify()
 
     def _expect_table(self) -> None:

@@ -41,6 +41,8 @@ class Announcement:
         worker_loads: the load of each proxy worker, updated by the `Recorder`.
         hears: whether the node hears from each other member, by id; updated by `Partitions`.
         backups: the node's part in the automatic backups; updated by `BackupDuty`.
+        closed: the databases that an import closes; updated by `ImportDuty`.
+        import_state: the state of that import; updated by `ImportDuty`.
         directories: the directories that must not run out of disk space.
     """
 
@@ -51,6 +53,8 @@ class Announcement:
         self.worker_loads: tuple[Load, ...] = ()
         self.hears: dict[str, bool] = {}
         self.backups = BackupNotice()
+        self.closed: tuple[str, ...] = ()
+        self.import_state = b""
         self.directories = [config.data_dir, config.data_dir / WAL_NAME]
         self._leader = leader
         self._config = config
@@ -112,6 +116,8 @@ class Announcement:
             pace=self.pace,
             hears=self.hears,
             backups=self.backups,
+            closed=self.closed,
+            import_state=self.import_state,
             priority=self._priority,
             wants_vote=self._wants_vote,
         )

@@ -337,6 +337,8 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         pace: the member's commit latency while it leads.
         hears: whether the member receives each other member's notices, by id; empty for an old version.
         backups: the member's part in the automatic backups.
+        closed: the databases that an import closes to clients' writes; valid only if `writable`.
+        import_state: the state of that import as JSON; empty without one.
     """
 
     state: DatabaseState = DatabaseState.STOPPED
@@ -380,6 +382,8 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     pace: Pace = Pace()
     hears: dict[str, bool] = {}
     backups: BackupNotice = BackupNotice()
+    closed: tuple[str, ...] = ()
+    import_state: bytes = b""
 
 
 _MAX_BYTES = 64 * 1024

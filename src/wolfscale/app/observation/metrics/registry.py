@@ -19,6 +19,7 @@ from wolfscale.app.observation.metrics.database import (
     lifecycle_samples,
     verification_samples,
 )
+from wolfscale.app.observation.metrics.imports import import_samples
 from wolfscale.app.observation.metrics.metric import Kind, Metric, Sample
 from wolfscale.app.observation.metrics.process import IDS, process_samples, request_samples
 from wolfscale.app.observation.metrics.proxy import proxy_samples
@@ -129,6 +130,8 @@ def build_registry(
             yield from verification_samples(shown.verification)
         if shown.backup is not None:
             yield from backup_samples(shown.backup, time.time())
+        if shown.importing is not None:
+            yield from import_samples(shown.importing)
         yield from peer_samples(seen)
         yield from wal_samples(storage, seen.disk_problem)
         yield from database_samples(own_notice, shown.applied.lag_seconds)

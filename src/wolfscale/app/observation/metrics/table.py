@@ -1,6 +1,15 @@
 """This module lists all metrics in display order, and renders them as tables for the documentation."""
 
-from wolfscale.app.observation.metrics import backups, database, process, proxy, raft, replication, wal
+from wolfscale.app.observation.metrics import (
+    backups,
+    database,
+    imports,
+    process,
+    proxy,
+    raft,
+    replication,
+    wal,
+)
 from wolfscale.app.observation.metrics.metric import Metric
 
 SECTIONS: dict[str, tuple[Metric, ...]] = {
@@ -9,6 +18,7 @@ SECTIONS: dict[str, tuple[Metric, ...]] = {
     "MariaDB": database.METRICS,
     "Capture and feed": replication.METRICS,
     "Automatic backups": backups.METRICS,
+    "Import": imports.METRICS,
     "Proxy": proxy.METRICS,
     "Process, disk, HTTP": process.METRICS,
 }
