@@ -54,6 +54,9 @@ class Session:
         assert gtid.startswith("0-")
         return self._committed
 
+    def check_open(self, database: str | None, ddl: str = "") -> None:
+        """No import closes a database of this server."""
+
     @asynccontextmanager
     async def definition(self) -> AsyncIterator[None]:
         yield

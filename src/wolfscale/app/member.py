@@ -187,7 +187,12 @@ class _Member:
         memory = shared_memory(1 + sizes.workers) if sizes.workers else None
         numbers = SharedNumbers(memory)
         self._publisher = publisher = ViewPublisher(
-            node, parts.database if parts else None, parts.lifecycle if parts else None, numbers, config
+            node,
+            parts.database if parts else None,
+            parts.lifecycle if parts else None,
+            numbers,
+            config,
+            announcement,
         )
         callers: set[Caller] = set()
         self._locks = LockCalls(

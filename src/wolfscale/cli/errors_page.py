@@ -7,6 +7,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.proxy.backend.upload import CommandTooLong, EndlessCommand
 from wolfscale.proxy.errors import (
     BackendUnavailable,
+    ClosedDatabase,
     CutInTwo,
     DataTooOld,
     LeaderFull,
@@ -83,6 +84,11 @@ PROXY: Final = (
         DataTooOld(0),
         "the node's data may be older than `max_staleness_seconds`, and no leader took the read",
         "connect to another node: [What a read sees](consistency.md#how-old-a-read-can-be)",
+    ),
+    Row(
+        ClosedDatabase(""),
+        "the statement may change a database that is being imported",
+        "write to the source until `wolfscale import finish`",
     ),
     Row(
         ProxyStopping(),

@@ -46,6 +46,18 @@ class RefusedStatement(ProxyError):
     """The statement would make one server diverge from the cluster, or cannot run on all servers."""
 
 
+class ClosedDatabase(RefusedStatement):
+    """The statement may change a database that an import still fills (1290, HY000)."""
+
+    def __init__(self, database: str) -> None:
+        super().__init__(
+            Errno.OPTION_PREVENTS_STATEMENT,
+            "HY000",
+            f"The database `{database}` is being imported, so a statement that may write can neither run in "
+            "it nor name it; write to the import's source until `wolfscale import finish`",
+        )
+
+
 class OutcomeUnknown(ProxyError):
     """The connection to the leader broke while a statement was in flight (1180, HY000).
 

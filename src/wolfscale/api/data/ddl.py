@@ -76,11 +76,12 @@ async def define(gateway: SqlGateway, request: DdlRequest, key: RetryKey | None)
         Problem: the error response for the client.
     """
     check_definition(gateway, request)
+    database = request.database or gateway.default_database
 
     async def attempt(session: LeaderSession) -> Written:
+        session.check_open(database, request.ddl)
         return await _attempt(session, await gateway.checked_ddl(session.connection, request.ddl), key)
 
-    database = request.database or gateway.default_database
     return await run_on_leader(gateway, attempt, retries_unknown=False, database=database)
 
 

@@ -31,6 +31,14 @@ class LeaderSession(Protocol):
         """
         ...
 
+    def check_open(self, database: str | None, ddl: str = "") -> None:
+        """Check that no import closes a database to writes, nor any that DDL names.
+
+        Raises:
+            Problem: 403, one of them is closed.
+        """
+        ...
+
     def definition(self) -> AbstractAsyncContextManager[None]:
         """Return a context for running DDL, during which the intent mark is on the leader's disk.
 

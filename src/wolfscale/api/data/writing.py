@@ -97,10 +97,11 @@ class Writer:
         Raises:
             Problem: the error response for the client.
         """
-        for placed in writes:
-            self._database(placed)
+        databases = {self._database(placed) for placed in writes}
 
         async def attempt(session: LeaderSession) -> Written:
+            for database in databases:
+                session.check_open(database)
             return await self._attempt(session, writes, key)
 
         return await run_on_leader(self._gateway, attempt, retries_unknown=key is not None)

@@ -7,6 +7,7 @@ import trio
 
 from wolfscale import logs
 from wolfscale.api.data.gateway import NoLeaderError, NoReplicaError
+from wolfscale.api.problems import Problem
 from wolfscale.app.http.connection_pool import Pool
 from wolfscale.app.http.ddl_checks import checked_ddl
 from wolfscale.app.proxies.error_calls import ErrorCalls
@@ -19,6 +20,7 @@ from wolfscale.mysql.client import DEFAULT_CAPABILITIES, Connection
 from wolfscale.mysql.constants import Capability
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
+from wolfscale.mysql.lexer import LexerMode
 from wolfscale.node.errors import NodeError, RpcError
 from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
@@ -26,6 +28,9 @@ from wolfscale.proxy.cluster.error_reports import ErrorReport
 from wolfscale.proxy.cluster.node_backends import open_in_term
 from wolfscale.proxy.cluster.staleness import Staleness
 from wolfscale.proxy.cluster.view import View, Views
+from wolfscale.proxy.errors import ClosedDatabase
+from wolfscale.proxy.rules.closed_databases import closed_database
+from wolfscale.proxy.rules.statement import UNKNOWN
 from wolfscale.proxy.rules.summary import StatementSummary, summarize
 from wolfscale.raft.errors import RaftError
 from wolfscale.replication.log.positions import CommittedSequence
@@ -97,6 +102,15 @@ class GatewaySession:
             return False
         self._acknowledged.note(sequence)
         return True
+
+    def check_open(self, database: str | None, ddl: str = "") -> None:
+        """Check that no import closes a database to writes, nor any that DDL names."""
+        closed = self._views.current.closed
+        name = (
+            closed_database(UNKNOWN, ddl, database or "", closed, LexerMode()) if closed and ddl else database
+        )
+        if name is not None and name.lower() in map(str.lower, closed):
+            raise Problem(403, "read_only", str(ClosedDatabase(name)))
 
     @asynccontextmanager
     async def definition(self, tables: Collection[TableName] | None = None) -> AsyncIterator[None]:

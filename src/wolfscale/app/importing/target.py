@@ -21,6 +21,11 @@ from wolfscale.node.peers.dialer import Dialer
 from wolfscale.replication.mariadb.process import Account
 
 CALL_SECONDS = 10.0
+POLL_SECONDS = 0.02
+MAX_NAME_BYTES = 16 << 10
+"""The names of the closed databases travel in the leader's notice, whose length is limited."""
+
+_WITHOUT_IMPORTS = ("0.0.", "0.1.", "0.2.", "0.3.")
 
 _SESSION = (
     f"{SESSION}, max_statement_time=0, idle_transaction_timeout=0, idle_readonly_transaction_timeout=0, "
@@ -108,6 +113,45 @@ class ClusterTarget:
                 term=term, thread_id=connection_id, after=after, definition=True, marked=False
             )
         return None if groups is None else any(not group.plain for group in groups)
+
+    async def check_closable(self, databases: Collection[str]) -> None:
+        """Check that every member would keep its clients from writing to these databases.
+
+        Raises:
+            ImportFailed: a member runs an older release, or the databases are too many.
+            WolfScaleError: no leader has appeared in time.
+        """
+        if sum(len(name.encode()) + 2 for name in databases) > MAX_NAME_BYTES:
+            raise ImportFailed(
+                f"{len(databases)} databases are too many for one import; import them in turns"
+            )
+        await leader_address(self._cluster)
+        advice = "upgrade all members and standalone proxies first"
+        try:
+            releases = await self._cluster.control.request("releases")
+        except WolfScaleError as error:
+            raise ImportFailed(f"the members' releases are not known ({error}); {advice}") from error
+        if older := sorted(
+            name for name, release in releases.items() if release.startswith(_WITHOUT_IMPORTS)
+        ):
+            raise ImportFailed(
+                f"the older release on {', '.join(older)} would let clients write during an import; {advice}"
+            )
+
+    async def wait_closed(self, databases: Collection[str]) -> None:
+        """Wait until exactly these databases are closed on each node that has a writable leader.
+
+        Any other node takes no writes, and gets the list with the news of its next leader.
+
+        Raises:
+            WolfScaleError: no leader has appeared in time.
+        """
+        while True:
+            await leader_address(self._cluster)
+            shown = {frozenset(view.closed) for view in self._cluster.node_views if view.writable}
+            if shown == {frozenset(databases)}:
+                return
+            await trio.sleep(POLL_SECONDS)
 
 
 @asynccontextmanager

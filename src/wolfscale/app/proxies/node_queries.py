@@ -29,6 +29,10 @@ class NodeQueries:
         """
         return await self._confirmed_sequence()
 
+    def releases(self) -> dict[str, str]:
+        """Return each member's version of WolfScale by name; it is empty if the member was never heard."""
+        return {member.name: member.host.version for member in self._status().members}
+
     def members(self) -> list[dict[str, str]]:
         """Return one row of strings for each member that this node knows."""
         summary = cluster_summary(self._status())

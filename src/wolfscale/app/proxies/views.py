@@ -11,6 +11,7 @@ from contextlib import ExitStack, contextmanager
 import msgspec
 import trio
 
+from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.node.leader_change import missing_for_majority
 from wolfscale.app.proxies.local_reads import LocalReads
 from wolfscale.changes import Changes
@@ -44,6 +45,7 @@ class ViewPublisher:
         lifecycle: Lifecycle | None,
         numbers: SharedNumbers,
         config: Config,
+        announcement: Announcement,
     ) -> None:
         """Create the publisher, which updates the views only while `run` is running.
 
@@ -54,6 +56,7 @@ class ViewPublisher:
             numbers: the memory that the node shares with its own proxies.
             config: the configuration, with the election timeout and the time that statements wait for a
                 leader.
+            announcement: what the node tells its peers, with the databases that it closes as leader.
         """
         self._progress = Progress(numbers)
         self.views = Views(progress=self._progress)
@@ -65,6 +68,7 @@ class ViewPublisher:
         self.local_reads = LocalReads()
         """The node's proxy workers report their counters to this detector of pauses in local reads."""
         self._node = node
+        self._announcement = announcement
         self._database = database
         self._lifecycle = lifecycle
         self._committed = CommittedSequence(node.log)
@@ -181,6 +185,7 @@ class ViewPublisher:
             leader_address=leader.address if leader else None,
             writable=writable,
             ending=ending,
+            closed=self._closed(notice) if writable else self.views.current.closed,
             requires_tls=any(map(requires_tls, hardenings)),
             tls_1_3_only=any(map(tls_1_3_only, hardenings)),
             peers=tuple(member.address for member in node.membership.members),
@@ -214,6 +219,11 @@ class ViewPublisher:
         if self._lifecycle is not None and self._lifecycle.writable:
             return True, self._lifecycle.ending
         return notice.writable and notice.term == self._node.term, notice.ending
+
+    def _closed(self, notice: MemberNotice) -> tuple[str, ...]:
+        """Return the databases that the writable leader closes."""
+        is_own = self._lifecycle is not None and self._lifecycle.writable
+        return self._announcement.closed if is_own else notice.closed
 
     def _leader_notice(self) -> MemberNotice:
         """Return the leader's latest notice; it is empty if this node leads, or has none."""

@@ -389,6 +389,8 @@ class Workers:
                 return await self._settings.listed()
             case "members":
                 return self._queries.members()
+            case "releases":
+                return self._queries.releases()
             case "intent_begin":
                 await self._intents.begin(
                     int(arguments["connection_id"]),

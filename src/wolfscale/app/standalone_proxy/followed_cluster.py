@@ -347,6 +347,11 @@ class FollowedCluster:
         return await self.handler(name, arguments)
 
     @property
+    def node_views(self) -> list[View]:
+        """Return the latest view of each node that is followed."""
+        return [node.view for node in self._nodes.values()]
+
+    @property
     def control(self) -> ControlClient:
         """Return the control stream client of the node that receives the proxy's requests.
 

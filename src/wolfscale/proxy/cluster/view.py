@@ -41,6 +41,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
             choose again.
         cut_off: no leader has been reachable for as long as a statement waits, so statements no longer wait.
         election_seconds: the node's election timeout; the default if an older node does not report it.
+        closed: the databases that an import closes to clients' writes.
     """
 
     node: str = ""
@@ -66,6 +67,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     crowded: bool = False
     cut_off: bool = False
     election_seconds: float = 2.0
+    closed: tuple[str, ...] = ()
 
 
 class Views:
@@ -76,6 +78,7 @@ class Views:
 
     Attributes:
         current: the newest view.
+        relayed_term: the term whose leader the relay may send to; None while the task must check statements.
         changes: the broadcast for each change of `current`, and of `progress` while a task is in
             `wait_until`.
         progress: the log's commit position and the applied position of the node's MariaDB.
@@ -95,6 +98,7 @@ class Views:
         "on_waits_for_server",
         "place",
         "progress",
+        "relayed_term",
     )
 
     def __init__(self, view: View | None = None, progress: Progress | None = None) -> None:
@@ -118,6 +122,7 @@ class Views:
     def update(self, view: View) -> None:
         """Replace the current view, and notify the waiters."""
         self.current = view
+        self.relayed_term = None if view.closed else view.term
         if self._comes_with_views:
             self.progress.note(
                 term=view.term, committed=view.committed_sequence, applied=view.applied_sequence

@@ -201,11 +201,11 @@ class PreparedStatements:
                 statement, kind=kind, one_result=statement.one_result and not bulk, inspects=False
             )
         consistency, facts = self._runner.consistency, self._runner.facts
-        consistency.hint, facts.node_hint = prepared.level, prepared.node
+        consistency.hint, facts.node_hint, facts.prepared_in = prepared.level, prepared.node, prepared.schema
         try:
             await self._execute_with_counts(statement, prepared, payload, upload, long_data)
         finally:
-            consistency.hint, facts.node_hint = None, ""
+            consistency.hint, facts.node_hint, facts.prepared_in = None, "", None
         prepared.cursor = self._runner.last if cursor else None
 
     async def _execute_with_counts(

@@ -16,6 +16,7 @@ from wolfscale import logs
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
+from wolfscale.mysql.lexer import decode_sql
 from wolfscale.mysql.prepared_commands import opens_cursor
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import READ_ONLY, BackendConnection
@@ -29,7 +30,7 @@ from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.lock_demand import LockDemand
 from wolfscale.proxy.cluster.statement_totals import StatementTable
 from wolfscale.proxy.cluster.view import Views
-from wolfscale.proxy.errors import NoLeader, OutcomeUnknown, ProxyError, RefusedStatement
+from wolfscale.proxy.errors import ClosedDatabase, NoLeader, OutcomeUnknown, ProxyError, RefusedStatement
 from wolfscale.proxy.execution.commit_markers import mark_commit
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.diagnostics import Diagnostics
@@ -50,6 +51,7 @@ from wolfscale.proxy.execution.table_checks import NotAlone, TableChecks
 from wolfscale.proxy.execution.user_variable_reads import UserVariableReads
 from wolfscale.proxy.execution.waits import LeaderWait
 from wolfscale.proxy.routing import Route, Target, Wait, route, wait_for_leader
+from wolfscale.proxy.rules.closed_databases import closed_database
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
@@ -292,6 +294,8 @@ class Runner:
                 rollback=statement.rollback, read=read, pipelined=pipelined
             )
             pipelined = False  # a retry goes step by step, which shows what was refused
+            if self.views.current.closed:
+                await self._check_open(writer, statement, request, sql)
             if self.head_start.delays(statement, self.facts):
                 await self._wait_for_replays(writer)
                 continue
@@ -378,6 +382,21 @@ class Runner:
                 )
             if scope.cancelled_caught:
                 raise NoLeader(self.limits.leader_seconds, "the leader's MariaDB is read-only")
+
+    async def _check_open(
+        self, writer: BackendConnection, statement: Statement, request: Request, sql: bytes
+    ) -> None:
+        """Refuse a statement that may change a closed database; only a writable leader's list is certain."""
+        if not sql and request.command == Command.QUERY:
+            sql = (await request.payload_for(writer))[1:]  # the beginning of an upload
+        settings, prepared_in = self.settings, self.facts.prepared_in
+        schema = decode_sql(self.journal.schema if prepared_in is None else prepared_in)
+        text = decode_sql(sql, settings.character_set)
+        if name := closed_database(statement, text, schema, self.views.current.closed, settings.mode):
+            if writer.is_pending:
+                await self.connections.drop_writer()  # its login expects a command at once
+            self._statistics.refused_statements += 1
+            raise ClosedDatabase(name)
 
     async def _wait_for_replays(self, writer: BackendConnection) -> None:
         """Wait until the head start of replayed transactions has ended."""

@@ -185,7 +185,7 @@ class FastPath(ResponsePath):
             )
             or (facts.transaction.state.on_replica and facts.transaction.is_read_only)
             or facts.system_schema  # the task checks which of its tables a statement changes
-            or connection.term != runner.views.current.term
+            or connection.term != runner.views.relayed_term
             or connection.variables.get(b"completion_type") == b"RELEASE"
             or runner.head_start.delays(statement, facts)
         ):

@@ -16,6 +16,7 @@ class RoutingFacts:
         splits: the value of `wolfscale_local_transaction_reads`; None until the session sets it.
         node: the value of `wolfscale_node`; "" if the session has chosen no node.
         node_hint: the node that the current statement's hint chooses, or "".
+        prepared_in: the default schema of the prepared statement that is being executed, or None.
         effects: the state that earlier statements have left on the leader.
         isolation: the session's isolation level, as MariaDB spells it.
         system_schema: whether the default schema is a system schema, so that unqualified names may refer to
@@ -32,6 +33,7 @@ class RoutingFacts:
     splits: bool | None = None
     node: str = ""
     node_hint: str = ""
+    prepared_in: bytes | None = None
     effects: Effect = Effect.NONE
     isolation: bytes = REPEATABLE_READ
     system_schema: bool = False

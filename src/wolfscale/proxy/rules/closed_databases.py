@@ -1,0 +1,83 @@
+"""No client may change a database that an import still fills, and MariaDB has no read-only database (pure).
+
+The rule is conservative: it refuses whatever may write, if the default database is closed or the SQL names a
+closed one. It does not see what a stored program or a view of another database does.
+"""
+
+import re
+from collections.abc import Collection, Iterator, Sequence
+
+from wolfscale.mysql.changed_tables import without_settings
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
+from wolfscale.proxy.rules.queries import may_call_a_writer
+from wolfscale.proxy.rules.statement import Effect, Kind, Statement
+from wolfscale.proxy.sql.splitting import is_compound, split_statements
+
+MAX_CHARACTERS = 1 << 16
+"""Only so much SQL is taken apart, because the other sessions wait meanwhile."""
+
+_HARMLESS = re.compile(
+    r"(GRANT|REVOKE|(CREATE( OR REPLACE)?|ALTER|DROP|RENAME) (USER|ROLE)|SET PASSWORD|DROP PREPARE|DEALLOCATE"
+    r"|BEGIN|START|COMMIT|ROLLBACK|SAVEPOINT|RELEASE|XA|LOCK|UNLOCK|FLUSH|BACKUP|HANDLER|GET|HELP"
+    r"|EXPLAIN|DESCRIBE|DESC|CHECK|CHECKSUM|ANALYZE TABLE) "
+).match
+_EVALUATES = re.compile(r"(ANALYZE (FORMAT = JSON )?)?(SELECT|WITH|VALUES|\(|SET|DO|SHOW) ").match
+_HEX = re.compile(r"(?:[0-9a-fA-F]{2})*")
+
+
+def closed_database(
+    statement: Statement, sql: str, schema: str, closed: Collection[str], mode: LexerMode
+) -> str | None:
+    """Return a closed database that SQL may change, or None if there is none.
+
+    Args:
+        statement: the classification of the SQL.
+        sql: any number of statements, as `decode_sql` returns them.
+        schema: the default database.
+        closed: the names of the closed databases.
+        mode: the way in which the server reads the SQL.
+    """
+    if not (statement.may_write or statement.intent or statement.effects & Effect.NAMED_STATEMENTS):
+        return None
+    names = {form.lower(): name for name in closed for form in (name, name.encode().decode("latin-1"))}
+    is_long = len(sql) > MAX_CHARACTERS
+    if statement.kind is Kind.WRITE or is_long:
+        text = sql.lower()
+        mentioned = (name for form, name in names.items() if form in text or form.replace("`", "``") in text)
+        suspect = names.get(schema.lower()) or next(mentioned, None)
+        # The tables that one DML statement changes stand at its start.
+        if (suspect is None) is (statement.kind is Kind.WRITE):
+            return suspect
+    for part in split_statements(tokenize(sql[:MAX_CHARACTERS], mode).tokens):
+        if part[0].word == "USE":
+            schema = part[-1].value
+        # A plain read comes this far only after a replica has found that it writes.
+        elif statement.kind is Kind.READ or not _only_reads(part):
+            for name in (schema, *_databases(part, mode)):
+                if name.lower() in names:
+                    return names[name.lower()]
+    return None
+
+
+def _only_reads(tokens: Sequence[Token]) -> bool:
+    """Return whether one statement changes no database, though it may change accounts or the session."""
+    head = "".join(f"{token.word} " for token in without_settings(tokens)[:5])
+    is_plain = _HARMLESS(head) or (_EVALUATES(head) and not may_call_a_writer(tokens))
+    return bool(is_plain) and not is_compound(tokens)
+
+
+def _databases(tokens: Sequence[Token], mode: LexerMode) -> Iterator[str]:
+    """Yield whatever may name a database in a statement, or in the dynamic SQL that it holds."""
+    words = [token.word for token in tokens]
+    is_dynamic = "PREPARE" in words or "IMMEDIATE" in words
+    for place, token in enumerate(tokens):
+        before = words[max(0, place - 4) : place]
+        if token.kind is not TokenKind.STRING:
+            qualifies = place + 1 < len(tokens) and tokens[place + 1].value.startswith(".")
+            if qualifies or "DATABASE" in before or "SCHEMA" in before:
+                yield token.value
+        elif is_dynamic:
+            # The proxy replaces an expression with its value in hexadecimal.
+            digits = _HEX.match(token.value) if before[-1:] == ["X"] else None
+            text = bytes.fromhex(digits[0]).decode("latin-1") if digits else token.value
+            yield from _databases(tokenize(text, mode).tokens, mode)
