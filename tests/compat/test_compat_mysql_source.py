@@ -1,0 +1,144 @@
+"""MySQL as the source of an import: the login, the snapshot, the check, and the translation of its DDL."""
+
+import pytest
+
+from tests.support.importing import USER, PlainTarget
+from tests.support.mariadb import ScratchMariaDB
+from tests.support.mysql_server import ScratchMySQL, as_source, needs_mysql
+from wolfscale.importing.check.check import check
+from wolfscale.importing.from_mysql import COLLATIONS, collation_of, translated
+from wolfscale.importing.source import end_of_binlog, open_snapshot
+
+pytestmark = [pytest.mark.compat, needs_mysql]
+
+MIGRATIONS = (
+    "CREATE TABLE p (id INT PRIMARY KEY, s VARCHAR(9), CONSTRAINT c CHECK (id > 0)) DEFAULT CHARSET=utf8mb4",
+    "CREATE TABLE k (id INT PRIMARY KEY, p INT REFERENCES p (id) ON DELETE CASCADE, "
+    "a TEXT CHARACTER SET utf8mb4, b TEXT CHARSET utf8mb4 BINARY, c TEXT CHARSET utf8, "
+    "d TEXT COLLATE utf8mb4_0900_as_cs, e TEXT COLLATE utf8mb4_0900_as_ci, f TEXT COLLATE utf8mb4_0900_bin, "
+    "g POINT SRID 4326, h GEOMCOLLECTION, i INT INVISIBLE, j TEXT DEFAULT ('it''s'), KEY hidden (p) INVISIBLE"
+    ") default character set latin1 /*!80016 ENCRYPTION='N' */ COMPRESSION='zlib' AUTOEXTEND_SIZE=4M",
+    "CREATE TABLE laravel (id INT PRIMARY KEY, s TEXT) default character set utf8mb4 collate 'utf8mb4_bin'",
+    "ALTER TABLE laravel CONVERT TO CHARACTER SET utf8mb4",
+    "ALTER TABLE p DROP CHECK c",
+    "ALTER TABLE p ADD COLUMN r INT REFERENCES k (id) AFTER id, ALGORITHM=INSTANT",
+    "ALTER TABLE p RENAME COLUMN s TO name, ALGORITHM=INPLACE, LOCK=NONE",
+    "CREATE INDEX named ON p (name) ALGORITHM=INPLACE LOCK=NONE",
+    "ALTER TABLE p ALTER INDEX named INVISIBLE",
+    "ALTER TABLE p ALTER INDEX named VISIBLE",
+    "CREATE TABLE selected AS SELECT id, name FROM p",
+    "SET sql_generate_invisible_primary_key = ON",
+    "CREATE TABLE generated_key (n INT)",
+    "CREATE VIEW v AS SELECT id, name COLLATE utf8mb4_0900_bin AS name FROM p WHERE name = 'x'",
+    "CREATE FUNCTION f(a TEXT CHARSET utf8mb4) RETURNS TEXT CHARSET utf8mb4 READS SQL DATA "
+    "RETURN (SELECT MAX(name) FROM p WHERE name = a OR name = CONVERT(x'41' USING utf8mb4))",
+    "CREATE TRIGGER g BEFORE INSERT ON p FOR EACH ROW SET NEW.name = NEW.name COLLATE utf8mb4_0900_bin",
+    "CREATE EVENT e ON SCHEDULE EVERY 1 DAY DISABLE DO DELETE FROM k",
+)
+
+
+@pytest.fixture(scope="module")
+def mysql():
+    with ScratchMySQL() as server:
+        yield server
+
+
+@pytest.fixture(scope="module")
+def mariadb():
+    with ScratchMariaDB(arguments=["--character-set-server=utf8mb4"]) as server:
+        yield server
+
+
+def shape(server, database):
+    """The columns, foreign keys and ignored indexes of a database, with MariaDB's names for collations."""
+    is_ignored = "is_visible = 'NO'" if isinstance(server, ScratchMySQL) else "ignored = 'YES'"
+    queries = (
+        "SELECT table_name, column_name, ordinal_position, collation_name, extra LIKE '%INVISIBLE%' "
+        "FROM information_schema.columns WHERE",
+        "SELECT table_name FROM information_schema.key_column_usage WHERE referenced_table_name > '' AND",
+        f"SELECT table_name, index_name FROM information_schema.statistics WHERE {is_ignored} AND",
+    )
+    results = (server.execute(f"{query} table_schema = '{database}'") for query in queries)
+    return [sorted([COLLATIONS.get(value, value) for value in row] for row in rows) for rows in results]
+
+
+async def test_login_with_a_cold_and_a_warm_cache_gives_a_snapshot_at_its_position(mysql):
+    source = as_source(mysql)
+    mysql.execute("CREATE DATABASE seen", "CREATE TABLE seen.t (id INT PRIMARY KEY)", "FLUSH PRIVILEGES")
+    for count in range(2):
+        async with await source.connect() as connection:
+            position = await open_snapshot(connection)
+            assert position == await end_of_binlog(connection)
+            mysql.execute(f"INSERT INTO seen.t VALUES ({count})")
+            assert await connection.value("SELECT COUNT(*) FROM seen.t") == str(count)
+
+
+async def test_logged_and_shown_definitions_make_the_same_tables_on_mariadb(mysql, mariadb):
+    file, offset, *_ = mysql.execute("SHOW BINARY LOG STATUS")[0]
+    mysql.execute("CREATE DATABASE app CHARACTER SET utf8mb4", "USE app", *MIGRATIONS)
+    events = mysql.execute(f"SHOW BINLOG EVENTS IN '{file}' FROM {offset}")
+    create, *logged = (
+        translated(info.removeprefix("use `app`; "))
+        for _, _, kind, _, _, info in events
+        if kind == "Query" and info not in ("BEGIN", "COMMIT")
+    )
+    objects = (
+        "DATABASE app",
+        *(f"TABLE {name}" for name in ("p", "k", "laravel", "selected", "generated_key")),
+    )
+    shown = [mysql.execute("USE app", f"SHOW CREATE {each}")[0][1] for each in (*objects, "VIEW v")]
+    shown += [mysql.execute("SHOW CREATE FUNCTION app.f")[0][2]]
+    for first, *others in ([create, *logged], map(translated, shown)):
+        mariadb.execute(first, "USE app", *others)
+        assert shape(mariadb, "app") == shape(mysql, "app")
+        inserts = "INSERT INTO app.p (id, name) VALUES (-1, 'ß')", "INSERT INTO app.k (id) VALUES (1)"
+        assert mariadb.execute(*inserts, "SELECT app.f('ss'), j FROM app.k") == (("ß", "it's"),)
+        mariadb.execute("DROP DATABASE app")
+    findings = await check(as_source(mysql), ["app"], PlainTarget(mariadb))
+    assert [each for each in findings if each.blocks] == []
+    assert all(any(words in each.problem for each in findings) for words in ("SRID", "no way back", "0900"))
+
+
+def test_collations_have_their_ids_and_compare_alike(mysql, mariadb):
+    pairs = [("a", "A"), ("a", "á"), ("a", "a "), ("ß", "ss"), ("😀", "😁"), ("Z", "a"), ("ä", "b")]
+    for theirs, ours in COLLATIONS.items():
+        [(number,)] = mysql.execute(
+            f"SELECT id FROM information_schema.collations WHERE collation_name = '{theirs}'"
+        )
+        assert collation_of(number) == ours
+        query = "SELECT " + ", ".join(
+            f"STRCMP('{left}' COLLATE {theirs}, '{right}')" for left, right in pairs
+        )
+        assert mariadb.execute(translated(query)) == mysql.execute(query)
+
+
+async def test_check_names_what_mariadb_cannot_take(mysql, mariadb):
+    source = as_source(mysql)
+    mysql.execute(
+        "CREATE DATABASE bad",
+        "USE bad",
+        "CREATE TABLE documents (id INT PRIMARY KEY, v JSON)",
+        "CREATE TABLE functional (id INT PRIMARY KEY, KEY ((id + 1)))",
+        "CREATE TABLE chinese (id INT PRIMARY KEY, v TEXT CHARSET gb18030)",
+        "CREATE TABLE ngrams (id INT PRIMARY KEY, v TEXT, FULLTEXT (v) WITH PARSER ngram)",
+        "CREATE VIEW arrow AS SELECT CAST(1 AS JSON) AS j",
+        "CREATE PROCEDURE uuids() SELECT UUID_TO_BIN(UUID())",
+        "CREATE TABLE gone (id INT)",
+        "CREATE VIEW broken AS SELECT id FROM gone",
+        "DROP TABLE gone",
+        "SET GLOBAL binlog_transaction_compression = ON, GLOBAL binlog_row_value_options = PARTIAL_JSON",
+        "SET GLOBAL partial_revokes = ON",
+        f"REVOKE RELOAD ON *.* FROM {USER}",
+        f"REVOKE TRIGGER ON bad.* FROM {USER}",
+    )
+    findings = await check(source, ["bad"], PlainTarget(mariadb))
+    blocking = [f"{each.problem} {each.remedy}" for each in findings if each.blocks]
+    expected = (
+        *("`documents`", "`functional`", "`chinese`", "`ngrams`", "`arrow`", "`uuids`", "`broken`"),
+        *("transaction_compression", "row_value_options", "GRANT RELOAD, TRIGGER ON"),
+    )
+    assert [sum(words in text for text in blocking) for words in expected] == [1] * len(blocking), blocking
+    mysql.execute("SET GLOBAL binlog_transaction_compression = OFF, GLOBAL binlog_row_value_options = ''")
+    [note] = [each for each in findings if "may notice" in each.problem]
+    mariadb.execute(*note.remedy.partition(": ")[2].split("; "))
+    assert not any("may notice" in each.problem for each in await check(source, [], PlainTarget(mariadb)))
