@@ -1,0 +1,168 @@
+"""This module reads the definitions of databases with SHOW CREATE.
+
+Each definition is one statement from the start, so no script has to be split into statements.
+"""
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from enum import Enum
+
+from wolfscale.importing.errors import ImportFailed
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.client import Connection
+from wolfscale.mysql.literals import identifier, literal
+
+_TABLES = (
+    "SELECT IF(table_type = 'BASE TABLE', 'TABLE', table_type), table_name FROM information_schema.tables "
+    "WHERE table_schema = {} ORDER BY 2"
+)
+_ROUTINES = (
+    "SELECT routine_type, routine_name FROM information_schema.routines "
+    "WHERE CAST(routine_schema AS BINARY) = {} ORDER BY 1, 2"
+)
+_TRIGGERS = (
+    "SELECT 'TRIGGER', trigger_name FROM information_schema.triggers WHERE event_object_schema = {} "
+    "ORDER BY action_order, 2"
+)
+_STATUS = (
+    "SELECT engine, create_time, data_length, table_rows FROM information_schema.tables "
+    "WHERE table_schema = {} AND table_name = {}"
+)
+_NEXT_ID = re.compile(r"(?m)(?<=^\) ENGINE=InnoDB) AUTO_INCREMENT=\d+")
+
+
+class Kind(Enum):
+    """Objects are created in the order of their kinds, which have their names from SHOW CREATE."""
+
+    DATABASE = "DATABASE"
+    SEQUENCE = "SEQUENCE"
+    TABLE = "TABLE"
+    PACKAGE = "PACKAGE"
+    PACKAGE_BODY = "PACKAGE BODY"
+    FUNCTION = "FUNCTION"
+    PROCEDURE = "PROCEDURE"
+    VIEW = "VIEW"
+    TRIGGER = "TRIGGER"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Name:
+    """A name identifies an object; `name` is empty for a database."""
+
+    kind: Kind
+    database: str
+    name: str = ""
+
+    @property
+    def quoted(self) -> str:
+        """Return the name as SQL."""
+        return ".".join(identifier(part) for part in (self.database, self.name) if part)
+
+    @property
+    def table(self) -> TableName:
+        """Return the name without its kind."""
+        return TableName(self.database, self.name)
+
+    def __str__(self) -> str:
+        return f"the {self.kind.value.lower()} {self.quoted}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Definition:
+    """A definition creates an object. Two are equal unless DDL has run between their readings.
+
+    Attributes:
+        statement: the statement, whose bytes are in `character_set`.
+        shape: the statement without the next AUTO_INCREMENT value.
+        sql_mode: the mode of a stored program; None for other objects.
+        collation: the `collation_connection` of a view or a stored program.
+        database_collation: the collation that the database had when a stored program was created.
+        created: when a table was last defined, in whole seconds. It shows DDL that leaves the same text.
+        data_bytes: the estimated size of a table's rows.
+        rows: the estimated number of a table's rows.
+    """
+
+    name: Name
+    statement: str = field(compare=False)
+    shape: str
+    sql_mode: str | None
+    character_set: str
+    collation: str
+    database_collation: str
+    created: str
+    data_bytes: int = field(compare=False)
+    rows: int = field(compare=False)
+
+
+async def list_objects(connection: Connection, databases: Sequence[str]) -> list[Name]:
+    """Return the databases and their objects except events, in the order of their creation.
+
+    Raises:
+        ImportFailed: a table is of a kind that cannot be copied.
+    """
+    kinds = {kind.value: kind for kind in Kind}
+    names = [Name(kind=Kind.DATABASE, database=database) for database in databases]
+    for database in databases:
+        for query in (_TABLES, _ROUTINES, _TRIGGERS):
+            for kind, name in (await connection.query(query.format(literal(database)))).rows:
+                if kind not in kinds:
+                    raise ImportFailed(
+                        f"the table {database}.{name} is {kind}, which cannot be copied: "
+                        "make it an ordinary table on the source"
+                    )
+                names.append(Name(kind=kinds[kind], database=database, name=name or ""))
+    return sorted(names, key=lambda each: list(Kind).index(each.kind))
+
+
+async def read_definition(connection: Connection, name: Name) -> Definition:
+    """Return an object's present definition, in a session whose `character_set_results` is binary.
+
+    Raises:
+        ImportFailed: the account may not see the definition, or no snapshot covers the table.
+    """
+    [shown] = (await connection.query(f"SHOW CREATE {name.kind.value} {name.quoted}")).mappings()
+    statement = list(shown.values())[2 if "sql_mode" in shown else 1]
+    if not statement:
+        raise ImportFailed(f"the source hides the definition of {name}: grant SELECT ON *.* to the account")
+    created = data_bytes = rows = None
+    if name.kind is Kind.TABLE:
+        status = await connection.query(_STATUS.format(literal(name.database), literal(name.name)))
+        if not status.rows:
+            raise changed(name)
+        engine, created, data_bytes, rows = status.rows[0]
+        if engine != "InnoDB":
+            raise ImportFailed(f"{name} has the engine {engine}: convert it to InnoDB on the source")
+    return Definition(
+        name=name,
+        statement=statement,
+        shape=_NEXT_ID.sub("", statement),
+        sql_mode=shown.get("sql_mode"),
+        character_set=shown.get("character_set_client") or "utf8mb4",
+        collation=shown.get("collation_connection") or "utf8mb4_general_ci",
+        database_collation=shown.get("Database Collation") or "",
+        created=created or "",
+        data_bytes=int(data_bytes or 0),
+        rows=int(rows or 0),
+    )
+
+
+async def read_definitions(connection: Connection, databases: Sequence[str]) -> list[Definition]:
+    """Return the present definitions of `list_objects`."""
+    return [await read_definition(connection, name) for name in await list_objects(connection, databases)]
+
+
+async def prepare(connection: Connection) -> None:
+    """Let a session on the source return bytes as they are stored, and wait for as long as a copy takes."""
+
+    await connection.query(
+        "SET character_set_results=binary, wait_timeout=2000000, net_write_timeout=2000000"
+    )
+
+
+def changed(subject: Name | str) -> ImportFailed:
+    """Return the error for DDL that keeps the copy from showing the source at one position."""
+    return ImportFailed(
+        f"{subject} was changed by DDL on the source during the copy: "
+        "run the import again, at a time without migrations"
+    )

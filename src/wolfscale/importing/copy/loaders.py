@@ -1,0 +1,85 @@
+"""Loaders insert rows on the leader in parallel, each statement exactly once.
+
+A loader stores the statement's number in a row of its own, in the same transaction. After a lost connection
+that row tells whether the statement was committed, even if the table has no key.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+import trio
+
+from wolfscale.importing.copy.catalog import Name
+from wolfscale.importing.copy.definitions import LENIENT_MODE
+from wolfscale.importing.errors import ImportFailed
+from wolfscale.importing.records import TABLE
+from wolfscale.importing.target import Target, on_leader
+from wolfscale.mysql.client import Connection
+from wolfscale.mysql.errors import ServerError
+
+# With unique_checks off as well, InnoDB could lose rows (MARIADB.md, 31.25).
+_SESSION = (
+    f"SET NAMES binary, sql_mode='{LENIENT_MODE}', foreign_key_checks=0, check_constraint_checks=0, "
+    "unique_checks=1"
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Insert:
+    """An insert is one statement with rows of a table.
+
+    Attributes:
+        share: the estimated part of the whole copy that it stands for.
+    """
+
+    table: Name
+    statement: bytes
+    share: float
+
+
+async def forget_loaders(target: Target) -> None:
+    """Delete the loaders' rows."""
+    await on_leader(target, lambda leader: leader.query(f"DELETE FROM {TABLE} WHERE name LIKE 'loader-%'"))
+
+
+async def load(
+    target: Target, index: int, inserts: trio.abc.ReceiveChannel[Insert], loaded: Callable[[Insert], None]
+) -> None:
+    """Run statements from a channel until it is closed, and call `loaded` after each commit.
+
+    Raises:
+        ImportFailed: the cluster refuses a statement.
+    """
+    number = 0
+    current: Insert | None = None
+
+    async def work(connection: Connection) -> None:
+        nonlocal number, current
+        await connection.query(_SESSION)
+        limit = int(await connection.value("SELECT @@max_allowed_packet") or 0)
+        while current := current or await anext(inserts, None):
+            # The server would hang up, which looks like a change of leader.
+            if len(current.statement) + 1 >= limit:
+                raise ImportFailed(
+                    f"a row of {current.table} takes {len(current.statement)} bytes as SQL, which is more "
+                    "than the cluster's max_allowed_packet: shorten it on the source"
+                )
+            await connection.query("BEGIN")
+            # This waits for an earlier attempt that is still committing.
+            marked = await connection.query(
+                f"INSERT INTO {TABLE} VALUES ('loader-{index}', '{number}') "
+                "ON DUPLICATE KEY UPDATE value = VALUES(value)"
+            )
+            if marked.affected_rows:
+                await connection.query(current.statement)
+            await connection.query("COMMIT")
+            loaded(current)
+            number, current = number + 1, None
+
+    try:
+        await on_leader(target, work)
+    except ServerError as error:
+        subject = f"rows of {current.table}" if current else "a session for the copy"
+        raise ImportFailed(
+            f"the cluster has refused {subject} with error {error}: remove the cause, and import again"
+        ) from error
