@@ -18,6 +18,7 @@ from wolfscale.api.models import (
     DatabaseState,
     DatabaseStatus,
     FailoverStatus,
+    ImportStatus,
     RaftRole,
 )
 
@@ -85,6 +86,16 @@ async def test_restorable_times_are_shown(chromium: Chromium, node: FakeNode) ->
     async with shown(chromium, node) as page:
         times = r"Restorable\s+from 1\d Sep\w* [\d:]+:47 to 2\d Sep\w* [\d:]+:29"
         assert re.search(times, await page.text("#verdict-facts"))
+
+
+async def test_import_is_shown(chromium: Chromium, node: FakeNode) -> None:
+    status = ImportStatus(
+        source="old:3306", databases=("shop",), phase="following", lag_seconds=1.5, compared_share=0.5
+    )
+    node.data = data(healthy_node().model_copy(update={"importing": status}))
+    async with shown(chromium, node) as page:
+        line = "shop from old:3306: following, less than 2 s behind, 50% compared"
+        assert line in await page.text("#verdict-facts")
 
 
 async def test_links_lead_to_the_other_members_pages(chromium: Chromium, node: FakeNode) -> None:
