@@ -40,8 +40,9 @@ DEFINITIONS = (
     "CREATE TABLE large (b LONGBLOB)",
     r"INSERT INTO large VALUES (REPEAT('a\0\'\n', 5000000)), ('')",
     "CREATE DEFINER=author FUNCTION twice(a INT) RETURNS INT DETERMINISTIC RETURN 2 * a",
-    "CREATE VIEW z AS SELECT twice(id) AS id FROM parent",
-    "CREATE DEFINER=author SQL SECURITY INVOKER VIEW a AS SELECT * FROM z",
+    "CREATE DEFINER=author VIEW z AS SELECT twice(id) AS id FROM parent",
+    "CREATE VIEW m AS SELECT * FROM z",
+    "CREATE SQL SECURITY INVOKER VIEW a AS SELECT * FROM m",
     "CREATE TRIGGER a_second BEFORE INSERT ON child FOR EACH ROW SET NEW.p = NEW.p + 1 /* a comment */",
     "CREATE TRIGGER b_first BEFORE INSERT ON child FOR EACH ROW PRECEDES a_second SET NEW.p = 0",
     "CREATE EVENT left_out ON SCHEDULE EVERY 1 DAY DO DO 1",
@@ -118,7 +119,8 @@ def servers():
         ScratchMariaDB(arguments=[large, "--default-time-zone=-03:00"]) as target,
     ):
         for server in (source, target):
-            server.execute("CREATE USER author", "GRANT SELECT, EXECUTE ON *.* TO author")
+            server.execute("CREATE USER author")
+        source.execute("GRANT SELECT, EXECUTE ON *.* TO author")
         yield source, target
 
 
@@ -243,7 +245,7 @@ async def test_copy_of_all_types_and_objects_equals_the_source(source, target):
     reports = []
     await copied(source, PlainTarget(target), ("app", ODD), reports.append)
     for server in (source, target):
-        server.execute("INSERT INTO app.constants () VALUES ()")
+        server.execute("INSERT INTO app.constants () VALUES ()", "GRANT SELECT, EXECUTE ON *.* TO author")
     ours, theirs = await contents(target, "app", ODD), await contents(source, "app", ODD)
     for key in {*ours, *theirs}:
         for our_row, their_row in zip(ours[key], theirs[key], strict=True):

@@ -1,6 +1,8 @@
 """This module creates the source's objects on the cluster, each in a session of its own."""
 
 from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
 
 from wolfscale.importing.copy.catalog import Definition, Kind, Name
 from wolfscale.importing.errors import ImportFailed
@@ -28,6 +30,7 @@ _ALREADY_DONE = frozenset(
         Errno.NONEXISTING_PROC_GRANT,
     }
 )
+_AS_INVOKER = (" SQL SECURITY DEFINER VIEW `", " SQL SECURITY INVOKER VIEW `")
 _ROUTINES = frozenset({Kind.PACKAGE, Kind.PACKAGE_BODY, Kind.FUNCTION, Kind.PROCEDURE})
 _DEFINER = (
     "SELECT User, Host FROM mysql.proc JOIN mysql.global_priv ON definer = CONCAT(User, '@', Host) "
@@ -53,21 +56,42 @@ class Definer:
         self._databases: dict[str, Definition] = {}
 
     async def create(self, definitions: Sequence[Definition]) -> None:
-        """Create objects in their order, except that a view waits for the views that it reads.
+        """Create objects in their order, and views after all others.
 
         Raises:
             ImportFailed: the cluster refuses a definition.
         """
-        while definitions:
+        routines = [each.name for each in definitions if each.name.kind in _ROUTINES]
+        for definition in definitions:
+            if definition.name.kind is not Kind.VIEW:
+                await self._create(definition)
+        # A view can call a function only if the function's definer may. Replicas have granted that by
+        # themselves (MARIADB.md, 31.27), so the REVOKE also makes all servers equal.
+        await self._change_definers_grants(routines, "GRANT {} TO {}")
+        await self._create_views([each for each in definitions if each.name.kind is Kind.VIEW])
+        await self._change_definers_grants(routines, "REVOKE {} FROM {}")
+
+    async def _create_views(self, views: Sequence[Definition]) -> None:
+        """Create each view while those that it reads do not depend on their definers' grants.
+
+        Grants on tables can be made only after the copy.
+        """
+        made = []
+        while views:
             waiting = []
-            for definition in definitions:
+            for view in views:
                 try:
-                    await self._create(definition)
+                    await self._create(replace(view, statement=view.statement.replace(*_AS_INVOKER, 1)))
+                    made.append(view)
                 except _LacksTable:
-                    waiting.append(definition)
-                    if definition.name.kind is not Kind.VIEW or len(waiting) == len(definitions):
+                    waiting.append(view)
+                    if len(waiting) == len(views):
                         raise
-            definitions = waiting
+            views = waiting
+        for view in reversed(made):
+            await self._create(
+                replace(view, statement=view.statement.replace("CREATE", "CREATE OR REPLACE", 1))
+            )
 
     async def run(self, name: Name, sql: str, settings: str = "") -> None:
         """Run a statement that creates or sets up an object, and that may be repeated.
@@ -123,18 +147,15 @@ class Definer:
         await self.run(name, self._statement(definition), self._settings(definition))
         if is_other:
             await self._set_options(database)
-        if name.kind in _ROUTINES:
-            await self._take_back_grants(name)
 
-    async def _take_back_grants(self, routine: Name) -> None:
-        """Revoke what only replicas have granted to the definer of a new routine (MARIADB.md, 31.27)."""
-        query = _DEFINER.format(*map(literal, (routine.database, routine.name, routine.kind.value)))
-        for user, host in (await on_leader(self._target, lambda leader: leader.query(query))).rows:
-            granted = f"EXECUTE, ALTER ROUTINE ON {routine.kind.value} {routine.quoted}"
-            account = f"{identifier(user or '')}@{identifier(host or '')}"
-            # Only in this mode does GRANT know packages.
-            await self.run(routine, f"GRANT {granted} TO {account}", "sql_mode=ORACLE")
-            await self.run(routine, f"REVOKE {granted} FROM {account}", "sql_mode=ORACLE")
+    async def _change_definers_grants(self, routines: Sequence[Name], form: str) -> None:
+        for routine in routines:
+            query = _DEFINER.format(*map(literal, (routine.database, routine.name, routine.kind.value)))
+            for user, host in (await on_leader(self._target, partial(Connection.query, sql=query))).rows:
+                granted = f"EXECUTE, ALTER ROUTINE ON {routine.kind.value} {routine.quoted}"
+                account = f"{identifier(user or '')}@{identifier(host or '')}"
+                # Only in this mode does GRANT know packages.
+                await self.run(routine, form.format(granted, account), "sql_mode=ORACLE")
 
     async def _set_options(self, database: Name) -> None:
         statement = self._statement(self._databases[database.database])
