@@ -54,7 +54,14 @@ class ReaderLost(ReplicationError):
     """A member cannot be read at the position, or not any longer; the message says why."""
 
 
-class Reader(Protocol):
+class Scanner(Protocol):
+    """A scanner runs queries on one server."""
+
+    async def scan(self, sql: str, take: TakeRow) -> None:
+        """Run a statement, and pass each row of its result to `take`."""
+
+
+class Reader(Scanner, Protocol):
     """One task reads a member's MariaDB through this interface.
 
     Every method raises `ServerError` if the server returns an error, and `ReaderLost` if the member is gone.
@@ -69,9 +76,6 @@ class Reader(Protocol):
         A replica must be held, and is frozen at exactly `sequence`. A primary is frozen there or later.
         """
 
-    async def scan(self, sql: str, take: TakeRow) -> None:
-        """Run a statement, and pass each row of its result to `take`."""
-
     async def files(self, paths: Sequence[str]) -> list[bytes] | None:
         """Return files of definitions in the data directory, or None if the member's WolfScale is too old."""
 
@@ -82,7 +86,7 @@ class Reader(Protocol):
         """End the hold, the snapshot and the locks, if there are any."""
 
 
-async def rows_of(reader: Reader, sql: str) -> list[Row]:
+async def rows_of(reader: Scanner, sql: str) -> list[Row]:
     """Run a statement whose result is small, and return its rows."""
     rows: list[Row] = []
 
@@ -93,7 +97,7 @@ async def rows_of(reader: Reader, sql: str) -> list[Row]:
     return rows
 
 
-async def rows_by_table(reader: Reader, sql: str, names: Sequence[TableName]) -> dict[TableName, list[Row]]:
+async def rows_by_table(reader: Scanner, sql: str, names: Sequence[TableName]) -> dict[TableName, list[Row]]:
     """Ask information_schema about tables of one schema, and return each table's rows.
 
     Args:
@@ -252,7 +256,7 @@ class LocalReader:
             self._in_snapshot = True
 
     async def scan(self, sql: str, take: TakeRow) -> None:
-        """Run a statement; see `Reader.scan`."""
+        """Run a statement; see `Scanner.scan`."""
         failure: Exception | None = None
         async with trio.open_nursery() as nursery:
             if self._yields:

@@ -13,7 +13,7 @@ from wolfscale.mysql.client import Row
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
-from wolfscale.replication.comparison.reader import Reader, quoted, rows_by_table, rows_of
+from wolfscale.replication.comparison.reader import Scanner, quoted, rows_by_table, rows_of
 from wolfscale.replication.recovery.scope import SYSTEM_SCHEMA
 
 CHUNK_BYTES = 4 << 20
@@ -191,7 +191,7 @@ class Table:
         """Return the query for rows as the tuples of an INSERT."""
         return f"SELECT {_tuple([column.text() for column in self.columns])} {self.source(condition)}"
 
-    def chunks(self, reader: Reader, rest: str = "TRUE") -> "Chunks":
+    def chunks(self, reader: Scanner, rest: str = "TRUE") -> "Chunks":
         """Cut the rows that meet `rest` into chunks; yield the conditions for each, and for all after it.
 
         The bounds are keys that one server has. Every possible row is in exactly one chunk, so the chunks
@@ -199,7 +199,7 @@ class Table:
         """
         return Chunks(self, reader, rest)
 
-    async def cut(self, reader: Reader, rest: str) -> tuple[str, str]:
+    async def cut(self, reader: Scanner, rest: str) -> tuple[str, str]:
         """Return the conditions for the first chunk of the rows that meet `rest`, and for all after it."""
         if self.key:
             rows = min(max(CHUNK_BYTES // max(1, self.row_bytes), MIN_CHUNK_ROWS), MAX_CHUNK_ROWS)
@@ -231,7 +231,7 @@ class Chunks(AsyncIterator[tuple[str, str]]):
     """This iterator yields a table's chunks; unlike a generator, it need not be closed after an error."""
 
     table: Table
-    reader: Reader
+    reader: Scanner
     rest: str
 
     async def __anext__(self) -> tuple[str, str]:
@@ -245,7 +245,7 @@ def _tuple(values: Sequence[str]) -> str:
     return "CONCAT('(', " + "".join(f"{value}, ',', " for value in values).removesuffix("',', ") + "')')"
 
 
-async def describe(reader: Reader, name: TableName, node_user: str) -> Table | None:
+async def describe(reader: Scanner, name: TableName, node_user: str) -> Table | None:
     """Describe a table or sequence; return None if there is none, or if it stores no rows of its own.
 
     Args:
@@ -256,7 +256,7 @@ async def describe(reader: Reader, name: TableName, node_user: str) -> Table | N
     return (await describe_all(reader, [name], node_user)).get(name)
 
 
-async def describe_all(reader: Reader, names: Sequence[TableName], node_user: str) -> dict[TableName, Table]:
+async def describe_all(reader: Scanner, names: Sequence[TableName], node_user: str) -> dict[TableName, Table]:
     """Describe those of some objects of one schema that store rows; see `describe`."""
     found = {name: rows[0] for name, rows in (await rows_by_table(reader, _TABLES, names)).items() if rows}
     stored = [name for name, row in found.items() if row[0] != "VIEW" and row[1] not in _WITHOUT_OWN_ROWS]
