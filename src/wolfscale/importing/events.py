@@ -1,0 +1,233 @@
+"""The cluster gets the source's scheduled events disabled, and enables them at the finish.
+
+An event is changed only by DROP EVENT IF EXISTS and CREATE EVENT. Unlike ALTER EVENT, these cannot fail on
+the old server when that replicates from the cluster, and they leave the event SLAVESIDE_DISABLED there.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+
+import trio
+
+from wolfscale.importing.errors import ImportFailed
+from wolfscale.importing.from_mysql import COLLATIONS, translated
+from wolfscale.importing.grant_tables import account_of, named
+from wolfscale.importing.source import SESSION, is_mysql
+from wolfscale.importing.target import Target, is_passing, on_leader
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.client import Connection
+from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.lexer import LexerMode, tokenize
+from wolfscale.mysql.lexer import quoted as quoted_text
+from wolfscale.mysql.literals import identifier, literal
+from wolfscale.replication.comparison.reader import quoted
+from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
+
+RECORD_SECONDS = 5.0
+POLL_SECONDS = 0.02
+
+_TIMES = {"AT": "execute_at", "STARTS": "starts", "ENDS": "ends"}
+_IN_UTC = "CONVERT_TZ({}, time_zone, '+00:00')"
+_EVENTS = (
+    "SELECT event_name, definer, time_zone, sql_mode, character_set_client, collation_connection, "
+    "event_comment, on_completion, status, "
+    f"{_IN_UTC.format('IFNULL(execute_at, ends)')} <= UTC_TIMESTAMP() + INTERVAL 1 SECOND, "
+    f"{', '.join(map(_IN_UTC.format, _TIMES.values()))} FROM information_schema.events WHERE event_schema = "
+)
+_MYSQL_MODES = frozenset({"TIME_TRUNCATE_FRACTIONAL"})
+"""MariaDB lacks this mode, and always behaves like it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Event:
+    """This record holds a scheduled event.
+
+    Attributes:
+        every: the clause EVERY, or "" for a one-time event.
+        times: the keyword and the time in UTC of each further clause, since SYSTEM may be another zone here.
+        body: the bytes of the statement, in the event's character set and with `surrogateescape`.
+        is_over: whether its last time has passed.
+        is_replicated: whether it was defined on another server, so that its status there is unknown.
+    """
+
+    definer: str
+    time_zone: str
+    modes: frozenset[str]
+    character_set: str
+    collation: str
+    comment: str
+    every: str
+    times: tuple[tuple[str, str], ...]
+    body: str
+    is_preserved: bool
+    is_enabled: bool
+    is_over: bool = field(compare=False)
+    is_replicated: bool = field(compare=False)
+
+
+async def event_findings(source: Connection, databases: Sequence[str]) -> list[tuple[str, str, bool]]:
+    """Return a problem, its remedy and False for events that will not run on the cluster as they do now."""
+    events = await _read(source, databases)
+    is_idle = await source.value("SELECT @@event_scheduler") != "ON"
+    notes = {
+        (
+            "these events were defined on another server, and will stay disabled",
+            "after the finish, run ALTER EVENT ... ENABLE for those that are enabled there",
+        ): [name for name, each in events.items() if each.is_replicated],
+        (
+            "the time of these events has passed, so they will be kept disabled",
+            "if one has yet to run, give it a new time with ALTER EVENT after the finish",
+        ): [name for name, each in events.items() if each.is_enabled and each.is_over],
+        (
+            "the source's event scheduler is off, but the cluster will run these events from the finish on",
+            "disable those on the source that must not run",
+        ): [name for name, each in events.items() if each.is_enabled and not each.is_over and is_idle],
+    }
+    return [
+        (f"{problem}: {', '.join(map(quoted, names))}", remedy, False)
+        for (problem, remedy), names in notes.items()
+        if names
+    ]
+
+
+async def copy_events(source: Connection, target: Target, databases: Sequence[str], *, enable: bool) -> None:
+    """Make the cluster's events those of the source; with `enable`, those enabled there begin to run.
+
+    Raises:
+        ImportFailed: the cluster cannot have one of the events.
+    """
+    wanted = {
+        # MariaDB would drop an event that is over at once, though it may not have run.
+        name: replace(each, is_enabled=False, is_preserved=True)
+        if each.is_over
+        else replace(each, is_enabled=each.is_enabled and enable)
+        for name, each in (await _read(source, databases)).items()
+    }
+
+    async def copy(cluster: Connection) -> None:
+        present = await _read(cluster, databases)
+        for name in sorted(present.keys() | wanted.keys()):
+            ours, theirs = present.get(name), wanted.get(name)
+            if ours == theirs:
+                continue
+            try:
+                await _change(target, cluster, name, ours, theirs, is_from_mysql=is_mysql(source))
+            except (ServerError, ImportFailed) as error:
+                if is_passing(error):
+                    raise
+                raise ImportFailed(
+                    f"the event {quoted(name)} cannot be copied: {error}; change or drop it on the source"
+                ) from error
+        if any(each.is_enabled for each in wanted.values()):
+            await _until_recorded(ScheduledEvents(cluster.query, target.connect))
+
+    await on_leader(target, copy)
+
+
+async def _until_recorded(events: ScheduledEvents) -> None:
+    """Wait until the leader has recorded the enabled events, since the next leader enables only those."""
+    deadline = trio.current_time() + RECORD_SECONDS
+    try:
+        while set(await events.enabled()) - set(await events.recorded()) and trio.current_time() < deadline:
+            await trio.sleep(POLL_SECONDS)
+    except ServerError as error:
+        if error.errno != Errno.NO_SUCH_TABLE:
+            raise
+
+
+async def _read(connection: Connection, databases: Sequence[str]) -> dict[TableName, _Event]:
+    events = {}
+    for database in databases:
+        for row in (await connection.query(_EVENTS + literal(database))).rows:
+            event, definer, zone, modes, client, collation, comment, completion, status, over, *times = (
+                value or "" for value in row
+            )
+            name = TableName(database, event)
+            if not (shown := await _shown(connection, name)):
+                continue
+            tokens = tokenize(shown, LexerMode()).tokens
+            first = {token.word: token for token in reversed(tokens)}
+            is_recurring = "EVERY" in first and first["EVERY"].start < first["DO"].start
+            collation = collation.replace("utf8_", "utf8mb3_")
+            events[name] = _Event(
+                definer=named(account_of(definer)),
+                time_zone=zone,
+                modes=frozenset(modes.split(",")) - _MYSQL_MODES - {""},
+                character_set="utf8mb3" if client == "utf8" else client,
+                collation=COLLATIONS.get(collation, collation),
+                comment=comment,
+                every=shown[first["EVERY"].start : first["STARTS"].start] if is_recurring else "",
+                times=tuple((word, time[:19]) for word, time in zip(_TIMES, times, strict=True) if time),
+                body=shown[first["DO"].end :].strip(" "),
+                is_preserved=completion == "PRESERVE",
+                is_enabled=status == "ENABLED",
+                is_over=over == "1",
+                is_replicated=status.endswith("SIDE_DISABLED"),
+            )
+    return events
+
+
+async def _shown(connection: Connection, name: TableName) -> str:
+    """Return an event's CREATE statement with the body's own bytes, or "" if the event has just gone."""
+    await connection.query("SET SESSION character_set_results=binary")
+    try:
+        return (await connection.query(f"SHOW CREATE EVENT {quoted(name)}")).rows[0][3] or ""
+    except ServerError as error:
+        if error.errno != Errno.EVENT_DOES_NOT_EXIST:
+            raise
+        return ""
+    finally:
+        if not connection.closed:
+            await connection.query("SET SESSION character_set_results=utf8mb4")
+
+
+async def _change(
+    target: Target,
+    cluster: Connection,
+    name: TableName,
+    present: _Event | None,
+    event: _Event | None,
+    *,
+    is_from_mysql: bool,
+) -> None:
+    statements = [f"DROP EVENT IF EXISTS {quoted(name)}"]
+    if event is not None:
+        await cluster.query(f"USE {identifier(name.schema)}")
+        head = await _head(cluster, name.name, event)
+        create = f"{head} DO {event.body}"
+        create = await target.checked(cluster, translated(create) if is_from_mysql else create)
+        if present and replace(present, body=event.body) == event and create == f"{head} DO {present.body}":
+            return  # only the rewrites have made the bodies differ
+        settings = (
+            f"SET SESSION time_zone={literal(event.time_zone)}, sql_mode={literal(','.join(event.modes))}, "
+            f"character_set_client={literal(event.character_set)}, "
+            f"collation_connection={literal(event.collation)}"
+        )
+        statements += [settings, create, SESSION]
+    async with target.definition(cluster, ()):
+        for statement in statements:
+            await cluster.query(statement)
+
+
+async def _head(cluster: Connection, name: str, event: _Event) -> str:
+    """Return the part of CREATE EVENT before the body, in the event's character set."""
+    head = f"CREATE DEFINER={event.definer} EVENT {identifier(name)} ON SCHEDULE {event.every}"
+    for word, time in event.times:
+        local = await cluster.value(
+            f"SELECT CONVERT_TZ({literal(time)}, '+00:00', {literal(event.time_zone)})"
+        )
+        if local is None:
+            raise ImportFailed(f"the cluster does not know the time zone {event.time_zone}")
+        head += f"{word} {literal(local)} "
+    head += f"ON COMPLETION {'' if event.is_preserved else 'NOT '}PRESERVE "
+    head += "ENABLE" if event.is_enabled else "DISABLE"
+    if event.comment:
+        mode = LexerMode(backslash_escapes="NO_BACKSLASH_ESCAPES" not in event.modes)
+        head += f" COMMENT {quoted_text(event.comment, mode)}"
+    converted = await cluster.value(
+        f"SELECT CAST(CONVERT({literal(head)} USING {identifier(event.character_set)}) AS BINARY)"
+    )
+    if converted is None or converted.count("?") != head.count("?"):
+        raise ImportFailed(f"its name, definer or comment cannot be written in {event.character_set}")
+    return converted
