@@ -123,21 +123,24 @@ async def test_wide_grants_hold_in_the_imported_database_alone(pair):
         "GRANT SELECT ON `my\\_shop`.* TO two",
         "GRANT ALL ON other.* TO two",
         "CREATE USER local IDENTIFIED VIA unix_socket",
+        "CREATE USER root@'%'",
+        "CREATE DEFINER = root@'%' VIEW my_shop.v AS SELECT * FROM my_shop.t",
         "CREATE USER node, ''@'elsewhere'",
         "GRANT SELECT ON my_shop.* TO local, node, ''@'elsewhere'",
     )
     notes = await findings(pair, "my_shop")
     assert not any(blocks for *_, blocks in notes)
-    assert {problem.split("`")[1] for problem, *_ in notes} == {*users[:3], "local", "node", ""}
+    assert {problem.split("`")[1] for problem, *_ in notes} == {*users[:3], "local", "root", "node", ""}
     owned = set()
     await copy(pair, "my_shop", owned)
-    assert {user for user, _ in owned} == {*users, "local"}
+    assert {user for user, _ in owned} == {*users, "local", "root"}
     for user in users:
         for statement in ("SELECT * FROM my_shop.t", "INSERT INTO my_shop.t VALUES (1)"):
             assert allowed(pair.new, user, statement) == allowed(pair.old, user, statement)
         for table in ("other.t", "myxshop.t", "mysql.db", "wolfscale.import_state"):
             assert not allowed(pair.new, user, f"SELECT * FROM {table}")
     assert not allowed(pair.new, "local", "DO 1", password="")
+    assert "IDENTIFIED BY PASSWORD" in pair.new.execute("SHOW CREATE USER root@'%'")[0][0]
     pair.new.execute("ALTER USER local IDENTIFIED BY 'p'", "GRANT SELECT ON other.* TO local")
     await copy(pair, "my_shop", owned)
     assert allowed(pair.new, "local", "SELECT * FROM my_shop.t, other.t")

@@ -3,6 +3,8 @@
 A global privilege, or one on a pattern, is read as a privilege on each of those databases that it covers.
 """
 
+import fnmatch
+import glob
 import json
 import re
 from collections import defaultdict
@@ -45,7 +47,7 @@ _ON_OBJECTS = (
 )
 _TLS_TYPES = {"": "NONE", "ANY": "SSL", "X509": "X509"}
 _TLS_PARTS = {"x509_issuer": "ISSUER", "x509_subject": "SUBJECT", "ssl_cipher": "CIPHER"}
-_WILDCARDS = {"%": ".*", "_": "."}
+_WILDCARDS = {"%": "*", "_": "?"}
 
 
 class Level(NamedTuple):
@@ -208,14 +210,13 @@ def _add_patterns(
         return not wild, first if from_mysql else 0, len(parts[pattern]) - len(wild), first
 
     ranked = sorted(patterns, key=rank, reverse=True)
-    matchers = {
-        each: re.compile(
-            "".join(_WILDCARDS.get(part) or re.escape(part[-1]) for part in parts[each]), re.DOTALL
-        )
+    # Unlike a plain regular expression, fnmatch does not backtrack over a row of wildcards.
+    globs = {
+        each: "".join(_WILDCARDS.get(part) or glob.escape(part[-1]) for part in parts[each])
         for each in ranked
     }
     for database in databases:
-        matching = [each for each in ranked if matchers[each].fullmatch(database)]
+        matching = [each for each in ranked if fnmatch.fnmatchcase(database, globs[each])]
         if matching:
             held = account.grants if matching[0] == _escaped(database) else account.inherited
             held[Level(database)] |= patterns[matching[0]]
