@@ -23,6 +23,7 @@ from wolfscale.mysql.binlog.header import (
 )
 from wolfscale.mysql.binlog.row_changes import whole_events
 from wolfscale.mysql.binlog.selection import Slices
+from wolfscale.mysql.binlog.status_variables import Variable, status_variables
 from wolfscale.mysql.buffer import PacketBuffer
 from wolfscale.mysql.errors import RemoteProtocolError
 
@@ -32,9 +33,7 @@ DUMMY = b"# Dummy event"
 _GTID_START = struct.Struct("<QI")
 _GTID_BYTES = 19
 _SEQUENCE = struct.Struct("<Q")
-_FLAGS, _TIME_ZONE, _CATALOG, _INVOKER, _XID, _PHASE, _COLLATIONS = 0, 5, 6, 11, 129, 130, 131
-_SIZES = {_FLAGS: 4, 1: 8, 3: 4, 4: 6, 7: 2, 8: 2, 9: 8, 10: 4, 128: 3, _XID: 8}
-"""The status variables with these codes have values of a fixed size (MariaDB sql/log_event.h)."""
+_FLAGS_BYTES = 4
 
 
 class Phase(IntEnum):
@@ -71,12 +70,13 @@ class Execution(msgspec.Struct, frozen=True, kw_only=True):
         MariaDB logs the time zone only once the statement has used it, which may be after START ALTER.
         """
         zone = name.encode()
-        variables = self.variables | {_TIME_ZONE: self.variables.get(_TIME_ZONE, bytes((len(zone),)) + zone)}
+        variables = dict(self.variables)
+        variables.setdefault(Variable.TIME_ZONE, bytes((len(zone),)) + zone)
         return msgspec.structs.replace(self, variables=variables)
 
     def covers(self, logged: "Execution") -> bool:
         """Return whether this execution equals the logged one, but for a time zone that was not used."""
-        variables = {_TIME_ZONE: self.variables[_TIME_ZONE]} if _TIME_ZONE in self.variables else {}
+        variables = {code: value for code, value in self.variables.items() if code == Variable.TIME_ZONE}
         return self == msgspec.structs.replace(logged, variables=variables | logged.variables)
 
 
@@ -126,13 +126,13 @@ def _read(gtid: bytes, events: list[bytes]) -> LoggedAlter | None:
     status, database = body.take(status_bytes), body.take(database_bytes + 1)[:-1]
     sql = body.take(body.remaining)
     before, found, after = status.rpartition(_phase_variable(phase, start))
-    if not found or status[0] != _FLAGS:
+    if not found or status[0] != Variable.FLAGS:
         return None
     variables = None if context or error else _variables(before + after)
     if phase is Phase.COMMIT:
         # The variable of the phase is twice as long as the first one, which may be repeated.
         head = thread_id, seconds, database_bytes, error, status_bytes
-        plain = before + 2 * status[: 1 + _SIZES[_FLAGS]] + after + database + b"\0" + sql
+        plain = before + 2 * status[: 1 + _FLAGS_BYTES] + after + database + b"\0" + sql
     else:
         head = thread_id, seconds, database_bytes, 0, status_bytes - len(found)
         plain = before + after + database + b"\0" + DUMMY.ljust(len(sql) + len(found))
@@ -169,30 +169,14 @@ def _gtid_without_phase(event: bytes, phase: Phase) -> tuple[int, bytes]:
 
 def _variables(status: bytes) -> dict[int, bytes] | None:
     """Return the status variables that affect a statement's result, or None if one of them is unknown."""
-    found, body = {}, PacketBuffer(status)
-    while body.remaining:
-        code = body.uint8()
-        if code in _SIZES:
-            found[code] = body.take(_SIZES[code])
-        elif code in {_TIME_ZONE, _CATALOG}:
-            found[code] = _counted(body)
-        elif code == _INVOKER:
-            found[code] = _counted(body) + _counted(body)
-        elif code == _COLLATIONS:
-            found[code] = _counted(body, item_bytes=4)
-        else:
-            return None
-    found.pop(_XID, None)  # it serves only the primary's own recovery
+    found = status_variables(status)
+    if found is not None:
+        found.pop(Variable.XID, None)  # it serves only the primary's own recovery
     return found
 
 
-def _counted(body: PacketBuffer, item_bytes: int = 1) -> bytes:
-    count = body.uint8()
-    return bytes((count,)) + body.take(count * item_bytes)
-
-
 def _phase_variable(phase: Phase, start: int) -> bytes:
-    return bytes((_PHASE, phase)) + (b"" if phase is Phase.START else _SEQUENCE.pack(start))
+    return bytes((Variable.PHASE, phase)) + (b"" if phase is Phase.START else _SEQUENCE.pack(start))
 
 
 def build_phase_gtid(gtid: Gtid, phase: Phase, start: int) -> bytes:
