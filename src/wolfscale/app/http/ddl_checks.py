@@ -2,7 +2,7 @@
 
 from wolfscale.api.problems import Problem
 from wolfscale.mysql.client import Connection
-from wolfscale.mysql.lexer import LexerMode, decode_sql, encode_sql, tokenize, version_number
+from wolfscale.mysql.lexer import decode_sql, encode_sql, tokenize, version_number
 from wolfscale.proxy.errors import RefusedStatement
 from wolfscale.proxy.rewrites.fixed_variables import with_fixed_variables
 from wolfscale.proxy.rewrites.pattern_grants import with_closed_schemas
@@ -12,6 +12,7 @@ from wolfscale.proxy.rules.refusals import compound_refusal
 from wolfscale.proxy.rules.table_definitions import logged_tables
 from wolfscale.proxy.rules.table_queries import TableQueries
 from wolfscale.proxy.sql.splitting import is_compound, split_statements
+from wolfscale.proxy.state.dialect import dialect
 
 
 async def checked_ddl(connection: Connection, ddl: str, node_account: str = "") -> str:
@@ -26,8 +27,9 @@ async def checked_ddl(connection: Connection, ddl: str, node_account: str = "") 
         rows = (await connection.query(encode_sql(query))).rows
         return [[None if value is None else _bytes(value) for value in row] for row in rows]
 
-    engine = (await connection.query("SELECT @@default_storage_engine")).value
-    mode = LexerMode(server_version=version_number(connection.server_version))
+    [(engine, sql_mode)] = (await connection.query("SELECT @@default_storage_engine, @@sql_mode")).rows
+    version = version_number(connection.server_version)
+    mode = dialect(_bytes(sql_mode or ""), b"", auto_is_null=False, escapes=True, server_version=version).mode
     queries = TableQueries(ask=ask, mode=mode, character_set="utf8mb4")
     try:
         sql = encode_sql(await _checked(queries, decode_sql(_bytes(ddl)), engine or "", node_account))
