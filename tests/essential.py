@@ -37,6 +37,9 @@ PROMISES = {
         "faults/test_long_alter.py::test_generated",
         "faults/test_long_alter.py::test_new_term",
     ],
+    "An import applies each of the source's changes once": [
+        "importing/follow/test_follower.py::test_generated"
+    ],
     "The proxy behaves like MariaDB": [
         "proxy/session/test_same_packets.py",
         "proxy/session/test_session.py",

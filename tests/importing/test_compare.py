@@ -6,9 +6,9 @@ import msgspec
 import pytest
 
 from tests.importing.pair import running_pair
-from wolfscale.importing.compare import MAX_DIFFERING, Outdated, compare_some, release_locks_early
+from wolfscale.importing.compare import MAX_DIFFERING, Outdated, compare_some
 from wolfscale.importing.records import Comparison
-from wolfscale.importing.source import begin_snapshot
+from wolfscale.importing.source import begin_snapshot, release_locks_early
 from wolfscale.replication.comparison import rows
 
 pytestmark = pytest.mark.mariadb

@@ -6,8 +6,6 @@ from tests.support.mariadb import ScratchMariaDB
 from wolfscale.app.importing.target import checked_for_import
 from wolfscale.importing.records import CREATE_TABLE
 from wolfscale.importing.source import SESSION, Source
-from wolfscale.mysql.client import DEFAULT_CAPABILITIES
-from wolfscale.mysql.constants import Capability
 
 SOURCE_ARGUMENTS = ("--log-bin=bin", "--server-id=1", "--binlog-format=ROW", "--character-set-server=utf8mb4")
 USER, PASSWORD = "mover", "the source's pässword"
@@ -35,9 +33,8 @@ class PlainTarget:
         self.server = server
         server.execute("CREATE DATABASE IF NOT EXISTS wolfscale", CREATE_TABLE)
 
-    async def connect(self, *, multi_statements=False):
-        more = Capability.MULTI_STATEMENTS if multi_statements else 0
-        connection = await self.server.connect(capabilities=int(DEFAULT_CAPABILITIES | more))
+    async def connect(self):
+        connection = await self.server.connect()
         await connection.query(SESSION)
         return connection
 

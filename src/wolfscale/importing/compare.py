@@ -53,25 +53,6 @@ class Outdated(WolfScaleError):
     """A table has been altered, renamed or dropped since the snapshots; new ones are needed."""
 
 
-async def release_locks_early(connection: Connection) -> bool:
-    """Prepare a session before its first snapshot, so that it holds no metadata lock between chunks.
-
-    MariaDB keeps these locks at ROLLBACK TO SAVEPOINT unless sql_log_bin is off, which takes BINLOG ADMIN.
-
-    Returns:
-        False if the session lacks that privilege. DDL on the tables that it has read then waits until the
-        snapshot ends, and so do all statements behind that DDL: end the snapshot after each short call.
-    """
-    try:
-        if not is_mysql(connection):
-            await connection.query("SET SESSION sql_log_bin=0")
-    except ServerError as error:
-        if error.errno != Errno.SPECIFIC_ACCESS_DENIED_ERROR:
-            raise
-        return False
-    return True
-
-
 async def compare_some(
     source: Connection, cluster: Connection, databases: Sequence[str], so_far: Comparison, *, seconds: float
 ) -> Comparison:

@@ -9,3 +9,11 @@ class ImportFailed(WolfScaleError):
 
 class SourceUnavailable(WolfScaleError):
     """The source cannot be used now, but may be later."""
+
+
+class Superseded(WolfScaleError):
+    """The import's state is not what the follower has read, so it must begin again."""
+
+
+class StatementStop(ImportFailed):
+    """The import stops at a statement of the source, which the operator can skip or replace."""

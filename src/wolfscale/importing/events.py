@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 import trio
 
 from wolfscale.importing.errors import ImportFailed
-from wolfscale.importing.from_mysql import COLLATIONS, translated
+from wolfscale.importing.from_mysql import COLLATIONS, sql_mode_of, translated
 from wolfscale.importing.grant_tables import account_of, named
 from wolfscale.importing.source import SESSION, is_mysql
 from wolfscale.importing.target import Target, is_passing, on_leader
@@ -35,8 +35,6 @@ _EVENTS = (
     f"{_IN_UTC.format('IFNULL(execute_at, ends)')} <= UTC_TIMESTAMP() + INTERVAL 1 SECOND, "
     f"{', '.join(map(_IN_UTC.format, _TIMES.values()))} FROM information_schema.events WHERE event_schema = "
 )
-_MYSQL_MODES = frozenset({"TIME_TRUNCATE_FRACTIONAL"})
-"""MariaDB lacks this mode, and always behaves like it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -153,7 +151,7 @@ async def _read(connection: Connection, databases: Sequence[str]) -> dict[TableN
             events[name] = _Event(
                 definer=named(account_of(definer)),
                 time_zone=zone,
-                modes=frozenset(modes.split(",")) - _MYSQL_MODES - {""},
+                modes=frozenset((sql_mode_of(modes) if is_mysql(connection) else modes).split(",")) - {""},
                 character_set="utf8mb3" if client == "utf8" else client,
                 collation=COLLATIONS.get(collation, collation),
                 comment=comment,

@@ -12,6 +12,7 @@ import trio
 from wolfscale.importing.errors import ImportFailed, SourceUnavailable
 from wolfscale.importing.login import log_in
 from wolfscale.mariadb_versions import parse_version
+from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ProtocolError, ServerError
@@ -50,8 +51,14 @@ class Position(msgspec.Struct, frozen=True, order=True):
 
     @classmethod
     def at(cls, file: str, offset: int) -> "Position":
-        """Return the position at an offset of a binlog file."""
-        return cls(int(file.rpartition(".")[2]), offset, file)
+        """Return the position at an offset of a binlog file.
+
+        Raises:
+            BinlogError: the file's name ends with no number.
+        """
+        if not (number := file.rpartition(".")[2]).isdecimal():
+            raise BinlogError(f"{file!r} is not the name of a binlog file")
+        return cls(int(number), offset, file)
 
     def __str__(self) -> str:
         return f"{self.file}:{self.offset}"
@@ -137,6 +144,25 @@ async def end_of_binlog(connection: Connection) -> Position:
         raise SourceUnavailable("the source has no binary log")
     file, offset, *_ = result.rows[0]
     return Position.at(file or "", int(offset or 0))
+
+
+async def release_locks_early(connection: Connection) -> bool:
+    """Prepare a session before its first snapshot, so that a savepoint releases its metadata locks.
+
+    MariaDB keeps these locks at ROLLBACK TO SAVEPOINT unless sql_log_bin is off, which takes BINLOG ADMIN.
+
+    Returns:
+        False if the session lacks that privilege. DDL on the tables that it has read then waits until the
+        snapshot ends, and so do all statements behind that DDL.
+    """
+    try:
+        if not is_mysql(connection):
+            await connection.query("SET SESSION sql_log_bin=0")
+    except ServerError as error:
+        if error.errno != Errno.SPECIFIC_ACCESS_DENIED_ERROR:
+            raise
+        return False
+    return True
 
 
 async def begin_snapshot(connection: Connection) -> None:

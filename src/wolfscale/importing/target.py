@@ -29,7 +29,7 @@ _Result = TypeVar("_Result")
 class Target(Protocol):
     """A target gives sessions with all privileges on the leader's MariaDB, which end with its term."""
 
-    async def connect(self, *, multi_statements: bool = False) -> Connection:
+    async def connect(self) -> Connection:
         """Wait for a leader, and open a session there with the settings of `source.SESSION`.
 
         Raises:

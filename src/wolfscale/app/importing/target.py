@@ -1,5 +1,6 @@
 """An import's sessions reach the leader's MariaDB as a standalone proxy's do, by the cluster's secret."""
 
+import copy
 from collections.abc import AsyncIterator, Collection, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 
@@ -13,8 +14,7 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.source import SESSION
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.mysql.client import DEFAULT_CAPABILITIES, Connection
-from wolfscale.mysql.constants import Capability
+from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.proxy_protocol import build_local
 from wolfscale.node.peers.dialer import Dialer
@@ -46,6 +46,12 @@ class ClusterTarget:
         self._account = account
         self._terms: dict[Connection, int] = {}
 
+    def with_account(self, account: Account) -> "ClusterTarget":
+        """Return a target for the same cluster whose sessions have another account."""
+        other = copy.copy(self)
+        other._account = account
+        return other
+
     async def end_stale_sessions(self) -> None:
         """Close the sessions of earlier terms, whose leader may never respond, until cancelled."""
         views = self._cluster.views
@@ -56,19 +62,17 @@ class ClusterTarget:
                         await connection.aclose_forcefully()
                 await trio.sleep_forever()
 
-    async def connect(self, *, multi_statements: bool = False) -> Connection:
+    async def connect(self) -> Connection:
         """Open a session on the leader; see `Target.connect`."""
         cluster, account = self._cluster, self._account
         address = await leader_address(cluster)
         term = cluster.views.current.term
-        capabilities = DEFAULT_CAPABILITIES | (Capability.MULTI_STATEMENTS if multi_statements else 0)
-        self._terms = {each: began for each, began in self._terms.items() if not each.closed}
+        for closed in [each for each in self._terms if each.closed]:
+            del self._terms[closed]
         with cluster.views.while_term_lasts(), trio.move_on_after(CALL_SECONDS):
             with _as_lost():
                 stream = await cluster.dialer.open_stream(address, "session", build_local())
-            connection = await Connection.connect(
-                user=account.user, password=account.password, stream=stream, capabilities=int(capabilities)
-            )
+            connection = await Connection.connect(user=account.user, password=account.password, stream=stream)
             try:
                 await connection.query(_SESSION)
                 # A switchover ends only those sessions that it finds after it has turned read_only on.

@@ -22,7 +22,6 @@ _REQUIRED = (
     ("binlog_row_value_options", "", "MariaDB cannot apply partial updates", _RECONNECT),
     ("binlog_transaction_compression", "OFF", "the import reads no compressed events", _RECONNECT),
     ("log_bin_compress", "OFF", "the import reads no compressed events", ""),
-    ("binlog_alter_two_phase", "OFF", "the import applies an ALTER TABLE as one statement", _RECONNECT),
     ("mysql56_temporal_format", "ON", "row events lack the precision of the older format", ""),
     ("show_gipk_in_create_table_and_information_schema", "ON", "generated primary keys are hidden", ""),
 )

@@ -65,10 +65,15 @@ class Definer:
         for definition in definitions:
             if definition.name.kind is not Kind.VIEW:
                 await self._create(definition)
-        # A view can call a function only if the function's definer may. Replicas have granted that by
-        # themselves (MARIADB.md, 31.27), so the REVOKE also makes all servers equal.
+        await self.level_grants(routines, [each for each in definitions if each.name.kind is Kind.VIEW])
+
+    async def level_grants(self, routines: Sequence[Name], views: Sequence[Definition] = ()) -> None:
+        """Grant and revoke what only replicas have granted to new routines' definers (MARIADB.md, 31.27).
+
+        Views are created in between, since one can call a function only if the function's definer may.
+        """
         await self._change_definers_grants(routines, "GRANT {} TO {}")
-        await self._create_views([each for each in definitions if each.name.kind is Kind.VIEW])
+        await self._create_views(views)
         await self._change_definers_grants(routines, "REVOKE {} FROM {}")
 
     async def _create_views(self, views: Sequence[Definition]) -> None:

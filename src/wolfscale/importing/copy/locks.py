@@ -5,13 +5,13 @@ The copy therefore releases each table as soon as it can, and gives up before it
 
 import itertools
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 
 import trio
 
 from wolfscale.importing.copy.catalog import Name
 from wolfscale.importing.errors import ImportFailed
-from wolfscale.importing.source import Position, is_mysql, open_snapshot
+from wolfscale.importing.source import Position, open_snapshot, release_locks_early
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
@@ -27,14 +27,11 @@ class Snapshot:
     def __init__(self, session: Connection) -> None:
         self.session = session
         self._held: list[Name] = []
-        self._can_release = is_mysql(session)
+        self._can_release = False
 
     async def open(self) -> Position:
         """Begin the snapshot, and return its position; see `open_snapshot`."""
-        # MariaDB releases locks at a savepoint only without sql_log_bin, which needs BINLOG ADMIN.
-        with suppress(ServerError):
-            await self.session.query("SET sql_log_bin=0")
-            self._can_release = True
+        self._can_release = await release_locks_early(self.session)
         position = await open_snapshot(self.session)
         await self.session.query("SAVEPOINT unlocked")
         return position

@@ -1,0 +1,1 @@
+"""These modules apply the source's binary log on the leader."""

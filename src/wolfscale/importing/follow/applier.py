@@ -1,0 +1,174 @@
+"""The applier takes the steps of one binlog dump, and can wait at a position for a comparison."""
+
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from wolfscale.changes import Changes
+from wolfscale.importing.errors import StatementStop
+from wolfscale.importing.follow.definitions import Definitions
+from wolfscale.importing.follow.dump import Dump
+from wolfscale.importing.follow.reader import End, Format, Part, Reader, Step
+from wolfscale.importing.follow.statements import Query, Scope, Verdict, judge
+from wolfscale.importing.follow.transactions import Transactions
+from wolfscale.importing.records import Comparison, Decision, Trouble, deleting, read_state
+from wolfscale.importing.source import Position
+from wolfscale.mysql.client import Connection
+from wolfscale.mysql.lexer import words_of
+from wolfscale.mysql.literals import literal
+
+SHOWN_CHARACTERS = 10_000
+
+
+class StoppedAt(StatementStop):
+    """This stop has the text of its statement, and the position of that statement's end."""
+
+    def __init__(self, reason: str, *, statement: str, position: Position) -> None:
+        super().__init__(reason)
+        self.statement = statement
+        self.position = position
+
+
+class Applier:
+    """One task runs `run`; another may use the rest.
+
+    Args:
+        session: the session of `transactions`.
+        transactions: the owner of the position.
+        definitions: runs DDL.
+        scope: the imported databases.
+        decision: what the operator has put in the place of a statement.
+        clock_offset: by how many seconds the source's clock is ahead of this one.
+
+    Attributes:
+        definitions_run: the number of DDL statements on the imported databases that have been reached.
+    """
+
+    def __init__(
+        self,
+        session: Connection,
+        transactions: Transactions,
+        definitions: Definitions,
+        *,
+        scope: Scope,
+        decision: Decision | None,
+        clock_offset: float,
+    ) -> None:
+        self.definitions_run = 0
+        self._session = session
+        self._transactions = transactions
+        self._definitions = definitions
+        self._scope = scope
+        self._decision = decision
+        self._clock_offset = clock_offset
+        self._reader = Reader(transactions.reached.position, scope)
+        self._limit: Position | None = None
+        self._waits_at: Position | None = None
+        self._changes = Changes()
+
+    @property
+    def lag_seconds(self) -> float:
+        """Return how old the newest applied change is, if the source has more."""
+        return time.time() - self._transactions.reached.current_at
+
+    async def run(self, dump: Dump) -> None:
+        """Apply a dump's events, until an error.
+
+        Raises:
+            StoppedAt, ImportFailed: the operator must act.
+            SourceUnavailable, Superseded, ConnectionLost, ServerError: see the error.
+        """
+        await self._find_sequences()
+        has_trouble = True
+        while True:
+            for event in await dump.take():
+                for step in self._reader.read(event):
+                    await self._take(step)
+                    if has_trouble and isinstance(step, End):
+                        await self._transactions.commit(deleting(Trouble))
+                        has_trouble = False
+            await self._transactions.commit_if_due()
+            self._changes.notify()
+
+    async def _take(self, step: Step) -> None:
+        transactions, position = self._transactions, self._reader.position
+        if isinstance(step, Part):
+            await transactions.add(step)
+        elif isinstance(step, End):
+            at = time.time() if step.timestamp is None else step.timestamp - self._clock_offset
+            await transactions.end(position, at, commits=step.commits)
+            await self._wait_at_limit(position)
+        elif isinstance(step, Format):
+            await transactions.commit()
+            await self._session.query(step.sql)
+        elif (verdict := judge(step, self._scope)) is not Verdict.IGNORE:
+            try:
+                await self._define(step, verdict, position)
+            except StatementStop as stop:
+                text = step.sql[:SHOWN_CHARACTERS].decode(step.codec, "replace")
+                raise StoppedAt(str(stop), statement=text, position=position) from stop
+
+    async def _define(self, query: Query, verdict: Verdict | str, position: Position) -> None:
+        transactions, decision = self._transactions, self._decision
+        self.definitions_run += 1
+        instead = decision.instead if decision is not None and decision.position == position else None
+        if transactions.has_rows and instead == "":
+            return
+        if not transactions.has_rows:
+            await transactions.commit()
+        if instead is None and isinstance(verdict, str):
+            raise StatementStop(verdict)
+        if transactions.has_rows:
+            raise StatementStop("the source has logged a statement among rows, so it can only be skipped")
+        if instead != "":
+            is_usable = verdict is not Verdict.RUN_WITHOUT_DATABASE and query.database in self._scope
+            database = query.database if is_usable else ""
+            await self._definitions.run(query, database=database, instead=instead or "")
+        changes = transactions.reached.changes + 1
+        await transactions.commit(
+            *await self._outdated(query), position=position, attempt=None, changes=changes
+        )
+        await self._find_sequences()
+
+    async def _outdated(self, query: Query) -> list[str]:
+        """Return what restarts a running comparison after a rename, since it takes the tables by name."""
+        state = await read_state(self._session) if "RENAME" in words_of(query.tokens) else None
+        is_running = state is not None and state.comparison is not None and state.comparison.ended_at is None
+        return [deleting(Comparison)] if is_running else []
+
+    async def _find_sequences(self) -> None:
+        found = await self._session.query(
+            "SELECT table_schema, table_name FROM information_schema.tables WHERE table_type = 'SEQUENCE' "
+            f"AND table_schema IN ({', '.join(map(literal, self._scope.databases))})"
+        )
+        self._reader.sequences = {(schema or "", name or "") for schema, name in found.rows}
+
+    async def _wait_at_limit(self, position: Position) -> None:
+        if self._limit is None or position < self._limit:
+            return
+        await self._transactions.commit()
+        self._waits_at = position
+        self._changes.notify()
+        await self._changes.wait_until(lambda: self._limit is None or position < self._limit)
+        self._waits_at = None
+
+    @contextmanager
+    def held(self) -> Iterator[None]:
+        """Keep the applier from going past the open transaction, except as `advance` allows."""
+        self._limit = self._transactions.reached.position
+        try:
+            yield
+        finally:
+            self._limit = None
+            self._changes.notify()
+
+    async def advance(self, position: Position) -> bool:
+        """Let a held applier go up to a position, and return whether the cluster's data is exactly there."""
+        self._limit = position
+        self._changes.notify()
+        await self._changes.wait_until(lambda: self._waits_at is not None and self._waits_at >= position)
+        return self._waits_at == position
+
+    async def wait_reached(self, position: Position) -> None:
+        """Wait until the applier has taken all steps up to a position."""
+        await self._changes.wait_until(lambda: self._transactions.reached.position >= position)

@@ -1,0 +1,210 @@
+"""This module reads the statements in the source's binary log, and says what becomes of each (pure)."""
+
+import re
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+from enum import Enum, auto
+
+from wolfscale.importing.copy.catalog import Kind, Name
+from wolfscale.mysql.binlog.events import QUERY_HEADER
+from wolfscale.mysql.binlog.header import HEADER_BYTES, parse_header
+from wolfscale.mysql.binlog.status_variables import Variable, status_variables
+from wolfscale.mysql.binlog.two_phase_alter import Phase
+from wolfscale.mysql.buffer import PacketBuffer
+from wolfscale.mysql.changed_tables import without_settings
+from wolfscale.mysql.character_sets import codec_of_collation
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
+
+_ANSI_QUOTES, _ORACLE, _NO_BACKSLASH_ESCAPES = 1 << 2, 1 << 9, 1 << 20
+_ANY_VERSION = 999_999
+"""A server logs the executable comments that it has skipped as plain comments, so all others count."""
+
+_IGNORED_VERBS = frozenset(
+    {"ANALYZE", "FLUSH", "GRANT", "INSTALL", "OPTIMIZE", "REPAIR", "REVOKE", "SET", "UNINSTALL", "XA"}
+)
+_IGNORED_KINDS = frozenset({"EVENT", "INSTANCE", "ROLE", "SERVER", "TABLESPACE", "TEMPORARY", "USER"})
+"""Accounts and events are copied again at the finish; the others are no part of a database."""
+_DATABASE = frozenset({"DATABASE", "SCHEMA"})
+_KINDS = _IGNORED_KINDS | _DATABASE | {
+    *("FUNCTION", "INDEX", "PACKAGE", "PROCEDURE", "SEQUENCE", "TABLE", "TABLES", "TRIGGER", "VIEW")
+}  # fmt: skip
+_IF_EXISTS = frozenset({"IF", "NOT", "EXISTS"})
+_NAMES = frozenset({TokenKind.WORD, TokenKind.QUOTED})
+_OTHER_ENGINE = re.compile(
+    r" ENGINE (?:= )?(?:ARCHIVE|ARIA|BLACKHOLE|CSV|HEAP|MEMORY|MERGE|MRG_MYISAM|MYISAM|ROCKSDB) "
+)
+_VERSIONING = re.compile(" (?:ADD|WITH) SYSTEM VERSIONING ")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Query:
+    """This record holds a Query event.
+
+    Attributes:
+        timestamp: when the statement began.
+        database: the default database; for a statement about a database, that one.
+        sql: the statement, in the client's character set.
+        variables: the status variables; None if one of them is unknown.
+        errno: the error with which the statement ended on the source; 0 for none.
+    """
+
+    timestamp: int
+    database: str
+    sql: bytes
+    variables: dict[int, bytes] | None
+    errno: int = 0
+
+    def number(self, code: Variable, start: int = 0, end: int | None = None) -> int:
+        """Return the number in a status variable or a part of it; 0 if the event lacks the variable."""
+        return int.from_bytes((self.variables or {}).get(code, b"")[start:end], "little")
+
+    @property
+    def codec(self) -> str:
+        """Return the codec of the client's character set."""
+        return codec_of_collation(self.number(Variable.CHARACTER_SETS, 0, 2))
+
+    @property
+    def mode(self) -> LexerMode:
+        """Return the way in which the source has read the statement."""
+        sql_mode = self.number(Variable.SQL_MODE)
+        return LexerMode(
+            backslash_escapes=not sql_mode & _NO_BACKSLASH_ESCAPES,
+            ansi_quotes=bool(sql_mode & _ANSI_QUOTES),
+            oracle=bool(sql_mode & _ORACLE),
+            server_version=_ANY_VERSION,
+        )
+
+    @property
+    def tokens(self) -> Sequence[Token]:
+        """Return the tokens of the statement."""
+        return without_settings(tokenize(self.sql.decode(self.codec, "replace"), self.mode).tokens)
+
+
+def parse_query(event: bytes) -> Query:
+    """Parse a Query event without its checksum.
+
+    Raises:
+        RemoteProtocolError: the event is truncated.
+    """
+    body = PacketBuffer(event, HEADER_BYTES)
+    _, _, database_bytes, errno, status_bytes = QUERY_HEADER.unpack(body.take(QUERY_HEADER.size))
+    return Query(
+        timestamp=parse_header(event).timestamp,
+        variables=status_variables(body.take(status_bytes)),
+        database=body.take(database_bytes + 1)[:-1].decode(errors="replace"),
+        sql=body.rest(),
+        errno=errno,
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class Scope:
+    """A scope tells whether a name is that of an imported database; `folds` is lower_case_table_names."""
+
+    databases: Collection[str]
+    folds: bool = False
+
+    def __contains__(self, name: str) -> bool:
+        return name.lower() in map(str.lower, self.databases) if self.folds else name in self.databases
+
+
+class Verdict(Enum):
+    """An import does one of these things with a statement."""
+
+    IGNORE = auto()
+    RUN = auto()
+    RUN_WITHOUT_DATABASE = auto()
+    """The statement runs without a default database, since its own is absent or may be."""
+
+
+def judge(query: Query, scope: Scope) -> Verdict | str:
+    """Return what to do with a statement that controls no transaction, or why the import must stop."""
+    tokens = query.tokens
+    words = [token.word for token in tokens]
+    if not words or words[0] in _IGNORED_VERBS or query.number(Variable.PHASE, 0, 1) & ~Phase.COMMIT:
+        return Verdict.IGNORE
+    is_ddl = words[0] in {"ALTER", "CREATE", "DROP", "RENAME", "TRUNCATE"}
+    kind, place = _kind(words) if is_ddl else ("", 0)
+    if kind in _IGNORED_KINDS:
+        return Verdict.IGNORE
+    if not kind:
+        mentioned = [query.database, *(token.value for token in tokens if token.kind in _NAMES)]
+        if not any(name in scope for name in mentioned):
+            return Verdict.IGNORE
+        if is_ddl:
+            return "the source has run DDL of an unknown kind"
+        return "a session on the source logs statements instead of rows: it began under another binlog_format"
+    places = [] if kind in _DATABASE else list(_places(words, kind, place))
+    inside = [
+        (_schema(tokens[each : each + 2]) or query.database) in scope for each in places or [len(words)]
+    ]
+    # A table may be modelled on an imported one without being imported itself.
+    if not any(inside[:1] if words[0] == "CREATE" else inside):
+        return Verdict.IGNORE
+    if not all(inside):
+        return "the source has run DDL on objects both inside and outside the imported databases"
+    if query.errno or query.variables is None:
+        return "the source has logged DDL with an error, or with an unknown setting"
+    text = f" {' '.join(token.value.upper() for token in tokens)} " if kind == "TABLE" else ""
+    if _OTHER_ENGINE.search(text) or (text and _VERSIONING.search(" ".join([*words, ""]))):
+        return "the source has made a table that is not InnoDB, or has system versioning"
+    return Verdict.RUN if kind not in _DATABASE and query.database in scope else Verdict.RUN_WITHOUT_DATABASE
+
+
+def created_routine(query: Query) -> Name | None:
+    """Return the name of the routine that a statement creates, or None if it creates none."""
+    tokens = query.tokens
+    words = [token.word for token in tokens]
+    kind, place = _kind(words) if words[:1] == ["CREATE"] else ("", 0)
+    if kind not in {"FUNCTION", "PACKAGE", "PROCEDURE"}:
+        return None
+    name = tokens[_after(words, place, _IF_EXISTS) :][:3]
+    schema = _schema(name[:2])
+    return Name(
+        kind=Kind.PACKAGE_BODY if words[place - 1] == "BODY" else Kind(kind),
+        database=schema or query.database,
+        name=name[-1 if schema else 0].value,
+    )
+
+
+def _kind(words: Sequence[str]) -> tuple[str, int]:
+    """Return the kind of object that DDL is about, and the place of its first name."""
+    if words[0] == "TRUNCATE" and words[1:2] != ["TABLE"]:
+        return "TABLE", 1
+    for place, word in enumerate(words):
+        if word in _KINDS and words[place - 1] not in {"=", "@"}:
+            return word, _after(words, place + 1, {"BODY"} if word == "PACKAGE" else _IF_EXISTS)
+    return "", 0
+
+
+def _places(words: Sequence[str], kind: str, first: int) -> Iterator[int]:
+    """Yield the places of the names that DDL changes, or takes a definition from."""
+    rest = range(first + 1, len(words))
+    if kind == "INDEX":
+        yield from [place + 1 for place in rest if words[place] == "ON"][:1]
+        return
+    yield _after(words, first, _IF_EXISTS)
+    if words[0] in {"DROP", "RENAME"}:
+        yield from (place + 1 for place in rest if words[place] in {",", "TO"})
+    elif (words[0], kind) == ("CREATE", "TABLE"):
+        yield from (place + 1 for place in rest[:4] if words[place] == "LIKE")
+    elif kind == "TABLE":
+        for place in rest:
+            if words[place] == "TABLE":
+                yield place + 1
+            elif (
+                words[place] == "RENAME" and _after(words, place + 1, {"COLUMN", "INDEX", "KEY"}) == place + 1
+            ):
+                yield _after(words, place + 1, {"TO", "AS", "="})
+
+
+def _after(words: Sequence[str], place: int, skipped: Collection[str]) -> int:
+    return next((each for each in range(place, len(words)) if words[each] not in skipped), len(words))
+
+
+def _schema(name: Sequence[Token]) -> str:
+    """Return the schema of a qualified name from its first two tokens; the second may be like .2024."""
+    is_qualified = (
+        len(name) == 2 and name[1].kind not in _NAMES | {TokenKind.STRING} and name[1].value[0] == "."
+    )
+    return name[0].value if is_qualified else ""
