@@ -1,8 +1,12 @@
 """MySQL as the source of an import: the login, the snapshot, the check, and the translation of its DDL."""
 
 import pytest
+import trio
 
-from tests.support.importing import USER, PlainTarget
+from tests.support.cluster.comparing import assert_identical
+from tests.support.cluster.moving import SHOP, Shoppers, replace_leader, run_import, shopper, wait_ready
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.importing import PASSWORD, USER, PlainTarget
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.mysql_server import ScratchMySQL, as_source, needs_mysql
 from wolfscale.importing.check.check import check
@@ -142,3 +146,38 @@ async def test_check_names_what_mariadb_cannot_take(mysql, mariadb):
     [note] = [each for each in findings if "may notice" in each.problem]
     mariadb.execute(*note.remedy.partition(": ")[2].split("; "))
     assert not any("may notice" in each.problem for each in await check(source, [], PlainTarget(mariadb)))
+
+
+async def test_import_follows_mysql_through_migrations_a_restart_and_a_lost_leader(tmp_path):
+    (tmp_path / "password").write_text(PASSWORD)
+    cluster = ClusterUnderTest()
+    with ScratchMySQL("--gtid-mode=ON", "--enforce-gtid-consistency") as mysql:
+        as_source(mysql)
+        mysql.execute(*SHOP, "CREATE TABLE shop.j (id INT PRIMARY KEY, v JSON)")
+        arguments = f"{USER}@127.0.0.1:{mysql.port}", "shop", "--tls-unverified", "--password-file"
+        try:
+            await cluster.start()
+            code, said = await run_import(cluster, 1, "start", *arguments, str(tmp_path / "password"))
+            assert (code, "JSON" in said, "utf8mb4_0900_ai_ci becomes" in said) == (1, True, True), said
+            mysql.execute("ALTER TABLE shop.j MODIFY v LONGTEXT")
+            with Shoppers(mysql.port) as shoppers:
+                code, said = await run_import(cluster, 1, "start", *arguments, str(tmp_path / "password"))
+                assert code == 0, said
+                await cluster.on_writable(["ALTER USER shopper IDENTIFIED BY 'shop'"])
+                rows = "INSERT INTO p (id) VALUES (1), (2)"
+                mysql.execute("USE shop", MIGRATIONS[0], rows, *MIGRATIONS[1:], "UPDATE p SET name = 'ü😀'")
+                await replace_leader(cluster)
+                await trio.to_thread.run_sync(mysql.restart)
+                assert (await run_import(cluster, 1, "compare"))[0] == 0
+                await wait_ready(cluster, 2)
+            code, said = await run_import(cluster, 3, "finish")
+            assert (code, "no way back" in said, shoppers.orders > 0) == (0, True, True), said
+            await assert_identical(cluster)
+            with shopper(cluster.node(1).mysql_port) as client, client.cursor() as cursor:
+                for table in ("orders", "items", "notes", "p", "selected"):
+                    cursor.execute(f"SELECT * FROM {table} ORDER BY 1")
+                    assert cursor.fetchall() == mysql.execute(f"SELECT * FROM shop.{table} ORDER BY 1")
+                cursor.execute("CALL buy(0)")
+        finally:
+            await cluster.stop()
+    cluster.remove_files()

@@ -1,7 +1,5 @@
 """`wolfscale account` creates a client account or changes its password, from any node's machine."""
 
-import sys
-from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -10,7 +8,7 @@ from wolfscale.app.standalone_proxy.accounts import change_password, create_acco
 from wolfscale.cli.as_owner import read_with_secret, run_as_owner
 from wolfscale.cli.configuration import ConfigOption
 from wolfscale.cli.exits import CommandError, Exit
-from wolfscale.host.text_files import OtherEncoding, decode_typed
+from wolfscale.cli.passwords import PasswordOption, read_password
 
 command = typer.Typer(
     help="Create an account for clients, or change its password.",
@@ -20,14 +18,6 @@ command = typer.Typer(
 )
 
 NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The account's name.")]
-PasswordOption = Annotated[
-    Path | None,
-    typer.Option(
-        "--password-file",
-        metavar="FILE",
-        help='A file with the password, or "-" for standard input. Default: it is asked for.',
-    ),
-]
 
 
 @command.command("create")
@@ -71,7 +61,7 @@ def create(
             next_step="add --database DATABASE, --administrator, --superuser or --replica",
         )
     settings = read_with_secret(config)
-    password = _password(password_file)
+    password = read_password(password_file, is_new=True)
     run_as_owner(
         lambda: create_account(
             settings,
@@ -90,28 +80,6 @@ def create(
 def change(name: NameArgument, password_file: PasswordOption = None, config: ConfigOption = None) -> None:
     """Change the password of an account for clients from any address."""
     settings = read_with_secret(config)
-    password = _password(password_file)
+    password = read_password(password_file, is_new=True)
     run_as_owner(lambda: change_password(settings, name, password))
     typer.echo(f"changed the password of {name}")
-
-
-def _password(file: Path | None) -> str:
-    if file is None:
-        if not sys.stdin.isatty():
-            raise CommandError(
-                "there is no terminal to ask for a password",
-                exit_code=Exit.USAGE,
-                next_step='name a file with --password-file, or "-" and write it to standard input',
-            )
-        password: str = typer.prompt("Password", hide_input=True, confirmation_prompt=True)
-        return password
-    try:
-        text = decode_typed(sys.stdin.buffer.read() if str(file) == "-" else file.read_bytes())
-    except OSError as error:
-        raise CommandError(f"{file} cannot be read: {error.strerror}", exit_code=Exit.USAGE) from error
-    except OtherEncoding as error:
-        raise CommandError(f"{file} {error.reason}", exit_code=Exit.USAGE) from error
-    text = text.removesuffix("\n")
-    if not text:
-        raise CommandError("the password must not be empty", exit_code=Exit.USAGE)
-    return text

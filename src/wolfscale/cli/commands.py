@@ -5,6 +5,7 @@ command list and shell completion import no command at all, which keeps them fas
 """
 
 import importlib
+import keyword
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -32,6 +33,7 @@ COMMANDS: Final = {
     "backup": "Back up all of the cluster's data, or verify a backup.",
     "archive": "Keep the committed log as files, for a restore up to any moment.",
     "restore": "Make a new cluster's first node from a backup.",
+    "import": "Move databases in from a running MariaDB, Galera or MySQL.",
     "account": "Create an account for clients, or change its password.",
     "time-zones": "Load time zones into MariaDB.",
     "info": "Show versions and what is configured.",
@@ -110,7 +112,8 @@ def _show_version(wanted: bool) -> None:
 
 def build_command(name: str) -> Any:
     """Import and build the command of this name from its module in `wolfscale.cli` (`-` becomes `_`)."""
-    command = importlib.import_module(f"wolfscale.cli.{name.replace('-', '_')}").command
+    module = name.replace("-", "_") + "_" * keyword.iskeyword(name)
+    command = importlib.import_module(f"wolfscale.cli.{module}").command
     if isinstance(command, typer.Typer):
         built = typer.main.get_command(command)
         built.name = name

@@ -1,4 +1,4 @@
-"""A backup or a restore reports its progress on standard error."""
+"""A backup, a restore or an import reports its progress on standard error."""
 
 import sys
 import time
@@ -33,13 +33,13 @@ class Progress:
         self._began = self._reported_at = time.monotonic()
         self._open = False
 
-    def tell(self, count: int) -> None:
+    def tell(self, count: int, more: str = "") -> None:
         """Report that `count` bytes are done, unless the progress line was updated too recently."""
         now = time.monotonic()
         if now - self._reported_at < self._pause:
             return
         self._reported_at = now
-        line = f"{self._what} {shown_size(count)} in {now - self._began:.0f} s"
+        line = f"{self._what} {shown_size(count)} in {now - self._began:.0f} s{more}"
         if self._on_terminal:
             print(f"\r{line:<70}", end="", file=sys.stderr, flush=True)
             self._open = True

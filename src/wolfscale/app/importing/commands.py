@@ -1,0 +1,30 @@
+"""The commands of `wolfscale import` reach the cluster with what a node's configuration holds."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+from wolfscale.app.http import api_account
+from wolfscale.app.importing.target import open_target
+from wolfscale.app.node.identity import node_account, peer_dialer
+from wolfscale.app.standalone_proxy.as_owner import known_addresses
+from wolfscale.config import Config, find_secret
+from wolfscale.importing import keys
+from wolfscale.importing.commands.cluster import Cluster
+
+NAME = "import"
+
+
+@asynccontextmanager
+async def open_cluster(config: Config) -> AsyncIterator[Cluster]:
+    """Yield the cluster of the node with this configuration."""
+    secret = find_secret(config)
+    dialer = peer_dialer(config, secret, NAME)
+    async with open_target(dialer, known_addresses(config), keys.import_account(secret)) as target:
+        yield Cluster(
+            target=target,
+            owner=target.with_account(node_account(config, secret)),
+            secret=secret,
+            reserved=(config.database.user, api_account.USER, keys.USER),
+            check_closable=target.check_closable,
+            wait_closed=target.wait_closed,
+        )

@@ -1,0 +1,254 @@
+"""`wolfscale import` moves databases in from a running server; it runs on any node's machine."""
+
+import sys
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from wolfscale.api.findings.imports import import_lines
+from wolfscale.api.findings.wording import duration, printable
+from wolfscale.app.http.imports import import_status
+from wolfscale.app.importing.commands import open_cluster
+from wolfscale.cli.as_owner import read_with_secret, run_as_owner
+from wolfscale.cli.configuration import ConfigOption
+from wolfscale.cli.exits import CommandError, Exit, expected_errors
+from wolfscale.cli.import_source import (
+    AuthorityOption,
+    DatabasesArgument,
+    SourceArgument,
+    TlsOption,
+    UnverifiedOption,
+    distinct,
+    source_of,
+)
+from wolfscale.cli.passwords import PasswordOption, read_password
+from wolfscale.cli.transfer import Progress
+from wolfscale.config import Config, parse_address
+from wolfscale.errors import WolfScaleError
+from wolfscale.importing.commands import controls, way_back
+from wolfscale.importing.commands.cluster import Cluster
+from wolfscale.importing.commands.finish import finish
+from wolfscale.importing.commands.start import findings, start
+from wolfscale.importing.records import Copying, Phase, Plan, State
+from wolfscale.importing.source import Source
+
+READY_SECONDS = 5.0
+"""An import that lags more than this is not ready, since `finish` would wait for it without writers."""
+
+command = typer.Typer(
+    help="Move databases in from a running MariaDB, Galera or MySQL; run it on any node's machine.",
+    no_args_is_help=True,
+    add_completion=False,
+    rich_markup_mode=None,
+)
+
+
+@command.command("check")
+def check_command(
+    source: SourceArgument,
+    databases: DatabasesArgument,
+    password_file: PasswordOption = None,
+    tls: TlsOption = False,
+    authority: AuthorityOption = None,
+    unverified: UnverifiedOption = False,
+    config: ConfigOption = None,
+) -> None:
+    """Name everything that is in the way of an import, and change nothing."""
+    settings = read_with_secret(config)
+    server = source_of(source, password_file, tls=tls, authority=authority, unverified=unverified)
+    _run(settings, lambda cluster: _check(cluster, server, distinct(databases)))
+    typer.echo("nothing is in the way\n  next: `wolfscale import start`, with the same arguments")
+
+
+@command.command("start")
+def start_command(
+    source: SourceArgument,
+    databases: DatabasesArgument,
+    password_file: PasswordOption = None,
+    tls: TlsOption = False,
+    authority: AuthorityOption = None,
+    unverified: UnverifiedOption = False,
+    jobs: Annotated[
+        int, typer.Option("--jobs", metavar="N", min=1, max=64, help="Load with this many sessions.")
+    ] = 4,
+    config: ConfigOption = None,
+) -> None:
+    """Check, and copy the databases; then the cluster follows the source by itself."""
+    settings = read_with_secret(config)
+    server = source_of(source, password_file, tls=tls, authority=authority, unverified=unverified)
+    names, progress = distinct(databases), Progress("copied")
+
+    def report(copying: Copying) -> None:
+        left = "" if copying.seconds_left is None else f", {duration(copying.seconds_left)} left"
+        progress.tell(copying.loaded_bytes, f": {copying.share:.0%}{left}")
+
+    async def work(cluster: Cluster) -> None:
+        await _check(cluster, server, names)
+        typer.echo(f"copying {', '.join(names)} from {server}")
+        try:
+            await start(cluster, server, names, jobs=jobs, report=report)
+        except (WolfScaleError, ExceptionGroup) as error:
+            if not (expected := expected_errors(error)):
+                raise
+            raise CommandError(
+                f"the copy has failed: {expected[0]}",
+                next_step="mend the cause, run `wolfscale import cancel`, and start again",
+            ) from error
+        finally:
+            progress.end()
+
+    _run(settings, work)
+    typer.echo("copied; the cluster now follows the source, and compares the rows")
+    typer.echo("  next: `wolfscale import status`, until it says that the import is ready")
+
+
+@command.command("status")
+def status_command(config: ConfigOption = None) -> None:
+    """Show the import, and the statement at which it has stopped; exit with 0 if it is ready or finished."""
+    settings = read_with_secret(config)
+
+    async def work(cluster: Cluster) -> None:
+        state = await cluster.state()
+        if state is None:
+            raise CommandError("there is no import", next_step="begin one with `wolfscale import start`")
+        if state.plan.phase is Phase.FINISHED:
+            _show_finished(state.plan, settings)
+            return
+        _show_open(state)
+
+    _run(settings, work)
+
+
+@command.command("resume")
+def resume_command(
+    skip: Annotated[
+        bool, typer.Option("--skip", help="Leave out the statement at which it stopped.")
+    ] = False,
+    instead: Annotated[
+        str | None, typer.Option("--instead", metavar="SQL", help="Run this DDL in its place.")
+    ] = None,
+    password_file: Annotated[
+        Path | None, typer.Option("--password-file", metavar="FILE", help="The source's new password.")
+    ] = None,
+    same_server: Annotated[
+        bool, typer.Option("--same-server", help="The source has a new host name, and the same binary log.")
+    ] = False,
+    config: ConfigOption = None,
+) -> None:
+    """Try again after the import has stopped."""
+    if instead is not None and (skip or not instead.strip()):
+        raise CommandError("give --skip, or --instead with a statement", exit_code=Exit.USAGE)
+    settings = read_with_secret(config)
+    password = None if password_file is None else read_password(password_file)
+    replacement = "" if skip else instead
+    _run(
+        settings,
+        lambda cluster: controls.resume(
+            cluster, instead=replacement, password=password, same_server=same_server
+        ),
+    )
+    typer.echo("resumed\n  next: `wolfscale import status`")
+
+
+@command.command("compare")
+def compare_command(config: ConfigOption = None) -> None:
+    """Compare all rows with the source's once more."""
+    _run(read_with_secret(config), controls.compare_again)
+    typer.echo("the cluster compares the rows again\n  next: `wolfscale import status`")
+
+
+@command.command("finish")
+def finish_command(
+    ignore_comparison: Annotated[
+        bool, typer.Option("--ignore-comparison", help="Also if the rows differ, or are not compared yet.")
+    ] = False,
+    config: ConfigOption = None,
+) -> None:
+    """Once the source's writers have stopped: catch up, open for writes, and print the way back."""
+    settings = read_with_secret(config)
+
+    async def work(cluster: Cluster) -> None:
+        _show_finished(await finish(cluster, ignore_comparison=ignore_comparison, say=typer.echo), settings)
+
+    _run(settings, work)
+
+
+@command.command("cancel")
+def cancel_command(
+    yes: Annotated[bool, typer.Option("--yes", help="Do not ask.")] = False, config: ConfigOption = None
+) -> None:
+    """End an unfinished import, and drop its databases and accounts from the cluster."""
+    settings, plans = read_with_secret(config), list[Plan]()
+
+    async def find(cluster: Cluster) -> None:
+        plans.append(await controls.cancellable(cluster))
+
+    _run(settings, find)
+    [plan] = plans
+    what = f"{', '.join(plan.databases)} and {len(plan.accounts)} imported accounts"
+    if not yes and not (sys.stdin.isatty() and typer.confirm(f"Drop {what} from the cluster?")):
+        raise CommandError(
+            f"{what} were not dropped", exit_code=Exit.USAGE, next_step="add --yes to drop them"
+        )
+    _run(settings, lambda cluster: controls.cancel(cluster, plan))
+    typer.echo(f"dropped {what}; the source is unchanged")
+
+
+def _run(settings: Config, work: Callable[[Cluster], Awaitable[None]]) -> None:
+    async def main() -> None:
+        async with open_cluster(settings) as cluster:
+            await work(cluster)
+
+    run_as_owner(main)
+
+
+async def _check(cluster: Cluster, source: Source, databases: Sequence[str]) -> None:
+    found = await findings(cluster, source, databases)
+    for finding in sorted(found, key=lambda each: each.blocks):
+        typer.echo(f"{'in the way' if finding.blocks else 'note'}: {finding.problem}\n  {finding.remedy}")
+    if count := sum(finding.blocks for finding in found):
+        raise CommandError(f"problems in the way: {count}", next_step="mend them, and run the command again")
+
+
+def _show_open(state: State) -> None:
+    status = import_status(state, time.time())
+    typer.echo("\n".join(import_lines(status)))
+    if state.trouble is not None and state.trouble.statement:
+        lines = state.trouble.statement.splitlines()
+        typer.echo(
+            "\n".join([f"  at {state.trouble.position}:", *(f"    {printable(each)}" for each in lines)])
+        )
+        next_step = "`wolfscale import resume` to try again, with --skip or --instead SQL if that cannot work"
+    elif status.stopped:
+        next_step = "mend the cause and run `wolfscale import resume`, or `wolfscale import cancel`"
+    elif status.differing:
+        next_step = "`wolfscale import compare`; if it stays, `wolfscale import cancel` and start again"
+    elif state.plan.phase is Phase.OPENING:
+        next_step = "`wolfscale import finish`"
+    elif status.compared_seconds_ago is None or status.problem or (status.lag_seconds or 0) > READY_SECONDS:
+        next_step = "wait"
+    else:
+        typer.echo(
+            "the import is ready\n  next: stop the source's writers, and run `wolfscale import finish`"
+        )
+        return
+    raise CommandError("the import is not ready", next_step=next_step)
+
+
+def _show_finished(plan: Plan, settings: Config) -> None:
+    typer.echo(f"the import of {', '.join(plan.databases)} from {plan.address} is finished")
+    if plan.sealed:
+        raise CommandError("its events are not enabled yet", next_step="run `wolfscale import finish` again")
+    if plan.is_mysql:
+        typer.echo("there is no way back: MySQL cannot replicate from MariaDB")
+        return
+    address = parse_address(settings.mysql_address() or settings.proxy.bind_address)
+    typer.echo("the way back: to keep the old server current, make an account here,")
+    typer.echo(f"    wolfscale account create {way_back.ACCOUNT} --replica")
+    typer.echo("run this on the old server, with that account's password,")
+    for statement in way_back.statements(plan, address.host, address.port):
+        typer.echo(f"    {statement}")
+    typer.echo("and put the first five settings into its my.cnf")
