@@ -25,6 +25,7 @@ nav:
       - install.md
       - first-cluster.md
       - existing-server.md
+      - import.md
       - containers.md
       - kubernetes.md
       - guarantees.md
