@@ -31,7 +31,7 @@ PARTS = [
 awkward = st.lists(st.sampled_from(PARTS), max_size=8).map(b"".join)
 names = awkward.map(lambda name: b"`t" + name.replace(b"`", b"``") + b"`")
 values = st.one_of(
-    st.sampled_from([b"NULL", b"-12", b"0.50"]),
+    st.sampled_from([b"NULL", b"-12", b"0.50", b"1.5e-7", b"0x0A"]),
     awkward.map(lambda text: f"'{escape_string(text.decode('latin-1'))}'".encode("latin-1")),
 )
 row = st.lists(values, min_size=1, max_size=3).map(lambda each: b"(" + b",".join(each) + b")")

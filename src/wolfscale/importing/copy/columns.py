@@ -12,8 +12,8 @@ _COLUMNS = (
 )
 _READ_AS = {
     # A FLOAT is shown with six digits. Its -0 is shown as 0, and only an underflow stores it.
-    "float": "IF({0} = 0 AND ATAN2({0}, -1) < 0, '-1e-300', CAST(CAST({0} AS DOUBLE) AS BINARY))",
-    "double": "CAST(CAST({} AS DOUBLE) AS BINARY)",
+    "float": "IF({0} = 0 AND ATAN2({0}, -1) < 0, -1e-300, CAST({0} AS DOUBLE))",
+    "double": "CAST({} AS DOUBLE)",
     # The text of an ENUM's invalid value may equal that of a member.
     **dict.fromkeys(("enum", "set", "bit"), "CAST({} AS UNSIGNED)"),
     # These types take a binary string as their stored bytes.

@@ -12,7 +12,7 @@ _HEAD = re.compile(
     rb"(?:/\*M?!999999\\- enable the sandbox mode \*/ ?\n|\n|(?i:SET [^\n`]*+|COMMIT;)\n)*+"
     rb"(?:(INSERT INTO %b (?:\(%b(?:, %b)*+\) )?VALUES[ \n])|\Z)" % (_NAME, _NAME, _NAME)
 )
-_VALUE = rb"(?:'[^'\\]*+(?:\\.[^'\\]*+)*+'|-?[0-9]++(?:\.[0-9]++)?+|NULL)"
+_VALUE = rb"(?:'[^'\\]*+(?:\\.[^'\\]*+)*+'|0x[0-9A-F]++|-?[0-9]++(?:\.[0-9]++)?+(?:e-?[0-9]++)?+|NULL)"
 _ROW = rb"\(%b(?:,%b)*+\)" % (_VALUE, _VALUE)
 _ROWS = re.compile(rb"%b(?:,\n?%b)*+" % (_ROW, _ROW))
 _END = b");\n"
