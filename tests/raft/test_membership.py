@@ -16,6 +16,7 @@ from wolfscale.raft import (
     LogBase,
     Membership,
     MembershipRefused,
+    NodeId,
     NotLeader,
     ProposalDropped,
     Suffrage,
@@ -51,7 +52,6 @@ REFUSED = {
     "a name twice": THREE.with_member(replace(new_member(4), name="n2")),
     "without the leader": THREE.without(N1),
     "the leader as a learner": THREE.with_member(new_member(1, Suffrage.LEARNER)),
-    "a voter as a learner": THREE.with_member(new_member(2, Suffrage.LEARNER)),
 }
 
 
@@ -213,11 +213,20 @@ def test_removed_member_does_not_count() -> None:
     assert [peer.id for peer in cluster.raft(N1).status().peers] == [N3]
 
 
-def test_removal_lost_by_the_leaders_disk_leaves_enough_votes() -> None:
+def _demoted(membership: Membership, id: NodeId) -> Membership:
+    [member] = (member for member in membership.members if member.id == id)
+    return membership.with_member(replace(member, suffrage=Suffrage.LEARNER))
+
+
+VOTE_TAKEN = pytest.mark.parametrize("without_vote", [Membership.without, _demoted])
+
+
+@VOTE_TAKEN
+def test_taken_vote_lost_by_the_leaders_disk_leaves_enough_votes(without_vote) -> None:
     cluster = Cluster(1, voters=1, witnesses=1)
     make_leader(cluster, N1)
     before = cluster.raft(N1).membership
-    cluster.change(N1, before.without(N2))
+    cluster.change(N1, without_vote(before, N2))
     while cluster.network:
         cluster.deliver()
     cluster.crash(N1)
@@ -225,10 +234,11 @@ def test_removal_lost_by_the_leaders_disk_leaves_enough_votes() -> None:
     assert cluster.raft(N1).membership == before
 
 
-def test_removal_known_to_a_dead_leader_only_leaves_enough_votes() -> None:
+@VOTE_TAKEN
+def test_taken_vote_known_to_a_dead_leader_only_leaves_enough_votes(without_vote) -> None:
     cluster = a_cluster()
     cluster.block(N1, N2)
-    cluster.change(N1, cluster.raft(N1).membership.without(N3))
+    cluster.change(N1, without_vote(cluster.raft(N1).membership, N3))
     cluster.deliver_all()
     cluster.kill(N1)
     cluster.elect()

@@ -155,8 +155,8 @@ class Leadership:
         self._voting = [
             self._progress[voter.id] for voter in state.membership.voters() if voter.id in self._progress
         ]
-        for progress in self._voting:
-            progress.votes = True
+        for progress in self._progress.values():
+            progress.votes = any(progress is voting for voting in self._voting)
         self._is_witness = state.is_witness
 
     # Time

@@ -64,10 +64,6 @@ def check_single_step(old: Membership, new: Membership, leader: NodeId) -> None:
     The majorities overlap when at most one member differs (thesis 4.1). The leader itself must stay a voter,
     so it has to transfer leadership before it is removed.
 
-    A voter may be removed but not demoted. A removed member is not sent the entry that removes it, whereas a
-    demoted member would receive its demotion. If the leader then lost that entry or died, the demoted member
-    could have the longest log: it would refuse its vote to the others, and could not campaign itself.
-
     Raises:
         MembershipRefused: `new` may not follow `old`.
     """
@@ -99,9 +95,6 @@ def check_single_step(old: Membership, new: Membership, leader: NodeId) -> None:
     own = after.get(leader)
     if own is None or own.suffrage is Suffrage.LEARNER:
         raise MembershipRefused(f"{leader} leads, hand leadership to another voter first")
-    for id in changed:
-        if id in before and id in after and before[id].votes and not after[id].votes:
-            raise MembershipRefused(f"{id} keeps its vote while it is a member, remove it first")
     if not any(member.suffrage is Suffrage.VOTER for member in new.members):
         raise MembershipRefused("no voter would be left")
 
