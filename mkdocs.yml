@@ -48,6 +48,7 @@ nav:
   - Operation:
       - operations.md
       - backup.md
+      - second-site.md
       - upgrades.md
       - security.md
       - sizing.md

@@ -15,6 +15,7 @@ from wolfscale import logs
 from wolfscale.app.standalone_proxy.followed_cluster import FollowedCluster
 from wolfscale.app.standalone_proxy.session_backends import SessionBackends, session_backends
 from wolfscale.node.errors import StreamRefused, Unreachable
+from wolfscale.node.membership.takeover import TERM_GAP
 from wolfscale.proxy.cluster.control_stream import Caller, serve_control
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.reader_choice import Limits
@@ -155,6 +156,16 @@ async def test_all_members_are_followed_and_sessions_spread_over_the_followers()
         assert sorted(session.views.current.node for session in sessions) == ["b", "b", "c", "c"]
         # They stay where they are.
         assert not any(session.reselect_reader() for session in sessions)
+
+
+async def test_members_that_a_takeover_left_out_get_no_reads_and_no_writes() -> None:
+    async with followed() as (cluster, network):
+        network["c"].change(term=1 + TERM_GAP, leader="c", leader_address="c:7400")
+        await until(cluster, lambda: cluster.views.current.leader == "c")
+        assert chosen(cluster, 4) == set()
+        await network["c"].lose()
+        await until(cluster, lambda: not cluster.views.current.writable)
+        assert (cluster.views.current.leader, chosen(cluster, 4)) == ("c", set())
 
 
 async def test_session_that_ends_counts_no_more() -> None:

@@ -35,6 +35,7 @@ from wolfscale.app.node.partitions import Partitions
 from wolfscale.app.node.preferred_leader import keep_preferred_leader
 from wolfscale.app.node.removal import Removals, RemovedFromCluster
 from wolfscale.app.node.retention import keep_log_short
+from wolfscale.app.node.sites import RestartNeeded, SiteCalls
 from wolfscale.app.node.sizes import Sizes, sizes_of
 from wolfscale.app.node.stored_programs import watch_programs
 from wolfscale.app.node.switch_over import SwitchOvers
@@ -202,6 +203,8 @@ class _Member:
         errors = ErrorCalls(node, parts.lifecycle if parts else None)
         self._switch_overs = SwitchOvers(node, parts.lifecycle if parts else None, publisher.views)
         self._removals = Removals(node, self._switch_overs)
+        self._sites = SiteCalls(config, node, storage, self._notice, announcement, self._switch_overs)
+        self._is_told_to_stop = False
         self._verifications = Verifications(node, parts.lifecycle if parts else None)
         server = (parts.database, parts.lifecycle) if parts else None
         self._backups = BackupDuty(config, secret, node, announcement, server)
@@ -262,11 +265,13 @@ class _Member:
 
         Raises:
             RemovedFromCluster: the cluster no longer has a member with this node's identity.
+            RestartNeeded: the node must start again, for a takeover.
         """
         http = bind_http(self._config.api.bind_address) if self._config.api.enabled else None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._watch_signals)
             nursery.start_soon(self._stop_when_removed)
+            nursery.start_soon(self._sites.stop_when_ordered, self._stopping)
             async with self._services(nursery, http):
                 await self._stopping.wait()
                 stop_began = trio.current_time()
@@ -277,6 +282,8 @@ class _Member:
         log.info("stopped", node=self._node.id, seconds=round(trio.current_time() - stop_began, 3))
         if self._node.removed:
             raise RemovedFromCluster(f"{self._node.name} was removed from the cluster, or replaced")
+        if self._sites.restarting and not self._is_told_to_stop:
+            raise RestartNeeded(f"{self._node.name} must start again, for a takeover")
         return 0
 
     async def _stop_when_removed(self) -> None:
@@ -448,6 +455,7 @@ class _Member:
         with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as received:
             async for number in received:
                 log.info("told to stop", signal=signal.Signals(number).name)
+                self._is_told_to_stop = True
                 self._stopping.set()
 
     def _metrics(self, requests: RequestCounts) -> CollectorRegistry:

@@ -28,6 +28,8 @@ COMMANDS: Final = {
     "top": "Show the statements that load the cluster.",
     "verify": "Compare the members' data, and repair it.",
     "switch-over": "Hand leadership to another member.",
+    "move-votes": "Make other members the voters.",
+    "take-over": "Make the survivors a cluster, after a majority is lost.",
     "remove": "Remove a member from the cluster.",
     "leave": "Remove this machine's node from its cluster.",
     "backup": "Back up all of the cluster's data, or verify a backup.",

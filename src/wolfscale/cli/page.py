@@ -122,6 +122,7 @@ def _row(parameter: Any, context: Any) -> str:
     names = (
         names.removesuffix(" <path>")
         .removesuffix(" <str>")
+        .removesuffix(" <list[str]>")
         .replace("|", "` or `")
         .replace("<", "")
         .replace(">", "")

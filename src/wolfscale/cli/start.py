@@ -1,6 +1,8 @@
 """`wolfscale start` runs a node until a signal stops it."""
 
 import errno
+import os
+import sys
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -10,6 +12,7 @@ from wolfscale import logs
 from wolfscale.app.member import run
 from wolfscale.app.node.bootstrap import note_path
 from wolfscale.app.node.removal import RemovedFromCluster
+from wolfscale.app.node.sites import RestartNeeded
 from wolfscale.cli.configuration import ConfigOption, as_command_error, locate, read
 from wolfscale.cli.events import LogFormatOption, LogLevel, LogLevelOption, configure_logs
 from wolfscale.cli.exits import CommandError, Exit
@@ -44,6 +47,11 @@ def command(
         code = run(settings, bootstrap=bootstrap, note=note_path(locate(config)))
     except ConfigError as error:
         raise as_command_error(error) from error
+    except RestartNeeded:
+        # The process keeps its id, so no service manager is needed, and none notices.
+        options = ["--config", str(locate(config)), "--log-format", log_format.value]
+        options += ["--log-level", log_level.value]
+        os.execv(sys.executable, [sys.executable, "-m", "wolfscale", "start", *options])
     except RemovedFromCluster as error:
         raise CommandError(
             str(error),

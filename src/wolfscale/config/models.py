@@ -177,7 +177,7 @@ class NodeConfig(Section):
     voter: bool = Field(
         default=True,
         description="`false`: the node serves reads, but never leads, and no commit waits for it. Set it "
-        "before the node joins; the first node always votes. See docs/operations.md.",
+        "before the node joins; the first node always votes. See docs/second-site.md.",
     )
     priority: int = Field(
         default=1,

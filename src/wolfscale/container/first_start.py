@@ -10,8 +10,8 @@ from typing import Final
 
 import trio
 
+from wolfscale.app.node.peer_client import with_peer_client
 from wolfscale.config import Config
-from wolfscale.container.peer_client import with_peer_client
 from wolfscale.node.errors import RpcError
 from wolfscale.node.membership.admission import JoinRequest, JoinResponse, Standing
 from wolfscale.node.membership.identity import IDENTITY_FILE, load_or_create_identity

@@ -14,10 +14,10 @@ from typing import Final
 
 import msgspec
 
+from wolfscale.app.node.peer_client import with_peer_client
 from wolfscale.app.node.removal import REQUEST_REMOVAL, Call, Outcome
 from wolfscale.cli.remove import TIMEOUT_SECONDS
 from wolfscale.config import parse
-from wolfscale.container.peer_client import with_peer_client
 from wolfscale.container.variables import document
 from wolfscale.errors import WolfScaleError
 from wolfscale.node.errors import RpcError

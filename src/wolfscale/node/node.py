@@ -2,6 +2,7 @@
 
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import replace
 from types import MappingProxyType
 
 import msgspec
@@ -13,9 +14,17 @@ from wolfscale.net.reactor import EventLoop
 from wolfscale.node.driver import Driver
 from wolfscale.node.errors import NodeError, only_error
 from wolfscale.node.log import CommittedLog
-from wolfscale.node.membership.admission import PROMOTE, REMOVE, Admission, PromoteRequest, RemoveRequest
+from wolfscale.node.membership.admission import (
+    PROMOTE,
+    REMOVE,
+    TAKEN_OVER,
+    Admission,
+    PromoteRequest,
+    RemoveRequest,
+)
 from wolfscale.node.membership.identity import Identity, load_or_create_identity, new_identity
 from wolfscale.node.membership.keeper import MembershipKeeper
+from wolfscale.node.membership.takeover import execute_order
 from wolfscale.node.options import (
     TICKS_PER_HEARTBEAT,
     NodeOptions,
@@ -35,7 +44,7 @@ from wolfscale.node.storage.raft_storage import RaftStorage
 from wolfscale.raft.errors import NotLeader, TransferRefused
 from wolfscale.raft.history import History
 from wolfscale.raft.messages import Message
-from wolfscale.raft.types import Index, Member, Membership, NodeId, RaftConfig, Role, Term
+from wolfscale.raft.types import Index, Member, Membership, NodeId, RaftConfig, Role, Suffrage, Term
 
 log = logs.logger("wolfscale.node.node")
 
@@ -77,6 +86,8 @@ class Node:
             on_notice=self._on_notice,
             before_dialing=self._follow_machine,
         )
+        if identity.takeover_term:
+            self._links.to_former_peers = f": it {TAKEN_OVER}"
         self._driver = Driver(
             config=RaftConfig(
                 id=identity.id,
@@ -139,6 +150,7 @@ class Node:
             OSError: the data directory cannot be used.
         """
         identity = await trio.to_thread.run_sync(load_or_create_identity, options.data_dir, options.name)
+        identity = await trio.to_thread.run_sync(execute_order, options.data_dir, identity, storage)
         credentials = await trio.to_thread.run_sync(
             Credentials.load, options.certificates, options.secret.value, options.name
         )
@@ -188,6 +200,11 @@ class Node:
     def removed(self) -> bool:
         """Return whether the cluster has permanently removed this node's identity."""
         return self._keeper.removed
+
+    @property
+    def resigned(self) -> bool:
+        """Return whether an operator has taken this member's vote, so that it must not ask for one."""
+        return self._keeper.identity.resigned
 
     @property
     def member(self) -> Member | None:
@@ -315,14 +332,26 @@ class Node:
         await self.wait_member()
         # The node must not vote before its number is on disk, since the number reveals a lost log.
         await self.role_changes.wait_until(lambda: self._keeper.identity.number > 0)
-        request = PromoteRequest(id=self.id, suffrage=self._options.suffrage)
-        if not self._has_suffrage():
-            await self.call(None, PROMOTE, msgspec.msgpack.encode(request), timeout=timeout)
-            await self.role_changes.wait_until(self._has_suffrage)
+        await self._ask_for(self._options.suffrage, timeout)
 
-    def _has_suffrage(self) -> bool:
-        member = self.member
-        return member is not None and member.suffrage is self._options.suffrage
+    async def become_learner(self, *, timeout: float = 60.0) -> None:
+        """Give up this follower's vote, and wait for that; the errors are those of `become_voter`."""
+        await self._ask_for(Suffrage.LEARNER, timeout)
+
+    async def set_resigned(self, resigned: bool) -> None:
+        """Set `resigned` durably."""
+        if resigned != self.resigned:
+            await self._keeper.save(replace(self._keeper.identity, resigned=resigned))
+
+    async def _ask_for(self, suffrage: Suffrage, timeout: float) -> None:
+        def has_it() -> bool:
+            member = self.member
+            return member is not None and member.suffrage is suffrage
+
+        if not has_it():
+            request = PromoteRequest(id=self.id, suffrage=suffrage)
+            await self.call(None, PROMOTE, msgspec.msgpack.encode(request), timeout=timeout)
+            await self.role_changes.wait_until(has_it)
 
     async def remove_member(self, id: NodeId, *, timeout: float = 60.0) -> None:
         """Remove a member permanently; a leader must transfer leadership before it can be removed.
@@ -480,7 +509,9 @@ class Node:
 
     def _on_role(self) -> None:
         membership = self.membership
-        self._links.set_peers(membership.members)
+        # A membership without this node is outdated, and may list members that a takeover has left out. The
+        # current members dial this node.
+        self._links.set_peers(membership.members if self.member is not None else ())
         for id in self._notices.keys() - {member.id for member in membership.members}:
             if not self.connected(id):
                 del self._notices[id]

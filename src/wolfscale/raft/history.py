@@ -16,6 +16,8 @@ from wolfscale.raft.log import LogReader
 from wolfscale.raft.types import Entry, Index, LogBase, Term
 
 TOKEN_BYTES = 8
+TAKEOVER_TOKEN = b"takeover"
+"""This token begins the term in which survivors were made a cluster by force; no leader has that term."""
 MAX_TERMS = 1024
 """A history lists only this many of the newest terms, so that it fits into one frame of a Raft stream."""
 
@@ -46,6 +48,11 @@ class History(msgspec.Struct, frozen=True, kw_only=True):
     def last_term(self) -> Term:
         """Return the term of the log's last entry, or 0 if the log has never had an entry."""
         return self.starts[-1].term if self.starts else Term(0)
+
+    @property
+    def takeover_term(self) -> Term:
+        """Return the term of the latest takeover, or 0 if none is listed."""
+        return max((start.term for start in self.starts if start.token == TAKEOVER_TOKEN), default=Term(0))
 
     def starts_until(self, index: int) -> tuple[TermStart, ...]:
         """Return the term starts at or before `index`."""

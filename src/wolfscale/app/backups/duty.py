@@ -162,7 +162,10 @@ class BackupDuty:
                 self._take_report(decoded(line, KeeperReport))
 
     def _history(self) -> tuple[TermMark, ...]:
-        starts = self._node.history().starts_until(self._node.commit_index)
+        history = self._node.history()
+        # The terms before a takeover are also the old cluster's, which may still write to its directory.
+        after = history.takeover_term
+        starts = [start for start in history.starts_until(self._node.commit_index) if start.term > after]
         return tuple(TermMark(start.term, start.token.hex()) for start in starts if start.token)
 
     def _options(self) -> KeeperOptions:

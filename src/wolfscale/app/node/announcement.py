@@ -43,6 +43,7 @@ class Announcement:
         backups: the node's part in the automatic backups; updated by `BackupDuty`.
         closed: the databases that an import closes; updated by `ImportDuty`.
         import_state: the state of that import; updated by `ImportDuty`.
+        wants_vote: whether the member asks for a vote if it has none; updated by `SiteCalls`.
         directories: the directories that must not run out of disk space.
     """
 
@@ -63,7 +64,7 @@ class Announcement:
         self._certificates = ExpiryWatch(given_certificates(config))
         self._fsync = config.wal.fsync
         self._priority = config.node.priority
-        self._wants_vote = config.node.voter
+        self.wants_vote = config.node.voter
         self._polled_at = float("-inf")
         self._host = HostNotice()
         self._hardening: dict[str, str] | None = None
@@ -119,7 +120,7 @@ class Announcement:
             closed=self.closed,
             import_state=self.import_state,
             priority=self._priority,
-            wants_vote=self._wants_vote,
+            wants_vote=self.wants_vote,
         )
 
     def _look(self) -> HostNotice:

@@ -76,8 +76,8 @@ class NodeCluster:
 
     @property
     def wants_vote(self) -> bool:
-        """Return whether this member is configured to be a voter."""
-        return self._wants_vote
+        """Return whether this member is configured to be a voter, and has not had its vote taken."""
+        return self._wants_vote and not self._node.resigned
 
     @property
     def term(self) -> int:

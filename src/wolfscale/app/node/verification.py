@@ -80,6 +80,9 @@ class Verifications:
 
     async def _ask_member(self, name: str, call: _Repair) -> RepairReport:
         member = named_member(self._node, name, VerifyFailed)
+        if not self._node.connected(member.id):
+            # The node at its address may belong to another cluster by now.
+            raise VerifyFailed("unreachable", 503, f"{name} cannot be asked: it is not connected")
         try:
             response = await self._node.call(
                 member.address, VERIFY, msgspec.msgpack.encode(call), timeout=CALL_SECONDS

@@ -79,10 +79,11 @@ async def leader_address(cluster: FollowedCluster) -> str:
 
 def known_addresses(config: Config) -> tuple[str, ...]:
     """Return the peer addresses in a node's configuration, beginning with the node's own."""
-    return _own_address(config), *config.cluster.peers
+    return own_address(config), *config.cluster.peers
 
 
-def _own_address(config: Config) -> str:
+def own_address(config: Config) -> str:
+    """Return the address at which a command reaches the peer port of this machine's node."""
     address = parse_address(config.node.bind_address)
     if not address.is_wildcard:
         return config.node.bind_address

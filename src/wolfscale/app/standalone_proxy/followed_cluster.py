@@ -19,6 +19,7 @@ import trio
 from wolfscale import logs
 from wolfscale.app.proxies.leader_links import LeaderLinks
 from wolfscale.node.errors import NodeError, StreamRefused
+from wolfscale.node.membership.takeover import TERM_GAP
 from wolfscale.node.peers.dialer import Dialer
 from wolfscale.proxy.cluster.control_stream import ControlClient, Handler
 from wolfscale.proxy.cluster.isolation import Contact, Isolation
@@ -168,6 +169,7 @@ class FollowedCluster:
         """The proxy sends its requests to this node, and reports its sessions only to this node."""
         self._readers: frozenset[str] = frozenset()
         """Sessions may read from the nodes with these ids."""
+        self._newest_term = 0
 
     async def watch(self) -> None:
         """Follow the cluster's nodes until cancelled."""
@@ -272,7 +274,8 @@ class FollowedCluster:
         """Combine the views of all followed nodes into the proxy's views of the leader and the readers."""
         nodes = self._nodes
         asked = self._asked
-        views = [node.view for node in nodes.values()]
+        self._newest_term = max([self._newest_term, *(node.view.term for node in nodes.values())])
+        views = [node.view for node in self._current()]
         best = best_informed(views, asked.view if asked is not None else None)
         if best is None:
             # The current leader is unknown, but sessions that are open on the leader may continue.
@@ -298,10 +301,14 @@ class FollowedCluster:
             if view != node.views.current or changed:
                 node.views.update(view)
 
+    def _current(self) -> list[FollowedNode]:
+        """Return the followed nodes but those that a takeover has left out, whose terms are far lower."""
+        return [node for node in self._nodes.values() if node.view.term > self._newest_term - TERM_GAP // 2]
+
     def _candidates(self, base: View) -> list[Candidate]:
         now = trio.current_time()
         candidates = []
-        for node in self._nodes.values():
+        for node in self._current():
             view = node.view
             node.delay.update(now, committed=base.committed_sequence, applied=view.applied_sequence)
             candidates.append(

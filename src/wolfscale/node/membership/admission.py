@@ -22,6 +22,10 @@ from wolfscale.raft.types import Index, Member, Membership, NodeId, Suffrage
 log = logs.logger("wolfscale.node.admission")
 
 JOIN, PROMOTE, REMOVE = "node.join", "node.promote", "node.remove"
+TAKEN_OVER = (
+    "has begun a new cluster with `wolfscale take-over`, which the members that were left out cannot join: "
+    "keep clients away from them, and see docs/second-site.md"
+)
 CHANGE_TIMEOUT = 30.0
 """A membership change times out after this many seconds, and its requester has to retry."""
 
@@ -59,6 +63,8 @@ class JoinRequest(msgspec.Struct, frozen=True, kw_only=True):
     address: str
     number: int
     question: bool = False
+    takeover_term: int = 0
+    """The requester's log has its latest takeover in this term; 0 if it has none."""
 
 
 class JoinResponse(msgspec.Struct, frozen=True, kw_only=True):
@@ -75,10 +81,12 @@ class JoinResponse(msgspec.Struct, frozen=True, kw_only=True):
     """The responding node knows the requesting member under this address."""
     process: str = ""
     """This token distinguishes two processes with one identity; earlier versions omit it and `known_at`."""
+    takeover_term: int = 0
+    """The responding node's log has its latest takeover in this term; 0 if it has none."""
 
 
 class PromoteRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """A learner that has its data asks to become a voter or witness."""
+    """A learner that has its data asks to become a voter or witness, or a voter to become a learner."""
 
     id: str
     suffrage: int
@@ -182,6 +190,7 @@ class Admission:
                 reason=reason,
                 known_at=known_at,
                 process=self.process,
+                takeover_term=driver.guard.history.takeover_term,
             )
         )
 
@@ -189,6 +198,8 @@ class Admission:
         """Build the response to a non-member, which may have been removed or belong to another cluster."""
         if not request.number:
             return self._answer(Standing.ALIVE)
+        if request.takeover_term < self._driver.guard.history.takeover_term:
+            return self._answer(Standing.ALIVE, f"{self._name} at {self.address} {TAKEN_OVER}")
         if was_given(self._driver.raft.membership, request.number):
             return self._answer(Standing.REMOVED, f"{request.id} was removed from the cluster")
         return self._answer(

@@ -1,12 +1,12 @@
 """A node stores its identity in the file `identity.json` in its data directory.
 
-The identity is created at the first start, and only the number that the cluster assigns is added later.
+The identity is created at the first start. The cluster assigns the number; only a takeover changes the id.
 """
 
 import json
 import re
 import secrets
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 from wolfscale.host.durability import replace_file
@@ -25,11 +25,15 @@ class Identity:
         id: the permanently unique id, `<name>.<8 hex digits>`.
         name: the node's name from the configuration.
         number: the member number that the cluster assigned on admission, or 0 before admission.
+        takeover_term: the term of the takeover that gave the node this id; 0 if none did.
+        resigned: true if an operator has taken the member's vote, so that it must not ask for one.
     """
 
     id: NodeId
     name: str
     number: int = 0
+    takeover_term: int = 0
+    resigned: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -64,7 +68,11 @@ def load_or_create_identity(data_dir: Path, name: str) -> Identity:
     try:
         stored = json.loads(text)
         identity = Identity(
-            id=NodeId(str(stored["id"])), name=str(stored["name"]), number=int(stored["number"])
+            id=NodeId(str(stored["id"])),
+            name=str(stored["name"]),
+            number=int(stored["number"]),
+            takeover_term=int(stored.get("takeover_term", 0)),
+            resigned=bool(stored.get("resigned")),
         )
     except (ValueError, TypeError, KeyError) as error:
         raise IdentityError(
@@ -77,15 +85,19 @@ def load_or_create_identity(data_dir: Path, name: str) -> Identity:
     return identity
 
 
+def new_id(name: str) -> NodeId:
+    """Return a new unique id for a node of this name."""
+    return NodeId(f"{name}.{secrets.token_hex(4)}")
+
+
 def new_identity(data_dir: Path, name: str) -> Identity:
     """Create and save a new unique identity, replacing any existing one."""
-    identity = Identity(id=NodeId(f"{name}.{secrets.token_hex(4)}"), name=name)
+    identity = Identity(id=new_id(name), name=name)
     save_identity(data_dir, identity)
     return identity
 
 
 def save_identity(data_dir: Path, identity: Identity) -> None:
     """Write an identity to the data directory atomically."""
-    content = {"id": identity.id, "name": identity.name, "number": identity.number}
-    text = json.dumps(content, indent=2) + "\n"
+    text = json.dumps(asdict(identity), indent=2) + "\n"
     replace_file(data_dir / IDENTITY_FILE, text.encode(), mode=0o644)

@@ -21,7 +21,7 @@ async def question(rpc: RpcClient, address: str, request: JoinRequest) -> JoinRe
     """Query one node's identity and cluster status; return an RPC error instead of raising it."""
     try:
         payload = msgspec.msgpack.encode(msgspec.structs.replace(request, question=True))
-        return _decode(await rpc.call(address, JOIN, payload, timeout=QUERY_TIMEOUT))
+        return _decode(await rpc.call(address, JOIN, payload, timeout=QUERY_TIMEOUT), request)
     except RpcError as error:
         return error
 
@@ -173,17 +173,17 @@ class Joiner:
             delay = min(2 * delay, LAST_RETRY)
 
     async def _ask(self, address: str, request: JoinRequest) -> JoinResponse | RpcError:
-        payload = msgspec.msgpack.encode(request)
         try:
-            response = await self._call(address, payload)
+            response = await self._call(address, request)
             if response.standing is Standing.REDIRECT and response.leader_address:
-                response = await self._call(response.leader_address, payload)
+                response = await self._call(response.leader_address, request)
             return response
         except RpcError as error:
             return error
 
-    async def _call(self, address: str, payload: bytes) -> JoinResponse:
-        response = _decode(await self._rpc.call(address, JOIN, payload, timeout=ASK_TIMEOUT))
+    async def _call(self, address: str, request: JoinRequest) -> JoinResponse:
+        payload = msgspec.msgpack.encode(request)
+        response = _decode(await self._rpc.call(address, JOIN, payload, timeout=ASK_TIMEOUT), request)
         self._on_response(address, response)
         return response
 
@@ -197,8 +197,13 @@ def _state_of(response: JoinResponse) -> str:
     return f"{where} knows no leader at the moment"
 
 
-def _decode(payload: bytes) -> JoinResponse:
+def _decode(payload: bytes, request: JoinRequest) -> JoinResponse:
     try:
-        return msgspec.msgpack.decode(payload, type=JoinResponse)
+        response = msgspec.msgpack.decode(payload, type=JoinResponse)
     except msgspec.MsgspecError as error:
         raise RpcError(f"the answer to a request to join makes no sense: {error}") from error
+    if response.standing is Standing.REMOVED and response.takeover_term < request.takeover_term:
+        # The old cluster has removed the survivor that had this number.
+        reason = f"{response.name} at {response.address} was left out of this cluster's takeover"
+        return msgspec.structs.replace(response, standing=Standing.ALIVE, reason=reason)
+    return response

@@ -24,6 +24,7 @@ GUARD_SECONDS = 2.0
 """A newly bootstrapped node checks this often whether its peers belong to another cluster."""
 IDENTITY_ATTEMPTS = 10
 """While some peers do not respond, a node checks at most this many times for a duplicate of its identity."""
+AWAITS_TAKEOVER = "waiting for the other survivors; if this lasts, run `wolfscale take-over` again"
 
 
 class MembershipKeeper:
@@ -208,6 +209,9 @@ class MembershipKeeper:
                     )
                     if member is not None and self._is_committed():
                         await self._save_number(member.number)
+            elif member is None and self._awaits_takeover():
+                self._set_joining(AWAITS_TAKEOVER)
+                await self._driver.changes.wait()
             elif member is None and self.identity.number and not self._is_committed():
                 await self._driver.changes.wait()  # an uncommitted removal may still be truncated
             else:
@@ -217,7 +221,18 @@ class MembershipKeeper:
         identity, member = self.identity, self.member
         # A member may have stopped before saving its number; another cluster must still not admit it.
         number = identity.number or (member.number if member is not None else 0)
-        return JoinRequest(id=identity.id, name=identity.name, address=self.address, number=number)
+        return JoinRequest(
+            id=identity.id,
+            name=identity.name,
+            address=self.address,
+            number=number,
+            takeover_term=self._driver.guard.history.takeover_term,
+        )
+
+    def _awaits_takeover(self) -> bool:
+        """Return whether a takeover gave this node its id, and the log lacks the new cluster's entries."""
+        term = self.identity.takeover_term
+        return term > 0 and self._driver.guard.history.last_term <= term
 
     def _is_known(self) -> bool:
         member = self.member
@@ -227,7 +242,10 @@ class MembershipKeeper:
         return self._driver.raft.membership_index <= self._driver.commit_index
 
     async def _save_number(self, number: int) -> None:
-        identity = replace(self.identity, number=number)
+        await self.save(replace(self.identity, number=number))
+
+    async def save(self, identity: Identity) -> None:
+        """Replace the node's identity, on disk first."""
         await trio.to_thread.run_sync(save_identity, self._options.data_dir, identity)
         self.identity = identity
         self._changes.notify()

@@ -182,6 +182,8 @@ class Links:
         self._nursery: trio.Nursery | None = None
         self._notice: bytes | None = None
         self._until_repeated = trio.CancelScope()
+        self.to_former_peers = ""
+        """This text is added to the refusal of a stream that is meant for another id at this address."""
         self.address = ""
         """Peers reach this node at this address, which is set before `run`."""
 
@@ -319,7 +321,7 @@ class Links:
         except msgspec.MsgspecError:
             return "the raft stream's header makes no sense"
         if hello.recipient != self._id:
-            return f"this node is {self._id}, not {hello.recipient}"
+            return f"this node is {self._id}, not {hello.recipient}{self.to_former_peers}"
         if hello.sender == self._id:
             return f"{self._id} speaks to itself: check the peers' addresses"
         strangers = len(self._links.keys() - self._members.keys())

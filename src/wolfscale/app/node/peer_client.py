@@ -1,4 +1,4 @@
-"""A container uses this client to call the cluster's nodes while it runs no node itself."""
+"""A process that is no node, such as a command, uses this client to call the cluster's nodes."""
 
 from collections.abc import Awaitable, Callable
 from typing import TypeVar

@@ -1,0 +1,176 @@
+"""Survivors form a new cluster by their orders, and the old cluster can do nothing to it."""
+
+from collections.abc import Sequence
+from pathlib import Path
+
+import msgspec
+import pytest
+import trio
+
+from tests.node.node_cluster import Cluster, Running, cluster, committed_everywhere, open_storage, propose
+from wolfscale.app.node.survey import Report, Survey
+from wolfscale.app.node.takeover_plan import TakeoverRefused, plan_takeover
+from wolfscale.node.membership.admission import JoinRequest, JoinResponse, Standing
+from wolfscale.node.membership.identity import load_or_create_identity
+from wolfscale.node.membership.join import question
+from wolfscale.node.membership.takeover import ORDER_FILE, TERM_GAP, execute_order, store_order
+from wolfscale.raft.history import History, TermStart
+from wolfscale.raft.types import EntryKind, Index, Member, Membership, NodeId, Suffrage, Term
+
+FIVE = Membership(
+    members=tuple(
+        Member(id=NodeId(name), name=name, address=f"{name}:1", number=number, suffrage=Suffrage.VOTER)
+        for number, name in enumerate("abcde", 1)
+    ),
+    next_number=6,
+)
+
+
+def report(name: str, starts: dict[int, int], last_index: int, committed: int, **more: object) -> Report:
+    """Return the report of one of `FIVE`, whose terms begin at these indexes."""
+    member = FIVE.by_name(name)
+    assert member is not None
+    terms = tuple(TermStart(term=Term(term), index=Index(at), token=b"") for term, at in starts.items())
+    plain = Report(
+        id=member.id,
+        name=name,
+        number=member.number,
+        address=member.address,
+        term=max(starts),
+        membership=FIVE,
+        first_index=1,
+        last_index=last_index,
+        committed=committed,
+        history=History(starts=terms),
+        state="replica",
+        has_data=True,
+    )
+    return msgspec.structs.replace(plain, **more)
+
+
+WITNESS = {"state": "none", "has_data": False}
+CHOICES = {
+    "the longer log": (report("a", {1: 1}, 9, 9), report("b", {1: 1}, 7, 7), ""),
+    "the later term": (report("a", {1: 1, 2: 6}, 7, 5), report("b", {1: 1}, 9, 5), ""),
+    "commits before a later term": (report("a", {1: 1}, 9, 9), report("b", {1: 1, 2: 6}, 7, 5), ""),
+    "a witness": (report("a", {1: 1}, 9, 9, first_index=8, **WITNESS), report("b", {1: 1}, 7, 7), ""),
+    "no gap": (report("a", {1: 1}, 6, 6), report("b", {1: 1}, 9, 9, first_index=8, **WITNESS), "b"),
+}
+
+
+@pytest.mark.parametrize(("source", "other", "left_out"), CHOICES.values(), ids=CHOICES)
+def test_plan_continues_the_log_with_the_most_commits(source: Report, other: Report, left_out: str) -> None:
+    for reports in ((source, other), (other, source)):
+        plan = plan_takeover(Survey(reports=reports, silent={}))
+        assert plan.source is source
+        assert [one.name for one in plan.left_out] == list(left_out)
+        assert [member.name for member in plan.lost] == ["c", "d", "e"]
+
+
+REFUSALS = {
+    "a majority": [report(name, {1: 1}, 5, 5) for name in "abc"],
+    "still hears the leader": [report("a", {1: 1}, 5, 5), report("b", {1: 1}, 5, 5, leader="c")],
+    "is restarting": [report("a", {1: 1}, 5, 5, restarting=True)],
+    "has data": [report("a", {1: 1}, 5, 5, **WITNESS)],
+}
+
+
+@pytest.mark.parametrize(("words", "reports"), REFUSALS.items(), ids=REFUSALS)
+def test_plan_is_refused(words: str, reports: list[Report]) -> None:
+    with pytest.raises(TakeoverRefused, match=words):
+        plan_takeover(Survey(reports=tuple(reports), silent={}))
+
+
+def report_of(one: Running) -> Report:
+    node, history = one.node, one.node.history()
+    return Report(
+        id=node.id,
+        name=node.name,
+        number=node.number,
+        address=node.address,
+        term=node.term,
+        membership=node.membership,
+        first_index=one.storage.first_index,
+        last_index=one.storage.last_index,
+        committed=history.commit_index,
+        history=history,
+        state="replica",
+        has_data=True,
+    )
+
+
+async def give_orders(nodes: Cluster, survivors: Sequence[Running], count: int) -> list[Running]:
+    """Restart the survivors, of which the first `count` get their orders."""
+    for one in survivors:
+        await one.stop()
+    plan = plan_takeover(Survey(reports=tuple(map(report_of, survivors)), silent={}))
+    for survivor, order in list(zip(plan.survivors, plan.orders(), strict=True))[:count]:
+        directory = nodes.directory / survivor.name
+        # The process dies once after it has done all but delete the order.
+        store_order(directory, order)
+        storage = open_storage(directory / "log")
+        execute_order(directory, load_or_create_identity(directory, survivor.name), storage)
+        storage.close()
+        store_order(directory, order)
+    return [await nodes.restart(one) for one in survivors]
+
+
+async def standing_at(asker: Running, asked: Running) -> JoinResponse:
+    node = asker.node
+    request = JoinRequest(
+        id=node.id,
+        name=node.name,
+        address=node.address,
+        number=node.number,
+        takeover_term=node.history().takeover_term,
+    )
+    response = await question(node._rpc, asked.node.address, request)
+    assert isinstance(response, JoinResponse)
+    return response
+
+
+def events(one: Running) -> list[bytes]:
+    entries = one.storage.entries(Index(1), one.node.commit_index, 1 << 20)
+    return [entry.data for entry in entries if entry.kind is EntryKind.EVENTS]
+
+
+async def test_minority_takes_over_at_the_second_attempt_and_ignores_the_old_majority(tmp_path: Path) -> None:
+    async with cluster(tmp_path) as nodes:
+        everybody = list(await nodes.grow(5))
+        leader = await nodes.leader()
+        behind, ahead, *rest = (one for one in everybody if one is not leader)
+        await committed_everywhere(everybody, await propose(leader, b"1"))
+        await behind.stop()
+        await committed_everywhere([ahead], await propose(leader, b"2"))
+        await ahead.stop()
+        leader = await nodes.leader(among=[leader, *rest])
+        await propose(leader, b"3")
+        old = [one for one in everybody if one not in (behind, ahead)]
+        for one in old:
+            await one.stop()
+
+        survivors = await give_orders(nodes, [behind, ahead], 1)
+        waiting = survivors[0].node
+        await waiting.role_changes.wait_until(lambda: "take-over" in (waiting.joining or ""))
+        survivors = await give_orders(nodes, survivors, 2)
+        new = await nodes.leader(among=survivors)
+        assert new.node.term > 2 * TERM_GAP
+        assert not (new.options.data_dir / ORDER_FILE).exists()
+
+        old = [await nodes.restart(one) for one in old]
+        leader = await nodes.leader(among=old)
+        await propose(leader, b"4")
+        while sum("take-over" in (link.error or "") for link in leader.node.status().links) < 2:
+            await trio.sleep(0.01)
+        for one in (behind, ahead):
+            await leader.node.remove_member(one.node.id)
+        new = await nodes.leader(among=survivors)
+        for asker, asked in ((new, leader), (leader, new)):
+            response = await standing_at(asker, asked)
+            assert (response.standing, "left out" in response.reason) == (Standing.ALIVE, True)
+
+        await committed_everywhere(survivors, await propose(new, b"5"))
+        assert [events(one) for one in survivors] == [[b"1", b"2", b"5"]] * 2
+        assert events(leader) == [b"1", b"2", b"3", b"4"]
+        assert leader.node.term < TERM_GAP
+        assert not any(one.error or one.node.removed for one in nodes.running)
