@@ -169,8 +169,14 @@ async def test_minority_takes_over_at_the_second_attempt_and_ignores_the_old_maj
             response = await standing_at(asker, asked)
             assert (response.standing, "left out" in response.reason) == (Standing.ALIVE, True)
 
+        # A new member gets the old memberships too, and must not contact those whom they list.
+        joiner = await nodes.start("late", peers=[one.node.address for one in survivors])
+        await joiner.node.become_voter()
+        survivors.append(joiner)
+        new = await nodes.leader(among=survivors)
         await committed_everywhere(survivors, await propose(new, b"5"))
-        assert [events(one) for one in survivors] == [[b"1", b"2", b"5"]] * 2
+        assert [events(one) for one in survivors] == [[b"1", b"2", b"5"]] * 3
+        assert not any(one.node.connected(joiner.node.id) for one in old)
         assert events(leader) == [b"1", b"2", b"3", b"4"]
         assert leader.node.term < TERM_GAP
         assert not any(one.error or one.node.removed for one in nodes.running)

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import trio
 
-from tests.support import port_relay
+from tests.support import delay_line, port_relay
 from wolfscale.demo.plan import FIRST_OUTGOING_PORT, LOOPBACK
 
 _BRIDGE = 0
@@ -55,6 +55,27 @@ class Network:
     def namespace(self, number: int) -> Path:
         """Return a host's namespace, for setns(2) or `nsenter --net=`."""
         return Path(f"/proc/{self._holders[number]}/ns/net")
+
+    def move_away(self, numbers: Sequence[int], round_trip_seconds: float) -> None:
+        """Move these hosts to a second bridge, which a slow link joins to the first."""
+        program = [sys.executable, "-I", "-S", delay_line.__file__, "near", "far"]
+        line = subprocess.Popen(
+            ["nsenter", f"--net={self.namespace(_BRIDGE)}", *program, str(round_trip_seconds / 2)],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            process_group=0,
+        )
+        self._stack.enter_context(line)
+        self._stack.callback(line.kill)
+        if line.stdout is None or not line.stdout.readline():
+            raise OSError("no tap devices could be made: see the error above")
+        self._ip(
+            _BRIDGE,
+            "link add bridge1 up type bridge",
+            "link set near master bridge0 up",
+            "link set far master bridge1 up",
+            *(f"link set host{number} master bridge1" for number in numbers),
+        )
 
     # Faults
 

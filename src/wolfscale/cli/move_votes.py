@@ -5,6 +5,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Annotated
 
+import trio
 import typer
 
 from wolfscale.app.node.sites import RESIGN, TAKE_VOTE
@@ -18,6 +19,9 @@ from wolfscale.node.peers.rpc import RpcClient
 from wolfscale.raft.types import Membership, Suffrage
 from wolfscale.replication.members.steps import SERVING, DatabaseState
 
+POLL_SECONDS = 0.2
+PATIENCE_SECONDS = 10.0
+"""The command waits this long for a leader, and for members that are silent."""
 STEP_SECONDS = 120.0
 """A member's step times out after this long, which is more than a switchover and a membership change take."""
 
@@ -32,6 +36,10 @@ def command(
 
 async def _move(names: Sequence[str], rpc: RpcClient, address: str) -> None:
     survey = await take_survey(rpc, address)
+    with trio.move_on_after(PATIENCE_SECONDS):
+        while survey.silent or not any(report.writable for report in survey.reports):
+            await trio.sleep(POLL_SECONDS)
+            survey = await take_survey(rpc, address)
     # Members that have left this cluster in a takeover keep their names, but have new ids.
     known = survey.reports[0].membership
     survey = replace(survey, reports=tuple(report for report in survey.reports if known.get(report.id)))
