@@ -3,7 +3,7 @@
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from tests.support.importing import PlainTarget, as_source, source_server
+from tests.support.importing import SOURCE_ARGUMENTS, PlainTarget, as_source, source_server
 from tests.support.mariadb import ScratchMariaDB
 from wolfscale.importing.source import Source
 
@@ -25,5 +25,6 @@ class Pair:
 
 @contextmanager
 def running_pair():
-    with source_server() as old, source_server("--server-id=2", "--event-scheduler=ON") as new:
+    arguments = [*SOURCE_ARGUMENTS, "--server-id=2", "--event-scheduler=ON"]
+    with source_server() as old, ScratchMariaDB(arguments=arguments, tcp=True) as new:
         yield Pair(old, new, as_source(old), PlainTarget(new))

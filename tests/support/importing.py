@@ -1,20 +1,47 @@
 """Sources for imports, and a target that is one plain MariaDB."""
 
+import os
+import subprocess
 from contextlib import asynccontextmanager
+from pathlib import Path
 
 from tests.support.mariadb import ScratchMariaDB
 from wolfscale.app.importing.target import checked_for_import
 from wolfscale.importing.records import CREATE_TABLE
 from wolfscale.importing.source import SESSION, Source
 
+UNPACKED = os.environ.get("WOLFSCALE_TEST_SOURCE", "")
+"""Sources are of the release whose packages are unpacked here, such as /opt/older-mariadb."""
 SOURCE_ARGUMENTS = ("--log-bin=bin", "--server-id=1", "--binlog-format=ROW", "--character-set-server=utf8mb4")
 USER, PASSWORD = "mover", "the source's pässword"
 PRIVILEGES = "SELECT, SHOW VIEW, TRIGGER, EVENT, REPLICATION SLAVE, REPLICATION CLIENT"
 
 
+class _UnpackedMariaDB(ScratchMariaDB):
+    """A server of the release in `UNPACKED`."""
+
+    def command(self, *extra):
+        _, first, *rest = super().command(*extra)
+        return [*self._program("sbin/mariadbd"), first, f"--basedir={UNPACKED}/usr", *rest]
+
+    def start(self, *extra):
+        if not self.data_directory.exists():
+            options = [f"--basedir={UNPACKED}/usr", f"--datadir={self.data_directory}", "--user=mysql"]
+            options += ["--auth-root-authentication-method=normal", "--skip-test-db"]
+            command = [*self._program("bin/mariadb-install-db"), "--no-defaults", *options]
+            subprocess.run(command, check=True, capture_output=True)
+        super().start(*extra)
+
+    @staticmethod
+    def _program(path):
+        libraries = ":".join(map(str, Path(UNPACKED).glob("usr/lib/*-linux-gnu")))
+        return "env", f"LD_LIBRARY_PATH={libraries}", f"{UNPACKED}/usr/{path}"
+
+
 def source_server(*arguments):
     """A server, not yet started, whose binary log an import can follow."""
-    return ScratchMariaDB(arguments=[*SOURCE_ARGUMENTS, *arguments], tcp=True)
+    kind = _UnpackedMariaDB if UNPACKED else ScratchMariaDB
+    return kind(arguments=[*SOURCE_ARGUMENTS, *arguments], tcp=True)
 
 
 def as_source(server):

@@ -9,7 +9,8 @@ import pytest
 import trio
 
 from tests.support.followed import contents, followed
-from tests.support.importing import as_source, source_server
+from tests.support.importing import SOURCE_ARGUMENTS, as_source, source_server
+from tests.support.mariadb import ScratchMariaDB
 from tests.support.seeds import chance_from
 from wolfscale.importing.commands.controls import compare_again, resume
 from wolfscale.importing.errors import ImportFailed
@@ -31,7 +32,7 @@ TABLES = (
 )
 STEPS = (
     *("BEGIN", "COMMIT", "COMMIT", "ROLLBACK", "SAVEPOINT a", "ROLLBACK TO A", "FLUSH BINARY LOGS"),
-    *["INSERT INTO p VALUES ({n}, NEXTVAL(s), 'ü😀', RAND(), NOW(6), RANDOM_BYTES(9))"] * 4,
+    *["INSERT INTO p VALUES ({n}, NEXTVAL(s), 'ü😀', RAND(), NOW(6), UNHEX(MD5(RAND())))"] * 4,
     "REPLACE INTO p (id, b) VALUES ({n}, REPEAT('x', IF({n} > 50, 300000, 9)))",
     "INSERT INTO c (p) SELECT id FROM p WHERE id > {n}",
     "UPDATE p SET n = n + 1, f = RAND() WHERE id < {n}",
@@ -82,7 +83,7 @@ DDL = (
 
 @pytest.fixture(scope="module")
 def servers():
-    with source_server("--sync-binlog=0") as source, source_server() as target:
+    with source_server("--sync-binlog=0") as source, ScratchMariaDB(arguments=SOURCE_ARGUMENTS) as target:
         yield source, as_source(source), target
 
 
