@@ -226,6 +226,8 @@ def _show_open(state: State) -> None:
         next_step = "mend the cause and run `wolfscale import resume`, or `wolfscale import cancel`"
     elif status.differing:
         next_step = "`wolfscale import compare`; if it stays, `wolfscale import cancel` and start again"
+    elif state.plan.phase is Phase.COPYING:
+        next_step = "wait; if `wolfscale import start` has ended, `wolfscale import cancel` and start again"
     elif state.plan.phase is Phase.OPENING:
         next_step = "`wolfscale import finish`"
     elif status.compared_seconds_ago is None or status.problem or (status.lag_seconds or 0) > READY_SECONDS:
@@ -249,6 +251,6 @@ def _show_finished(plan: Plan, settings: Config) -> None:
     typer.echo("the way back: to keep the old server current, make an account here,")
     typer.echo(f"    wolfscale account create {way_back.ACCOUNT} --replica")
     typer.echo("run this on the old server, with that account's password,")
-    for statement in way_back.statements(plan, address.host, address.port):
+    for statement in way_back.statements(plan, address.host, address.port, tls=settings.proxy.tls):
         typer.echo(f"    {statement}")
     typer.echo("and put the first five settings into its my.cnf")

@@ -98,7 +98,8 @@ class Source(msgspec.Struct, frozen=True, kw_only=True):
                     if self.identity and (found := await identity_of(connection)) != self.identity:
                         raise ImportFailed(
                             f"{self} leads to the server {found}, and the import's position is one of "
-                            f"{self.identity}: name that server itself, not a load balancer"
+                            f"{self.identity}: name that server itself, not a load balancer. If it only "
+                            "has a new name, run `wolfscale import resume --same-server`"
                         )
                 except BaseException:
                     await connection.aclose_forcefully()

@@ -7,9 +7,10 @@ from contextlib import suppress
 import pymysql
 import pytest
 import trio
+from msgspec.structs import replace
 
 from tests.support.followed import contents, followed
-from tests.support.importing import SOURCE_ARGUMENTS, as_source, source_server
+from tests.support.importing import SOURCE_ARGUMENTS, USER, as_source, source_server
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.seeds import chance_from
 from wolfscale.importing.commands.controls import compare_again, resume
@@ -227,3 +228,24 @@ async def test_prepared_xa_transaction_stops_only_if_it_changes_imported_rows(sc
     await scene.on_source(*xa("shop.keyless"))
     assert "XA" in (await scene.stop_or_end()).reason
     assert_equal(scene)
+
+
+@with_follower
+async def test_source_with_another_password_or_identity_is_followed_again_after_a_resume(scene):
+    assert await scene.stop_or_end() is None
+    await resume(scene.cluster, instead=None, password=None, same_server=True)
+    changes = f"ALTER USER {USER} IDENTIFIED BY 'newer'", "SET GLOBAL server_id = 7", f"KILL USER {USER}"
+    await scene.on_source(*changes, "INSERT INTO shop.keyless VALUES (1)")
+    try:
+        state = await scene.until(lambda state: state.trouble and "1045" in state.trouble.reason)
+        assert not state.trouble.has_stopped
+        with pytest.raises(ImportFailed, match="load balancer"):
+            await resume(scene.cluster, instead=None, password="newer", same_server=False)
+        await resume(scene.cluster, instead=None, password="newer", same_server=True)
+        await scene.until(lambda state: state.trouble is None)
+        scene.source = replace(scene.source, password="newer")
+        assert await scene.stop_or_end() is None
+        assert_equal(scene)
+    finally:
+        scene.server.execute(f"DROP USER {USER}", "SET GLOBAL server_id = 1")
+        as_source(scene.server)

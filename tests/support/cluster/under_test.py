@@ -169,9 +169,15 @@ class ClusterUnderTest(ForkedCluster):
     async def admin(self, number: int) -> "pymysql.Connection[pymysql.cursors.Cursor]":
         """A connection to a node's own MariaDB with the node's account, for statements that wait."""
         socket, user, password = admin_connection_info(self.node(number).data_dir)
+        # With Python 3.13, a TLS write to a killed server fails the thread's next read from any other.
         return await trio.to_thread.run_sync(
             lambda: pymysql.connect(
-                unix_socket=socket, user=user, password=password, autocommit=True, read_timeout=int(PATIENCE)
+                unix_socket=socket,
+                user=user,
+                password=password,
+                autocommit=True,
+                read_timeout=int(PATIENCE),
+                ssl_disabled=True,
             )
         )
 

@@ -20,6 +20,7 @@ from wolfscale.importing.source import Position, Source, identity_of, is_mysql
 from wolfscale.importing.target import on_leader
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.privileges import SHIELDED
 
 REPORT_SECONDS = 2.0
 
@@ -32,8 +33,9 @@ async def findings(cluster: Cluster, source: Source, databases: Sequence[str]) -
     async with await source.connect() as theirs:
 
         async def of_objects(ours: Connection) -> list[tuple[str, str, bool]]:
-            of_events = await event_findings(theirs, databases)
-            return await account_findings(theirs, ours, databases, reserved=cluster.reserved) + of_events
+            names = [name for name in databases if name not in SHIELDED]
+            of_events = await event_findings(theirs, names)
+            return await account_findings(theirs, ours, names, reserved=cluster.reserved) + of_events
 
         try:
             problems = await on_leader(cluster.owner, of_objects)

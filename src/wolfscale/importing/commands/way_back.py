@@ -23,13 +23,13 @@ def settings(plan: Plan) -> dict[str, str | int]:
     }
 
 
-def statements(plan: Plan, host: str, port: int) -> list[str]:
+def statements(plan: Plan, host: str, port: int, *, tls: bool) -> list[str]:
     """Return the statements that make the old MariaDB a replica of the node with this MySQL port."""
     return [
         *(f"SET GLOBAL {name} = {literal(value)};" for name, value in settings(plan).items()),
         f"SET GLOBAL gtid_slave_pos = {literal(plan.way_back)};",
         f"CHANGE MASTER TO MASTER_HOST={literal(host)}, MASTER_PORT={port}, MASTER_USER={literal(ACCOUNT)}, "
-        f"MASTER_PASSWORD={literal(PASSWORD)}, MASTER_USE_GTID=slave_pos, MASTER_SSL=1, "
+        f"MASTER_PASSWORD={literal(PASSWORD)}, MASTER_USE_GTID=slave_pos, MASTER_SSL={tls:d}, "
         "MASTER_CONNECT_RETRY=5;",
         "START SLAVE;",
     ]

@@ -104,19 +104,26 @@ class Definitions:
         settings = self._settings(query) | await _default_collations(session, query)
         if self._is_mysql:
             settings["sql_mode"] = literal(await _mode_for_mysql(session, query.number(Variable.SQL_MODE)))
-        if instead:
-            settings["character_set_client"] = "utf8mb4"
-        elif query.codec in _AMBIGUOUS and not query.sql.isascii():
-            raise ImportFailed(f"it is in the character set {query.codec}")
-        elif settings.get("time_zone") == literal("SYSTEM"):
-            own = await session.value("SELECT @@system_time_zone")
-            if own != self._time_zone:
-                raise ImportFailed(f"it uses the system's time zone, {self._time_zone} there and {own} here")
+        if not instead:
+            await self._check_portable(session, query, is_system_zone=settings.get("time_zone") == "'SYSTEM'")
+            # The event names the client's character set by a collation, which that variable may not take.
+            await session.query(f"SET SESSION collation_connection={self._collation(query, 0)}")
+            settings["character_set_client"] = await session.value("SELECT @@character_set_connection")
         await session.query("SET SESSION " + ", ".join(f"{name}={value}" for name, value in settings.items()))
-        sql = instead or query.sql.decode(errors="surrogateescape")
-        if self._is_mysql and not instead:
-            sql = from_mysql.translated(sql, query.mode)
+        sql = query.sql.decode(errors="surrogateescape")
+        sql = instead or (from_mysql.translated(sql, query.mode) if self._is_mysql else sql)
         return await self._target.checked(session, sql)
+
+    async def _check_portable(self, session: Connection, query: Query, *, is_system_zone: bool) -> None:
+        if query.codec in _AMBIGUOUS and not query.sql.isascii():
+            raise ImportFailed(f"it is in the character set {query.codec}")
+        if is_system_zone and (own := await session.value("SELECT @@system_time_zone")) != self._time_zone:
+            raise ImportFailed(f"it uses the system's time zone, {self._time_zone} there and {own} here")
+
+    def _collation(self, query: Query, place: int) -> int | str:
+        """Return the collation of the client (0), the connection (1) or the server (2)."""
+        number = query.number(Variable.CHARACTER_SETS, 2 * place, 2 * place + 2)
+        return (from_mysql.collation_of(number) if self._is_mysql else None) or number or "DEFAULT"
 
     def _settings(self, query: Query) -> dict[str, object]:
         number, flags = query.number, query.number(Variable.FLAGS)
@@ -137,10 +144,8 @@ class Definitions:
             settings["check_constraint_checks"] = not flags & _NO_CHECK_CONSTRAINTS
             settings["sql_if_exists"] = bool(flags & _IF_EXISTS)
         settings["explicit_defaults_for_timestamp"] = explicit
-        for place, name in enumerate(("character_set_client", "collation_connection", "collation_server")):
-            if collation := number(Variable.CHARACTER_SETS, 2 * place, 2 * place + 2):
-                mapped = from_mysql.collation_of(collation) if self._is_mysql else None
-                settings[name] = (mapped if place else "utf8mb4") if mapped else collation
+        settings["collation_connection"] = self._collation(query, 1)
+        settings["collation_server"] = self._collation(query, 2)
         if zone := (query.variables or {}).get(Variable.TIME_ZONE):
             settings["time_zone"] = literal(zone[1:].decode(errors="replace"))
         return settings
