@@ -8,7 +8,7 @@ import trio
 
 from wolfscale.api.problems import Problem
 from wolfscale.app.http.ddl_checks import checked_ddl
-from wolfscale.app.standalone_proxy.as_owner import leader_address
+from wolfscale.app.standalone_proxy.as_owner import WAIT_SECONDS, leader_address
 from wolfscale.app.standalone_proxy.followed_cluster import FollowedCluster
 from wolfscale.errors import WolfScaleError
 from wolfscale.importing.errors import ImportFailed
@@ -21,6 +21,8 @@ from wolfscale.node.peers.dialer import Dialer
 from wolfscale.replication.mariadb.process import Account
 
 CALL_SECONDS = 10.0
+OUTAGE_SECONDS = 1800.0
+"""Work that has begun waits this long for a leader, since a copy that gives up must start from nothing."""
 POLL_SECONDS = 0.02
 MAX_NAME_BYTES = 16 << 10
 """The names of the closed databases travel in the leader's notice, whose length is limited."""
@@ -44,6 +46,7 @@ class ClusterTarget:
     def __init__(self, cluster: FollowedCluster, account: Account) -> None:
         self._cluster = cluster
         self._account = account
+        self._has_connected = False
         self._terms: dict[Connection, int] = {}
 
     def with_account(self, account: Account) -> "ClusterTarget":
@@ -65,7 +68,8 @@ class ClusterTarget:
     async def connect(self) -> Connection:
         """Open a session on the leader; see `Target.connect`."""
         cluster, account = self._cluster, self._account
-        address = await leader_address(cluster)
+        address = await leader_address(cluster, OUTAGE_SECONDS if self._has_connected else WAIT_SECONDS)
+        self._has_connected = True
         term = cluster.views.current.term
         for closed in [each for each in self._terms if each.closed]:
             del self._terms[closed]

@@ -60,20 +60,20 @@ async def run_on_leader(config: Config, work: Callable[[Connection], Awaitable[S
         nursery.cancel_scope.cancel()
 
 
-async def leader_address(cluster: FollowedCluster) -> str:
+async def leader_address(cluster: FollowedCluster, seconds: float = WAIT_SECONDS) -> str:
     """Wait for a leader that accepts writes, and return its peer address.
 
     Raises:
         NoLeader: none has appeared in time.
     """
-    with trio.move_on_after(WAIT_SECONDS):
+    with trio.move_on_after(seconds):
         while True:
             view = cluster.views.current
             if view.writable and view.leader_address is not None:
                 return view.leader_address
             await cluster.views.changes.wait()
     raise NoLeader(
-        f"no node took writes for {WAIT_SECONDS:.0f} s: is this node running, and a majority of the others?"
+        f"no node took writes for {seconds:.0f} s: is this node running, and a majority of the others?"
     )
 
 
