@@ -15,6 +15,7 @@ from tests.support.mariadb import ScratchMariaDB
 from tests.support.seeds import chance_from
 from wolfscale.importing.commands.controls import compare_again, resume
 from wolfscale.importing.errors import ImportFailed
+from wolfscale.importing.records import Attempt, Trouble, storing
 
 pytestmark = pytest.mark.mariadb
 
@@ -249,3 +250,20 @@ async def test_source_with_another_password_or_identity_is_followed_again_after_
     finally:
         scene.server.execute(f"DROP USER {USER}", "SET GLOBAL server_id = 1")
         as_source(scene.server)
+
+
+@with_follower
+async def test_ddl_whose_attempt_is_unknown_runs_only_after_a_resume_at_that_statement(scene):
+    assert await scene.stop_or_end() is None
+    attempt = Attempt(term=1, connection_id=1, after=0)
+    stop = Trouble(reason="for another cause", has_stopped=True)
+    await scene.cluster.change(
+        lambda state: [storing(replace(state.applied, attempt=attempt)), storing(stop)]
+    )
+    await scene.on_source("CREATE TABLE shop.t (n INT)")
+    await resume(scene.cluster, instead=None, password=None, same_server=False)
+    assert "may have run" in (await scene.stop_or_end()).reason
+    assert not scene.target_server.execute("SHOW TABLES FROM shop LIKE 't'")
+    await resume(scene.cluster, instead=None, password=None, same_server=False)
+    assert await scene.stop_or_end() is None
+    assert_equal(scene)

@@ -62,7 +62,9 @@ async def resume(cluster: Cluster, *, instead: str | None, password: str | None,
         now = following(same(now, plan))
         if now.applied is None or now.trouble != stop or stop is None or not stop.has_stopped:
             return records
-        return [deleting(Trouble, Decision), storing(replace(now.applied, attempt=None)), *records]
+        # Only at a statement has the operator decided that an earlier attempt does not count.
+        applied = now.applied if stop.position is None else replace(now.applied, attempt=None)
+        return [deleting(Trouble), storing(applied), *records]
 
     await cluster.change(statements)
 
