@@ -20,7 +20,7 @@ from wolfscale.mysql.client import DEFAULT_CAPABILITIES, Connection
 from wolfscale.mysql.constants import Capability
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
-from wolfscale.mysql.lexer import LexerMode
+from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.node.errors import NodeError, RpcError
 from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
@@ -29,9 +29,8 @@ from wolfscale.proxy.cluster.node_backends import open_in_term
 from wolfscale.proxy.cluster.staleness import Staleness
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ClosedDatabase
-from wolfscale.proxy.rules.closed_databases import closed_database
-from wolfscale.proxy.rules.statement import UNKNOWN
 from wolfscale.proxy.rules.summary import StatementSummary, summarize
+from wolfscale.proxy.sql.database_names import named_databases
 from wolfscale.raft.errors import RaftError
 from wolfscale.replication.log.positions import CommittedSequence
 from wolfscale.replication.mariadb.process import PROXY_HEADER, Account
@@ -105,12 +104,11 @@ class GatewaySession:
 
     def check_open(self, database: str | None, ddl: str = "") -> None:
         """Check that no import closes a database to writes, nor any that DDL names."""
-        closed = self._views.current.closed
-        name = (
-            closed_database(UNKNOWN, ddl, database or "", closed, LexerMode()) if closed and ddl else database
-        )
-        if name is not None and name.lower() in map(str.lower, closed):
-            raise Problem(403, "read_only", str(ClosedDatabase(name)))
+        if not (closed := {name.lower() for name in self._views.current.closed}):
+            return
+        for name in (database or "", *named_databases(tokenize(ddl, LexerMode()).tokens, LexerMode())):
+            if name.lower() in closed:
+                raise Problem(403, "read_only", str(ClosedDatabase(name)))
 
     @asynccontextmanager
     async def definition(self, tables: Collection[TableName] | None = None) -> AsyncIterator[None]:

@@ -5,12 +5,13 @@ closed one. It does not see what a stored program or a view of another database 
 """
 
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 
 from wolfscale.mysql.changed_tables import without_settings
-from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
+from wolfscale.mysql.lexer import LexerMode, Token, tokenize
 from wolfscale.proxy.rules.queries import may_call_a_writer
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
+from wolfscale.proxy.sql.database_names import named_databases
 from wolfscale.proxy.sql.splitting import is_compound, split_statements
 
 MAX_CHARACTERS = 1 << 16
@@ -22,7 +23,6 @@ _HARMLESS = re.compile(
     r"|EXPLAIN|DESCRIBE|DESC|CHECK|CHECKSUM|ANALYZE TABLE) "
 ).match
 _EVALUATES = re.compile(r"(ANALYZE (FORMAT = JSON )?)?(SELECT|WITH|VALUES|\(|SET|DO|SHOW) ").match
-_HEX = re.compile(r"(?:[0-9a-fA-F]{2})*")
 
 
 def closed_database(
@@ -53,7 +53,7 @@ def closed_database(
             schema = part[-1].value
         # A plain read comes this far only after a replica has found that it writes.
         elif statement.kind is Kind.READ or not _only_reads(part):
-            for name in (schema, *_databases(part, mode)):
+            for name in (schema, *named_databases(part, mode)):
                 if name.lower() in names:
                     return names[name.lower()]
     return None
@@ -64,20 +64,3 @@ def _only_reads(tokens: Sequence[Token]) -> bool:
     head = "".join(f"{token.word} " for token in without_settings(tokens)[:5])
     is_plain = _HARMLESS(head) or (_EVALUATES(head) and not may_call_a_writer(tokens))
     return bool(is_plain) and not is_compound(tokens)
-
-
-def _databases(tokens: Sequence[Token], mode: LexerMode) -> Iterator[str]:
-    """Yield whatever may name a database in a statement, or in the dynamic SQL that it holds."""
-    words = [token.word for token in tokens]
-    is_dynamic = "PREPARE" in words or "IMMEDIATE" in words
-    for place, token in enumerate(tokens):
-        before = words[max(0, place - 4) : place]
-        if token.kind is not TokenKind.STRING:
-            qualifies = place + 1 < len(tokens) and tokens[place + 1].value.startswith(".")
-            if qualifies or "DATABASE" in before or "SCHEMA" in before:
-                yield token.value
-        elif is_dynamic:
-            # The proxy replaces an expression with its value in hexadecimal.
-            digits = _HEX.match(token.value) if before[-1:] == ["X"] else None
-            text = bytes.fromhex(digits[0]).decode("latin-1") if digits else token.value
-            yield from _databases(tokenize(text, mode).tokens, mode)
