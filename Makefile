@@ -54,7 +54,7 @@ imports: .venv/installed
 
 # Three at a time on two cores, since tests wait much.
 test-fast: .venv/installed
-	@$(BIN)/pytest -q -n 3 --dist loadfile -m "not ($(SLOW) or image or compat)"
+	@$(BIN)/pytest -q -n 3 --dist loadfile -m "not ($(SLOW) or image or compat or soak)"
 
 newer-rclone:
 	@docker/newer-rclone
@@ -73,13 +73,13 @@ check: lint types imports test-fast ## The gate for each commit: format, lint, t
 test: setup ## The gate with all examples, and each promise on real servers and clusters; under 10 minutes
 	@docker/install-packages e2fsprogs nftables
 	@$(MAKE) --no-print-directory -j 2 types lint imports
-	@$(PYTEST) -m "essential or not ($(SLOW) or image or compat)"
+	@$(PYTEST) -m "essential or not ($(SLOW) or image or compat or soak)"
 
 test-all: setup test-packages ## The tests that `make test` leaves out: more servers, clusters, disks, a browser
-	@$(PYTEST) -m "($(SLOW)) and not essential"
+	@$(PYTEST) -m "($(SLOW)) and not (essential or soak)"
 
 durations: setup test-packages ## Run the tests of both targets, and keep their times in tests/durations.json
-	@$(PYTEST) -m "$(SLOW) or not (image or compat)" --store-durations
+	@$(PYTEST) -m "($(SLOW) or not (image or compat)) and not soak" --store-durations
 
 deb: ## Build the package for this machine's Debian, 12 or 13, into dist/ (needs python3-venv)
 	@packaging/build-deb dist
@@ -106,14 +106,14 @@ lowest: setup ## The fast tests and the tour with the lowest versions of depende
 	@sed -nE '/^dependencies/,/^]/s/^ *"([A-Za-z0-9-]+)(\[.*\])?>=([0-9.]+).*/\1==\3/p' pyproject.toml > build/lowest.txt
 	@build/lowest/bin/pip install --quiet --disable-pip-version-check -c build/lowest.txt -e . \
 		$$(grep -iE '^(pytest|hypothesis=|mysql-replication|pyyaml|sqlalchemy|hadolint)' requirements.txt)
-	@build/lowest/bin/pytest -q -n 3 --dist loadfile -W default -m "not ($(SLOW) or image or compat)" \
+	@build/lowest/bin/pytest -q -n 3 --dist loadfile -W default -m "not ($(SLOW) or image or compat or soak)" \
 		--deselect tests/test_imports.py::test_import_contracts_hold \
 		--deselect tests/cli/test_commands.py::test_page_of_the_command_line_is_up_to_date
 	@build/lowest/bin/wolfscale demo --tour
 
 chaos: setup ## Random seeds, longer runs
 	@docker/install-packages nftables
-	@WOLFSCALE_HYPOTHESIS=chaos $(BIN)/pytest -q -m "not compat and not image"
+	@WOLFSCALE_HYPOTHESIS=chaos $(BIN)/pytest -q -m "not (compat or image or soak)"
 
 chaos-network: setup ## Random network faults and kills (CHAOS_SECONDS=600; SEED=7 repeats the round that printed it)
 	@docker/install-packages nftables
