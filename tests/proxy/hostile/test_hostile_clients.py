@@ -1,16 +1,15 @@
 """Whatever a client sends, the listener goes on serving others."""
 
 import contextlib
-import os
 import struct
 import time
 from pathlib import Path
 
-import hypothesis
 import pytest
 import trio
 from hypothesis import strategies as st
 
+from tests.support.proxy.examples import examples
 from tests.support.proxy.pair import Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, raw_client
 from wolfscale.mysql.client import Connection
@@ -22,7 +21,6 @@ from wolfscale.proxy.cluster.limits import SessionLimits
 
 pytestmark = pytest.mark.mariadb
 
-EXAMPLES = 2000 if os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos" else 60
 _DANGEROUS = {int(Command.QUERY), int(Command.STMT_PREPARE)}
 _RETRANSMISSION, _KEEPALIVE = "01", "02"
 """What a TCP connection's timer is for, as in /proc/net/tcp."""
@@ -55,19 +53,6 @@ async def _still_serves(proxy: Cluster) -> None:
     with trio.fail_after(60):
         while proxy.listener.statistics.sessions:
             await trio.sleep(0.005)
-
-
-def examples(strategy: st.SearchStrategy[bytes]) -> list[bytes]:
-    """A fixed choice, so that all run against one proxy."""
-    found: list[bytes] = []
-
-    @hypothesis.settings(max_examples=EXAMPLES)
-    @hypothesis.given(strategy)
-    def collect(data: bytes) -> None:
-        found.append(data)
-
-    collect()
-    return found
 
 
 async def test_garbage_instead_of_a_login_is_survived(servers: Pair) -> None:

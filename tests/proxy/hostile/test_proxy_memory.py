@@ -1,69 +1,42 @@
 """What sessions cost in memory: a proxy in a process of its own, measured from outside."""
 
-import os
-import subprocess
-import sys
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
 import trio
 
 from tests.support.mariadb import ScratchMariaDB
-from tests.support.paths import ROOT
+from tests.support.proxy.memory import (
+    FILE_CLIENT,
+    LARGE_MEBIBYTES,
+    MEBIBYTE,
+    SESSIONS,
+    Uploader,
+    bulk,
+    load_data,
+    long_data,
+    proxy_process,
+    server,
+)
 from tests.support.proxy.pair import PASSWORD
-from tests.support.proxy.raw_client import MODERN_CLIENT, RawClient, execution
+from tests.support.proxy.raw_client import RawClient, execution
 from wolfscale.demo.processes import resident_bytes
 from wolfscale.mysql.buffer import lenenc_int
 from wolfscale.mysql.client import Connection
-from wolfscale.mysql.constants import MAX_PACKET_PAYLOAD, Capability, ColumnType, Command
-from wolfscale.mysql.framing import header
-from wolfscale.mysql.prepared_commands import BULK_SEND_TYPES
+from wolfscale.mysql.constants import ColumnType, Command
 
+mariadb = server
 pytestmark = pytest.mark.mariadb
 
-FILE_CLIENT = int(
-    (MODERN_CLIENT | Capability.LOCAL_FILES | Capability.MARIADB_STMT_BULK_OPERATIONS) & ~Capability.MYSQL
-)
-SESSIONS = 1000
 AT_ONCE = 50
 MAX_BYTES_EACH = 60 * 1024
-MEBIBYTE = 1 << 20
-LARGE_MEBIBYTES = 2048 if os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos" else 128
-"""A multiple of 64; many times more than what may be in memory."""
 COMMAND_MEBIBYTES = min(LARGE_MEBIBYTES, 512)
 MAX_GROWTH = 8 * MEBIBYTE
 ROWS = "SELECT REPEAT('x', 1048576) FROM seq_1_to_4096 LIMIT {}"
 """A result of so many mebibytes, made as it is sent."""
 SMALL = "SELECT {}"
-
-
-@pytest.fixture(scope="module")
-def server() -> Iterator[ScratchMariaDB]:
-    arguments = (
-        f"--max-connections={SESSIONS + 200}",
-        "--back-log=1000",
-        "--thread-stack=192K",
-        "--max-allowed-packet=1G",
-        "--local-infile=1",
-    )
-    with ScratchMariaDB(arguments=arguments) as started:
-        started.execute(f"CREATE USER app@'%' IDENTIFIED BY '{PASSWORD}'", "GRANT ALL ON *.* TO app@'%'")
-        started.execute("CREATE DATABASE demo")
-        yield started
-
-
-@contextmanager
-def proxy_process(server: ScratchMariaDB, *options: str) -> Iterator[tuple[int, int]]:
-    """Its process id and port."""
-    command = [sys.executable, "-m", "tests.support.proxy.process", server.socket_path, *options]
-    with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE) as process:
-        try:
-            assert process.stdout is not None
-            yield process.pid, int(process.stdout.readline())
-        finally:
-            process.kill()
 
 
 async def client_of(port: int) -> RawClient:
@@ -101,8 +74,8 @@ async def clients_of(port: int, count: int) -> AsyncIterator[list[RawClient]]:
             await client.packets.aclose_forcefully()
 
 
-async def test_idle_connections_cost_less_than_60_kib_each(server: ScratchMariaDB) -> None:
-    with proxy_process(server) as (process, port):
+async def test_idle_connections_cost_less_than_60_kib_each(mariadb: ScratchMariaDB) -> None:
+    with proxy_process(mariadb) as (process, port):
         async with clients_of(port, AT_ONCE):
             before = resident_bytes(process)
             with trio.fail_after(120):
@@ -114,8 +87,10 @@ async def test_idle_connections_cost_less_than_60_kib_each(server: ScratchMariaD
             assert each < MAX_BYTES_EACH, f"{each / 1024:.1f} KiB each"
 
 
-async def test_large_result_goes_through_in_bounded_memory_beside_small_reads(server: ScratchMariaDB) -> None:
-    with proxy_process(server) as (process, port):
+async def test_large_result_goes_through_in_bounded_memory_beside_small_reads(
+    mariadb: ScratchMariaDB,
+) -> None:
+    with proxy_process(mariadb) as (process, port):
         async with clients_of(port, 3) as (greedy, modest, stuck):
             for client in (greedy, stuck):
                 await client.query(ROWS.format(1))
@@ -143,53 +118,6 @@ async def test_large_result_goes_through_in_bounded_memory_beside_small_reads(se
             assert most < MAX_GROWTH, f"{most / MEBIBYTE:.1f} MiB more than before"
 
 
-class Uploader:
-    """Sends commands without having them in memory, and looks at the proxy's memory all the time."""
-
-    def __init__(self, client: RawClient, grown: Callable[[], int]) -> None:
-        self.client = client
-        self.most = 0
-        self._grown = grown
-
-    async def send(self, head: bytes, count: int, tail: bytes = b"", row: bytes = b"") -> None:
-        """A command of this beginning, so many mebibytes of x that begin like a row, and this end."""
-        left, number, chunk = len(head) + count * MEBIBYTE + len(tail), 0, row.ljust(MEBIBYTE, b"x")
-        room = 0
-        for part in (head, *[chunk] * count, tail):
-            piece = part
-            while piece:
-                if not room:
-                    room = min(left, MAX_PACKET_PAYLOAD)
-                    await self.client.packets.send_raw(header(room, number))
-                    number += 1
-                await self.client.packets.send_raw(piece[:room])
-                sent = min(len(piece), room)
-                piece, room, left = piece[sent:], room - sent, left - sent
-                self.look()
-
-    def look(self) -> None:
-        """Note how much memory has grown."""
-        self.most = max(self.most, self._grown())
-
-
-async def load_data(uploader: Uploader, mebibytes: int = LARGE_MEBIBYTES) -> None:
-    """So much of a client's file, in packets of several lengths."""
-    client = uploader.client
-    await client.query("CREATE OR REPLACE TABLE lengths (n INT)")
-    await client.send(b"\x03LOAD DATA LOCAL INFILE 'x' INTO TABLE lengths (@line) SET n = LENGTH(@line)")
-    assert (await client.packets.read())[:1] == b"\xfb"
-    line = b"x" * (MEBIBYTE - 1) + b"\n"
-    for _ in range(mebibytes // 64):
-        for lines, count in ((1, 32), (32, 1)):
-            for _ in range(count):
-                await client.packets.write(line * lines)
-                uploader.look()
-    await client.packets.write(b"")
-    assert (await client.packets.read())[:1] == b"\x00"
-    [*_, row, _] = await client.query("SELECT SUM(n + 1) FROM lengths")
-    assert row[1:] == str(mebibytes * MEBIBYTE).encode()
-
-
 async def _query(uploader: Uploader) -> None:
     """So much in statements as long as MariaDB takes them without much memory of its own."""
     for _ in range(LARGE_MEBIBYTES // COMMAND_MEBIBYTES):
@@ -209,41 +137,11 @@ async def _execute(uploader: Uploader) -> None:
         assert int.from_bytes(packets[-2][2:], "little") == COMMAND_MEBIBYTES * MEBIBYTE
 
 
-async def long_data(uploader: Uploader, mebibytes: int = LARGE_MEBIBYTES) -> None:
-    """So much as parts of parameters, in commands of one packet and of two."""
-    client = uploader.client
-    statement = await client.prepare("SELECT LENGTH(?)")
-    head = bytes((Command.STMT_SEND_LONG_DATA,)) + statement.to_bytes(4, "little") + b"\0\0"
-    each = min(mebibytes, 512)
-    for _ in range(mebibytes // each):
-        for count in (8, 24) * (each // 32):
-            await uploader.send(head, count)
-        packets = await client.execute(statement, [b""])
-        assert int.from_bytes(packets[-2][2:], "little") == each * MEBIBYTE
-
-
-async def bulk(uploader: Uploader, mebibytes: int = LARGE_MEBIBYTES) -> None:
-    """So much in executions of many rows each."""
-    client, each = uploader.client, 64
-    await client.query("CREATE OR REPLACE TABLE lengths (n INT)")
-    statement = await client.prepare("INSERT INTO lengths VALUES (LENGTH(?))")
-    head = bytes((Command.STMT_BULK_EXECUTE,)) + statement.to_bytes(4, "little")
-    head += BULK_SEND_TYPES.to_bytes(2, "little") + bytes((ColumnType.BLOB, 0))
-    # An indicator and a length before each value.
-    row = b"\0" + lenenc_int(MEBIBYTE - 5)
-    for _ in range(mebibytes // each):
-        await uploader.send(head, each, row=row)
-        await client.answer(Command.STMT_BULK_EXECUTE)
-        assert client.tracker.error is None
-    [*_, found, _] = await client.query("SELECT CONCAT_WS(',', COUNT(*), MIN(n), MAX(n)) FROM lengths")
-    assert found[1:] == b"%d,%d,%d" % (mebibytes, MEBIBYTE - 5, MEBIBYTE - 5)
-
-
 @pytest.mark.parametrize("upload", [load_data, _query, _execute, long_data, bulk])
 async def test_large_uploads_are_taken_in_bounded_memory(
-    server: ScratchMariaDB, upload: Callable[[Uploader], Awaitable[None]]
+    mariadb: ScratchMariaDB, upload: Callable[[Uploader], Awaitable[None]]
 ) -> None:
-    with proxy_process(server) as (process, port):
+    with proxy_process(mariadb) as (process, port):
         async with clients_of(port, 1) as (client,):
             before = resident_bytes(process)
             uploader = Uploader(client, lambda: resident_bytes(process) - before)
@@ -277,11 +175,11 @@ JUDGED_MEBIBYTES = 20
     ids=["set", "immediate", "several", "rows", "comment"],
 )
 async def test_text_that_is_judged_whole_costs_little_more_than_twice_its_length(
-    server: ScratchMariaDB, head: bytes, inside: bytes, tail: bytes
+    mariadb: ScratchMariaDB, head: bytes, inside: bytes, tail: bytes
 ) -> None:
-    server.execute("CREATE OR REPLACE TABLE demo.lengths (n INT)")
+    mariadb.execute("CREATE OR REPLACE TABLE demo.lengths (n INT)")
     text = head + inside * (JUDGED_MEBIBYTES * MEBIBYTE // len(inside)) + tail
-    with proxy_process(server) as (process, port):
+    with proxy_process(mariadb) as (process, port):
         async with clients_of(port, 1) as (client,):
             await client.query("SET @b = 5")
             before = resident_bytes(process)

@@ -7,7 +7,8 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from tests.proxy.hostile.test_proxy_memory import (
+from tests.support.mariadb import ScratchMariaDB
+from tests.support.proxy.memory import (
     FILE_CLIENT,
     MEBIBYTE,
     Uploader,
@@ -17,7 +18,6 @@ from tests.proxy.hostile.test_proxy_memory import (
     proxy_process,
     server,
 )
-from tests.support.mariadb import ScratchMariaDB
 from tests.support.proxy.pair import PASSWORD
 from tests.support.proxy.raw_client import RawClient
 from wolfscale.demo.processes import resident_bytes

@@ -13,7 +13,8 @@ import pytest
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
+from tests.support.proxy.logins import command_line, refusal
+from tests.support.proxy.pair import PASSWORD, Pair, cluster, rows
 from wolfscale.proxy.login.client_tls import ClientTls
 from wolfscale.security.certificates import ServerCertificate
 
@@ -58,31 +59,6 @@ def _accounts(servers: Pair) -> Iterator[None]:
 
 def tls() -> ClientTls:
     return ClientTls(context=_CERTIFICATE.context())
-
-
-async def command_line(
-    proxy: Cluster, user: str, sql: str, *options: str, password: str = PASSWORD, database: str = "demo"
-) -> str:
-    """What MariaDB's own client prints, errors included: it knows all of MariaDB's plugins."""
-    command = ["mariadb", "--no-defaults", "-h127.0.0.1", f"-P{proxy.address[1]}", f"-u{user}"]
-    command += [f"-p{password}", "-N", "-B", "-f", "--skip-ssl", *options, database]
-
-    def run() -> str:
-        done = subprocess.run(command, input=sql, capture_output=True, text=True, check=False, timeout=60)
-        return done.stdout + done.stderr
-
-    return str(await proxy.run(run))
-
-
-async def refusal(proxy: Cluster, **options: Any) -> tuple[int, str]:
-    def client() -> tuple[int, str]:
-        with pytest.raises(pymysql.err.OperationalError) as caught:
-            proxy.connect(**options)
-        number, message = caught.value.args
-        return number, message
-
-    answer: tuple[int, str] = await proxy.run(client)
-    return answer
 
 
 @pytest.mark.parametrize("leads", [False, True], ids=["follower", "leader"])

@@ -8,7 +8,7 @@ from typing import Any
 import pymysql
 import pytest
 
-from tests.proxy.login.test_client_tls import CERTIFICATE
+from tests.support.proxy.logins import CERTIFICATE
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
 from wolfscale.mysql.auth import certificate_proof, double_sha1, sha1_of_password
 from wolfscale.mysql.results import parse_ok

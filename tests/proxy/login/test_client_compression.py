@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.proxy.login.test_client_tls import offered
 from tests.support.proxy.compressed_client import CompressedClient, compressed_client
+from tests.support.proxy.logins import offered
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, raw_client
 from wolfscale.mysql.commands import ChangeUser

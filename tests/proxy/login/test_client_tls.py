@@ -12,7 +12,8 @@ import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.proxy.hostile.test_hostile_clients import examples
+from tests.support.proxy.examples import examples
+from tests.support.proxy.logins import CERTIFICATE, offered
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import MODERN_CLIENT
 from wolfscale.mysql.constants import Capability
@@ -20,15 +21,7 @@ from wolfscale.mysql.framing import packet
 from wolfscale.mysql.handshake import build_tls_request, is_tls_request
 from wolfscale.mysql.results import parse_error
 from wolfscale.proxy.cluster.limits import SessionLimits
-from wolfscale.proxy.login.client_tls import ClientTls
 from wolfscale.proxy.session.stream_status import asked_stream_status
-from wolfscale.security.certificates import ServerCertificate
-
-CERTIFICATE = ServerCertificate.from_secret(b"a secret of sixteen", "n", ("127.0.0.1", "localhost"))
-
-
-def offered(*, required: bool = False) -> ClientTls:
-    return ClientTls(context=CERTIFICATE.context(), required=required)
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ import pymysql
 import pytest
 import trio
 
-from tests.proxy.login.test_client_tls import offered
+from tests.support.proxy.logins import offered
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
 from wolfscale.mysql.proxy_protocol import SIGNATURE_V2, build_local, build_v1, build_v2
 from wolfscale.mysql.results import parse_error

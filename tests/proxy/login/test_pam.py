@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.proxy.login.test_accounts import command_line, refusal
 from tests.support.mariadb import scratch_directory
+from tests.support.proxy.logins import command_line, refusal
 from tests.support.proxy.pair import PASSWORD, Pair, cluster, rows
 from tests.support.requirements import Requirement
 from wolfscale.proxy.login.client_tls import ClientTls

@@ -9,8 +9,7 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from tests.proxy.login.test_accounts import command_line, refusal
-from tests.proxy.login.test_client_tls import offered
+from tests.support.proxy.logins import command_line, offered, refusal
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, RawClient, raw_client
 from wolfscale.mysql.auth import scramble, sha1_of_password

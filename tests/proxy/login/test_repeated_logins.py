@@ -5,7 +5,7 @@ import functools
 import pymysql
 import pytest
 
-from tests.proxy.login.test_accounts import command_line
+from tests.support.proxy.logins import command_line
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
 from wolfscale.proxy.login import recent_accounts
 

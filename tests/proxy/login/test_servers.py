@@ -6,8 +6,8 @@ import pymysql
 import pytest
 import trio
 
-from tests.proxy.login.test_accounts import command_line, refusal
 from tests.support.mariadb import give_to_server_user, scratch_directory
+from tests.support.proxy.logins import command_line, refusal
 from tests.support.proxy.pair import PASSWORD, Pair, cluster, rows
 from wolfscale.proxy.login.client_tls import ClientTls
 from wolfscale.security.certificates import ServerCertificate

@@ -9,8 +9,8 @@ from collections.abc import AsyncIterator, Callable
 import pytest
 import trio
 
-from tests.proxy.login.test_client_tls import offered
 from tests.support.proxy.compressed_client import CompressedClient
+from tests.support.proxy.logins import offered
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster
 from tests.support.proxy.raw_client import MODERN_CLIENT, RawClient
 from wolfscale.mysql.client import Connection

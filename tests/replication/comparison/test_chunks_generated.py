@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.replication.comparison.test_rows_mariadb import TABLE
 from tests.support.seeds import CHAOS, chance_from
 from tests.support.single_server import fresh_node
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.literals import literal
 from wolfscale.replication.comparison import rows
 from wolfscale.replication.comparison.reader import rows_of
@@ -105,7 +105,7 @@ async def test_chunks_add_up_to_a_full_scan_with_awkward_keys(monkeypatch):
 
 
 async def read_in_chunks(reader):
-    table, found, rests = await rows.describe(reader, TABLE, ""), [], set()
+    table, found, rests = await rows.describe(reader, TableName("d", "t"), ""), [], set()
     async for chunk, rest in table.chunks(reader):
         if rest in rests:
             return []  # the chunks would never end

@@ -11,8 +11,7 @@ from itertools import count
 import pytest
 import trio
 
-from tests.replication.recovery.test_clone_mariadb import _set_up
-from tests.replication.recovery.test_clone_transfer_mariadb import serving
+from tests.support.replication.clones import serving, set_up
 from tests.support.single_server import fresh_node, scratch_node, until_true
 from wolfscale.backup.take import take
 from wolfscale.replication.recovery import backup_flow, backup_programs, backup_spool
@@ -43,7 +42,7 @@ async def leading():
     async with fresh_node() as node:
         await node.boot()
         async with node.primary(5) as primary:
-            await _set_up(primary)
+            await set_up(primary)
             await node.database.query(CHECKPOINT)
             yield node, primary
 

@@ -3,98 +3,37 @@
 import os
 import resource
 import socket
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 
 import pytest
 import trio
 
 from tests.support.mariadb import give_to_server_user
+from tests.support.replication.clones import (
+    catch_up,
+    checksums,
+    clone,
+    replicating,
+    serve_clone,
+    set_up,
+    socket_stream,
+    still_boots,
+)
 from tests.support.single_server import MemoryLog, Node, Primary, fresh_node, scratch_node, until_true
 from wolfscale.mysql.binlog.gtid import parse_gtid
 from wolfscale.node import Credentials
 from wolfscale.node.peers.tls import HOSTNAME
-from wolfscale.replication.feed.feed import Feed
-from wolfscale.replication.mariadb.process import Account
 from wolfscale.replication.recovery import boot as recovery
 from wolfscale.replication.recovery import clone as clone_module
 from wolfscale.replication.recovery.backup_programs import RunningServer, send_files
 from wolfscale.replication.recovery.boot import begin_tenure, create_data
 from wolfscale.replication.recovery.clone import CloneState, Phase, receive_clone
-from wolfscale.replication.recovery.clone_donor import Donor
 from wolfscale.replication.recovery.clone_files import CLONE_DIRECTORY
-from wolfscale.replication.recovery.clone_frames import Request
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, Position
 from wolfscale.replication.recovery.node_record import DataState
-from wolfscale.replication.recovery.settler import Settler, replica_position
 from wolfscale.replication.server_errors import CloneFailed
 
 pytestmark = pytest.mark.mariadb
-
-TABLES = ("app.t", "app.keyless", "app.later")
-
-
-async def _clone(
-    donor: Node, recipient: Node, tenure: Callable[[], int | None], *, checkpoint: bool = False
-) -> CloneState:
-    """Run both ends over a socket."""
-    ours, theirs = socket.socketpair()
-    state = CloneState()
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(_serve, donor, _stream(theirs), tenure, checkpoint)
-        await receive_clone(recipient.database, recipient.store, _stream(ours), state)
-    return state
-
-
-async def _serve(
-    donor: Node, stream: trio.abc.Stream, tenure: Callable[[], int | None], checkpoint: bool = False
-) -> None:
-    # Its errors reach the recipient, which is what is tested.
-    with suppress(CloneFailed, trio.BrokenResourceError, trio.ClosedResourceError):
-        await Donor(donor.database, tenure=tenure).serve(
-            stream, Request(recipient="peer", checkpoint=checkpoint)
-        )
-
-
-def _stream(end: socket.socket) -> trio.SocketStream:
-    return trio.SocketStream(trio.socket.from_stdlib_socket(end))
-
-
-@asynccontextmanager
-async def _replicating(node: Node) -> AsyncIterator[None]:
-    """Let a recovered server apply the log."""
-    reader = replica_position(node.database, node.log.find_sequence)
-    settler = Settler(node.database, node.store, node.intent_mark, reader)
-    feed = Feed(
-        node.log,
-        user="feed",
-        password="secret",
-        before_not_plain=settler.before_not_plain,
-        after_not_plain=settler.after_not_plain,
-    )
-    async with node.database.applier.running(), trio.open_nursery() as nursery:
-        nursery.start_soon(feed.run)
-        host, port = await feed.wait_listening()
-        await node.database.attach(host, port, Account(user="feed", password="secret"))
-        yield
-        await node.database.applier.detach()
-        nursery.cancel_scope.cancel()
-
-
-async def _catch_up(node: Node) -> None:
-    newest = node.log.newest()
-
-    async def is_level() -> bool:
-        status = await node.database.replica.status()
-        assert status.sql_errno == 0, status.sql_error
-        return await node.database.position() == newest
-
-    await until_true(is_level)
-
-
-async def _checksums(node: Node) -> list[tuple[str | None, ...]]:
-    return (await node.database.query(f"CHECKSUM TABLE {', '.join(TABLES)}")).rows
 
 
 async def _write(primary: Primary, first: int, stop: trio.Event) -> None:
@@ -116,33 +55,18 @@ async def _change_schema(primary: Primary, stop: trio.Event) -> None:
             await client.query(f"DROP TABLE app.passing{number}")
 
 
-async def _set_up(primary: Primary) -> None:
-    await primary.execute(
-        "CREATE DATABASE app",
-        "CREATE TABLE app.t (id INT PRIMARY KEY, v TEXT) ENGINE=InnoDB",
-        "CREATE TABLE app.keyless (id INT) ENGINE=Aria",
-        "CREATE TABLE app.later (id INT) ENGINE=InnoDB",
-        "CREATE SEQUENCE app.numbers",
-    )
-
-
-async def _stand(node: Node) -> Position:
-    """Boot a clone where it stands."""
-    return await node.boot()
-
-
 async def test_fact_15_clone_of_a_primary_under_writers_and_ddl_goes_on_where_it_was_copied() -> None:
     async with fresh_node() as donor, scratch_node(donor.log) as recipient, scratch_node(donor.log) as third:
         await donor.boot()
         async with donor.primary(5) as primary:
-            await _set_up(primary)
+            await set_up(primary)
             stop = trio.Event()
             async with trio.open_nursery() as writers:
                 for number in range(3):
                     writers.start_soon(_write, primary, number * 1_000_000, stop)
                 writers.start_soon(_change_schema, primary, stop)
                 await until_true(lambda: _has_written(donor, 50))
-                state = await _clone(donor, recipient, lambda: 5)
+                state = await clone(donor, recipient, lambda: 5)
                 stop.set()
             assert state.phase is Phase.SWAPPING
             assert state.received_bytes > 1_000_000
@@ -150,16 +74,16 @@ async def test_fact_15_clone_of_a_primary_under_writers_and_ddl_goes_on_where_it
             copied = parse_gtid(recipient.store.current.settled.gtid)
             assert donor.log.find_sequence(copied.sequence) is not None
             await primary.execute("INSERT INTO app.later VALUES (1)", "INSERT INTO app.keyless VALUES (-1)")
-            position = await _stand(recipient)
+            position = await recipient.boot()
             assert position.gtid == copied
-            async with _replicating(recipient):
-                await _catch_up(recipient)
-                assert await _checksums(recipient) == await _checksums(donor)
+            async with replicating(recipient):
+                await catch_up(recipient)
+                assert await checksums(recipient) == await checksums(donor)
                 # A replica's own position stands in its data: clone it in its turn.
-                await _clone(recipient, third, lambda: None)
+                await clone(recipient, third, lambda: None)
             assert third.store.current.settled.gtid == ""
-            assert (await _stand(third)).gtid == donor.log.newest()
-            assert await _checksums(third) == await _checksums(donor)
+            assert (await third.boot()).gtid == donor.log.newest()
+            assert await checksums(third) == await checksums(donor)
             # Neither copying nor serving left a transaction of the replica's own.
             assert await recipient.database.binlog_position() is None
             accounts = "SELECT User, Host, Priv FROM mysql.global_priv ORDER BY User"
@@ -176,18 +100,18 @@ async def test_fact_21_clone_keeps_a_prepared_xa_transaction() -> None:
     async with fresh_node() as donor, scratch_node(donor.log) as recipient:
         await donor.boot()
         async with donor.primary(5) as primary:
-            await _set_up(primary)
+            await set_up(primary)
             await primary.execute(
                 "XA START 'transfer'", "INSERT INTO app.t VALUES (7, 'x')", "XA END 'transfer'",
                 "XA PREPARE 'transfer'",
             )  # fmt: skip
-            await _clone(donor, recipient, lambda: 5)
-            await _stand(recipient)
+            await clone(donor, recipient, lambda: 5)
+            await recipient.boot()
             assert [row[3] for row in (await recipient.database.query("XA RECOVER")).rows] == ["transfer"]
             await primary.execute("XA COMMIT 'transfer'")
-            async with _replicating(recipient):
-                await _catch_up(recipient)
-                assert await _checksums(recipient) == await _checksums(donor)
+            async with replicating(recipient):
+                await catch_up(recipient)
+                assert await checksums(recipient) == await checksums(donor)
 
 
 async def test_clone_replaces_everything_that_was_there() -> None:
@@ -198,9 +122,9 @@ async def test_clone_replaces_everything_that_was_there() -> None:
             await primary.execute("CREATE DATABASE foreign_data")
         recipient.log = donor.log
         async with donor.primary(5) as primary:
-            await _set_up(primary)
-            await _clone(donor, recipient, lambda: 5)
-        await _stand(recipient)
+            await set_up(primary)
+            await clone(donor, recipient, lambda: 5)
+        await recipient.boot()
         assert await recipient.database.value("SHOW DATABASES LIKE 'foreign_data'") is None
         assert recipient.store.current.tenure is None
 
@@ -210,7 +134,7 @@ async def test_clone_after_a_checkpoint_has_a_table_whose_file_was_imported() ->
         await donor.boot()
         files = donor.database.data_directory / "app"
         async with donor.primary(5) as primary:
-            await _set_up(primary)
+            await set_up(primary)
             await primary.execute("INSERT INTO app.t VALUES (1, 'x')", "CREATE TABLE app.taken LIKE app.t")
             async with await primary.client() as client:
                 await client.query("FLUSH TABLES app.t FOR EXPORT")
@@ -220,8 +144,8 @@ async def test_clone_after_a_checkpoint_has_a_table_whose_file_was_imported() ->
                 (files / f"taken.{kind}").write_bytes(content)
                 give_to_server_user(files / f"taken.{kind}")
             await primary.execute("ALTER TABLE app.taken IMPORT TABLESPACE")
-            await _clone(donor, recipient, lambda: 5, checkpoint=True)
-            await _stand(recipient)
+            await clone(donor, recipient, lambda: 5, checkpoint=True)
+            await recipient.boot()
             assert (await recipient.database.query("SELECT * FROM app.taken")).rows == [("1", "x")]
 
 
@@ -229,7 +153,7 @@ async def test_copy_during_which_an_aria_table_is_renamed_fails_and_the_next_is_
     async with fresh_node() as donor, scratch_node(donor.log) as recipient:
         await donor.boot()
         async with donor.primary(5) as primary:
-            await _set_up(primary)
+            await set_up(primary)
             await primary.execute("INSERT INTO app.keyless VALUES (1)")
             database = donor.database
             server = RunningServer(
@@ -246,9 +170,9 @@ async def test_copy_during_which_an_aria_table_is_renamed_fails_and_the_next_is_
 
             with pytest.raises(CloneFailed, match=r"Aria table app\.keyless was renamed"):
                 await send_files(server, rename)
-            await _clone(donor, recipient, lambda: 5)
-            await _stand(recipient)
-            assert await _checksums(recipient) == await _checksums(donor)
+            await clone(donor, recipient, lambda: 5)
+            await recipient.boot()
+            assert await checksums(recipient) == await checksums(donor)
 
 
 async def test_clone_of_encrypted_tables_can_be_read() -> None:
@@ -270,11 +194,11 @@ async def test_clone_of_encrypted_tables_can_be_read() -> None:
         await create_data(donor.database, donor.store)
         await donor.boot()
         async with donor.primary(5) as primary:
-            await _set_up(primary)
+            await set_up(primary)
             await primary.execute("INSERT INTO app.t VALUES (1, 'x')", "INSERT INTO app.keyless VALUES (1)")
-            await _clone(donor, recipient, lambda: 5)
-            await _stand(recipient)
-            assert await _checksums(recipient) == await _checksums(donor)
+            await clone(donor, recipient, lambda: 5)
+            await recipient.boot()
+            assert await checksums(recipient) == await checksums(donor)
         await recipient.database.kill()
         # As a restore does.
         await recipient.server.edit_data(recipient.database.data_directory, ["DELETE FROM app.t;"])
@@ -285,9 +209,9 @@ async def test_clone_from_a_donor_whose_role_changes_fails_and_leaves_the_old_da
         await donor.boot()
         tenures = iter([None])
         with pytest.raises(BaseExceptionGroup) as failed:
-            await _clone(donor, recipient, lambda: next(tenures, 6))
+            await clone(donor, recipient, lambda: next(tenures, 6))
         assert "role changed" in str(failed.value.exceptions[0])
-        assert await _still_boots(recipient)
+        assert await still_boots(recipient)
 
 
 async def test_clone_whose_donor_cannot_copy_says_why_and_leaves_the_old_data() -> None:
@@ -295,9 +219,9 @@ async def test_clone_whose_donor_cannot_copy_says_why_and_leaves_the_old_data() 
         await donor.boot()
         await donor.database.kill()
         with pytest.raises(BaseExceptionGroup) as failed:
-            await _clone(donor, recipient, lambda: None)
+            await clone(donor, recipient, lambda: None)
         assert "the donor could not copy its data: MariaDB stopped" in str(failed.value.exceptions[0])
-        assert await _still_boots(recipient)
+        assert await still_boots(recipient)
 
 
 async def test_clone_that_finds_no_room_says_so_and_leaves_the_old_data() -> None:
@@ -308,11 +232,11 @@ async def test_clone_that_finds_no_room_says_so_and_leaves_the_old_data() -> Non
         resource.setrlimit(resource.RLIMIT_FSIZE, (1 << 20, limits[1]))
         try:
             with pytest.raises(BaseExceptionGroup) as failed:
-                await _clone(donor, recipient, lambda: None)
+                await clone(donor, recipient, lambda: None)
         finally:
             resource.setrlimit(resource.RLIMIT_FSIZE, limits)
         assert "is the disk full?" in str(failed.value.exceptions[0])
-        assert await _still_boots(recipient)
+        assert await still_boots(recipient)
 
 
 async def test_clone_whose_donor_vanishes_leaves_the_old_data() -> None:
@@ -320,19 +244,19 @@ async def test_clone_whose_donor_vanishes_leaves_the_old_data() -> None:
         ours, theirs = socket.socketpair()
         theirs.close()
         with pytest.raises(CloneFailed):
-            await receive_clone(recipient.database, recipient.store, _stream(ours), CloneState())
-        assert await _still_boots(recipient)
+            await receive_clone(recipient.database, recipient.store, socket_stream(ours), CloneState())
+        assert await still_boots(recipient)
 
 
 async def test_clone_whose_donor_dies_in_the_middle_says_so() -> None:
     credentials = Credentials.from_secret(b"a secret for two", "test")
-    ends = [_stream(end) for end in socket.socketpair()]
+    ends = [socket_stream(end) for end in socket.socketpair()]
     ours = trio.SSLStream(ends[0], credentials.client, server_hostname=HOSTNAME)
     theirs = trio.SSLStream(ends[1], credentials.server, server_side=True)
     state = CloneState()
     async with fresh_node() as donor, fresh_node() as recipient, trio.open_nursery() as nursery:
         await donor.boot()
-        nursery.start_soon(_serve, donor, theirs, lambda: None)
+        nursery.start_soon(serve_clone, donor, theirs, lambda: None)
 
         async def die() -> None:
             while not state.received_bytes:
@@ -345,17 +269,10 @@ async def test_clone_whose_donor_dies_in_the_middle_says_so() -> None:
         nursery.cancel_scope.cancel()
 
 
-async def _still_boots(node: Node) -> bool:
-    assert node.store.current.data is DataState.PRESENT
-    node.reopen()
-    assert isinstance(await node.boot(), Position)
-    return CLONE_DIRECTORY not in os.listdir(node.server.data_directory)
-
-
 async def test_leftover_of_a_clone_that_was_killed_is_removed_before_the_server_starts() -> None:
     async with fresh_node() as node:
         (node.server.data_directory / CLONE_DIRECTORY / "mysql").mkdir(parents=True)
-        assert await _still_boots(node)
+        assert await still_boots(node)
 
 
 @pytest.mark.parametrize("stage", ["emptying", "moving", "recording"])
@@ -365,24 +282,24 @@ async def test_clone_killed_when_its_copy_was_whole_needs_no_donor_any_more(
     async with fresh_node() as donor, fresh_node() as recipient:
         await donor.boot()
         async with donor.primary(5) as primary:
-            await _set_up(primary)
+            await set_up(primary)
             recipient.log = donor.log
             names = {"emptying": "empty", "moving": "move_in", "recording": "fresh_data"}
             with monkeypatch.context() as patch:
                 patch.setattr(recovery, names[stage], _killed_now)
                 with pytest.raises(BaseExceptionGroup) as killed:
-                    await _clone(donor, recipient, lambda: 5)
+                    await clone(donor, recipient, lambda: 5)
                 assert isinstance(killed.value.exceptions[0], _KilledError)
             if stage == "moving":
                 # As a move that was broken off leaves it.
                 data = recipient.server.data_directory
                 (data / CLONE_DIRECTORY / "ibdata1").rename(data / "ibdata1")
-            expected = await _checksums(donor)
+            expected = await checksums(donor)
             await donor.database.kill()
         recipient.reopen()
-        await _stand(recipient)
+        await recipient.boot()
         assert CLONE_DIRECTORY not in os.listdir(recipient.server.data_directory)
-        assert await _checksums(recipient) == expected
+        assert await checksums(recipient) == expected
 
 
 @pytest.mark.parametrize("stage", ["receiving", "preparing", "finishing"])
@@ -390,7 +307,7 @@ async def test_clone_killed_at_any_stage_is_done_again(stage: str, monkeypatch: 
     async with fresh_node() as donor, fresh_node() as recipient:
         await donor.boot()
         async with donor.primary(5) as primary:
-            await _set_up(primary)
+            await set_up(primary)
             recipient.log = donor.log
             with monkeypatch.context() as patch:
                 match stage:
@@ -401,14 +318,14 @@ async def test_clone_killed_at_any_stage_is_done_again(stage: str, monkeypatch: 
                     case _:
                         patch.setattr(clone_module, "finish", _killed_now)
                 with pytest.raises(BaseExceptionGroup) as killed:
-                    await _clone(donor, recipient, lambda: 5)
+                    await clone(donor, recipient, lambda: 5)
                 assert isinstance(killed.value.exceptions[0], _KilledError)
             recipient.reopen()
-            await _still_boots(recipient)
-            await _clone(donor, recipient, lambda: 5)
-            await _stand(recipient)
+            await still_boots(recipient)
+            await clone(donor, recipient, lambda: 5)
+            await recipient.boot()
             assert CLONE_DIRECTORY not in os.listdir(recipient.server.data_directory)
-            assert await _checksums(recipient) == await _checksums(donor)
+            assert await checksums(recipient) == await checksums(donor)
 
 
 class _KilledError(Exception):
@@ -433,13 +350,13 @@ async def test_copied_server_that_was_primary_stands_where_its_own_commits_ended
             patch.setattr("wolfscale.replication.mariadb.settings.BINLOG_BASE", "binlog-later")
             await donor.boot()
         async with donor.primary(5) as primary:
-            await _set_up(primary)
+            await set_up(primary)
             await primary.execute(*(f"INSERT INTO app.t VALUES ({n}, '')" for n in range(200)))
-            await _clone(donor, recipient, lambda: 5)
+            await clone(donor, recipient, lambda: 5)
             await donor.database.kill()
         if not settled_before:
             monkeypatch.setattr(recovery, "overwrite_names", _nothing)
-        copied = await _stand(recipient)
+        copied = await recipient.boot()
         await recipient.store.update(own_names=settled_before)
         # Killed between the record of the tenure and the marker row.
         await begin_tenure(recipient.database, recipient.store, 6, donor.log)

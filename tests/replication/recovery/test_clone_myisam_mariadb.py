@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from tests.replication.recovery.test_clone_mariadb import _catch_up, _clone, _replicating, _stand
+from tests.support.replication.clones import catch_up, clone, replicating
 from tests.support.single_server import Primary, fresh_node, scratch_node
 
 pytestmark = pytest.mark.mariadb
@@ -37,11 +37,11 @@ async def test_clone_of_a_primary_has_all_rows_of_a_myisam_table() -> None:
                 async with trio.open_nursery() as nursery:
                     for writer in range(WRITERS):
                         nursery.start_soon(_insert, primary, writer, stop)
-                    await _clone(donor, recipient, lambda: 5)
+                    await clone(donor, recipient, lambda: 5)
                     stop.set()
-                await _stand(recipient)
-                async with _replicating(recipient):
-                    await _catch_up(recipient)
+                await recipient.boot()
+                async with replicating(recipient):
+                    await catch_up(recipient)
                     for table in ("app.plain", "app.old"):
                         question = f"SELECT * FROM {table} ORDER BY writer, number"
                         copied = (await recipient.database.query(question)).rows

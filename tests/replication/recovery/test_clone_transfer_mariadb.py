@@ -1,96 +1,22 @@
 """A clone between real servers meets broken connections, a lost donor, and a disk without room."""
 
 import shutil
-import socket
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 
 import pytest
-import trio
 
-from tests.replication.recovery.test_clone_mariadb import _checksums, _set_up, _still_boots, _stream
-from tests.support.single_server import Node, Primary, fresh_node, scratch_node, until_true
+from tests.support.replication.clones import (
+    checksums,
+    serving,
+    still_boots,
+)
+from tests.support.single_server import fresh_node, scratch_node, until_true
 from wolfscale.replication.recovery import backup_spool, clone_donor, clone_space
 from wolfscale.replication.recovery.clone import CloneState, receive_clone
-from wolfscale.replication.recovery.clone_donor import Donor
-from wolfscale.replication.recovery.clone_frames import Frame, Request
+from wolfscale.replication.recovery.clone_frames import Frame
 from wolfscale.replication.recovery.clone_inbox import Inbox
 from wolfscale.replication.server_errors import CloneFailed
 
 pytestmark = pytest.mark.mariadb
-
-TERM = 5
-
-
-class Counted(trio.abc.Stream):
-    """This stream counts what it receives, and breaks after a number of bytes."""
-
-    def __init__(self, stream: trio.SocketStream, limit: int) -> None:
-        self.stream, self.limit, self.received = stream, limit, 0
-
-    async def receive_some(self, max_bytes: int | None = None) -> bytes:
-        if self.received == self.limit:
-            raise trio.BrokenResourceError
-        data = await self.stream.receive_some(min(max_bytes or 1, self.limit - self.received))
-        self.received += len(data)
-        return bytes(data)
-
-    async def send_all(self, data: bytes | bytearray | memoryview) -> None:
-        await self.stream.send_all(data)
-
-    async def wait_send_all_might_not_block(self) -> None:
-        await self.stream.wait_send_all_might_not_block()
-
-    async def aclose(self) -> None:
-        # The donor does not learn of a break.
-        if self.received < self.limit:
-            await self.stream.aclose()
-
-
-class Source:
-    """A source is a primary that serves clones, with the size or the error of each."""
-
-    def __init__(self, node: Node, primary: Primary, nursery: trio.Nursery) -> None:
-        self.node, self.primary, self._nursery = node, primary, nursery
-        self.streams: list[Counted] = []
-        self.limit = 1 << 40
-        self.corrupt: list[tuple[str, str]] = []
-        self._donor = Donor(node.database, tenure=lambda: TERM, on_corrupt=self.corrupt.append)
-        self._report, self.outcomes = trio.open_memory_channel[int | str](10)
-
-    def open(self, *, resumable: bool = True, **request) -> trio.abc.Stream:
-        ours, theirs = map(_stream, socket.socketpair())
-        self._nursery.start_soon(self._serve, theirs, Request(recipient="peer", **request), resumable)
-        self.streams.append(Counted(ours, self.limit))
-        return self.streams[-1]
-
-    async def reconnect(self, clone_id: str, received: int) -> trio.abc.Stream:
-        return self.open(resume=clone_id, received=received)
-
-    async def _serve(self, stream: trio.abc.Stream, request: Request, resumable: bool) -> None:
-        try:
-            if size := await self._donor.serve(stream, request, resumable=resumable):
-                self._report.send_nowait(size)
-        except CloneFailed as error:
-            self._report.send_nowait(str(error))
-
-    async def backup_statements(self) -> int:
-        return int((await self.node.database.query("SHOW GLOBAL STATUS LIKE 'Com_backup'")).rows[0][1])
-
-
-@asynccontextmanager
-async def serving() -> AsyncIterator[Source]:
-    async with fresh_node() as node:
-        await node.boot()
-        async with node.primary(TERM) as primary, trio.open_nursery() as nursery:
-            await _set_up(primary)
-            source = Source(node, primary, nursery)
-            try:
-                yield source
-            finally:
-                nursery.cancel_scope.cancel()
-                for counted in source.streams:
-                    counted.stream.socket.close()
 
 
 async def read_to_end(inbox: Inbox) -> None:
@@ -111,7 +37,7 @@ async def test_clone_over_each_kind_of_stream_is_complete(resumable: bool) -> No
         assert (len(source.streams) > 3) == (sent < state.received_bytes / 2) == resumable
         assert state.total_bytes == pytest.approx(state.received_bytes, rel=0.5)
         await recipient.boot()
-        assert await _checksums(recipient) == await _checksums(source.node)
+        assert await checksums(recipient) == await checksums(source.node)
 
 
 async def test_recipient_that_stalls_under_the_backups_locks_does_not_block_writes(
@@ -172,7 +98,7 @@ async def test_clone_without_room_starts_no_backup_and_leaves_the_old_data(
             await receive_clone(recipient.database, recipient.store, source.open(), CloneState())
         assert await source.outcomes.receive() == "the recipient ended the clone"
         assert await source.backup_statements() == before
-        assert await _still_boots(recipient)
+        assert await still_boots(recipient)
 
 
 async def test_donor_with_a_corrupt_page_names_the_table_and_shows_no_row() -> None:
