@@ -7,7 +7,7 @@ import trio
 
 from tests.facts.facts_on_one_server import Attempt, capturing_primary, session, state_of
 from tests.support.seeds import chance_from
-from tests.support.single_server import until_true
+from tests.support.waiting import until
 from wolfscale.app.proxies.procedure_calls import is_stateless
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.errors import ServerError
@@ -179,9 +179,9 @@ async def test_fact_28_no_call_uses_a_definition_before_it_is_acknowledged():
 
                 node.log.held = True
                 Attempt(nursery, definer, redefinition)
-                await until_true(lambda: waits(definer, "semi-sync"))
+                await until(lambda: waits(definer, "semi-sync"))
                 called = Attempt(nursery, client, call)
-                await until_true(lambda: waits(client, " lock"))
+                await until(lambda: waits(client, " lock"))
                 node.log.held = False
                 node.log.commit()
                 assert await called.wait() == ""

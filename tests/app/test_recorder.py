@@ -13,6 +13,7 @@ import trio
 import trio.testing
 
 from tests.support.dated_certificates import ENDS, certificate
+from tests.support.waiting import until
 from wolfscale import logs
 from wolfscale.api.models import ProxyStatus
 from wolfscale.app.node.announcement import Announcement
@@ -44,9 +45,7 @@ class Recorded:
 
     async def wait_samples(self, more: int) -> None:
         wanted = len(self.recorder.history().series.sessions) + more
-        with trio.fail_after(PATIENCE):
-            while len(self.recorder.history().series.sessions) < wanted:
-                await trio.sleep(0.01)
+        await until(lambda: len(self.recorder.history().series.sessions) >= wanted)
 
 
 @asynccontextmanager
@@ -92,9 +91,7 @@ async def test_leader_takes_down_rates_and_tells_the_pace_of_its_commits(tmp_pat
         recorded.counters["local_statements"] = 500
         index = recorded.node.log.propose([b"1", b"2"], term=recorded.node.term)
         await recorded.node.wait_committed(index, recorded.node.term)
-        with trio.fail_after(PATIENCE):
-            while not any(recorded.recorder.history().series.commit_p99_ms):
-                await trio.sleep(0.01)
+        await until(lambda: any(recorded.recorder.history().series.commit_p99_ms))
         series = recorded.recorder.history().series
         assert recorded.announcement.pace.commit_p99_ms is not None
         assert max(value or 0.0 for value in series.commit_p99_ms) < PATIENCE * 1000
@@ -193,12 +190,10 @@ async def test_member_tells_others_that_it_cannot_write_its_log(tmp_path: Path) 
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(recorded.storage, "persist", Mock(side_effect=full))
             recorded.node.log.propose([b"1"], term=recorded.node.term)
-            with trio.fail_after(PATIENCE):
-                while "No space left" not in recorded.announcement.complete(MemberNotice()).host.log_problem:
-                    await trio.sleep(0.01)
-        with trio.fail_after(PATIENCE):
-            while recorded.announcement.complete(MemberNotice()).host.log_problem:
-                await trio.sleep(0.01)
+            await until(
+                lambda: "No space left" in recorded.announcement.complete(MemberNotice()).host.log_problem
+            )
+        await until(lambda: not recorded.announcement.complete(MemberNotice()).host.log_problem)
 
 
 def test_announcement_of_a_directory_that_is_gone_says_nothing_of_its_disk(tmp_path: Path) -> None:

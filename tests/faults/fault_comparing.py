@@ -2,7 +2,6 @@
 
 from contextlib import AsyncExitStack
 
-from tests.faults.fault_rig import until
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.comparison.comparison import Comparison, Member
 from wolfscale.replication.comparison.reader import LocalReader
@@ -19,7 +18,7 @@ async def unlogged(member, *statements):
 
 
 async def _settled(rig):
-    await until(lambda: all(one.notice.writable == one.is_leader for one in rig.alive), rig.describe)
+    await rig.until(lambda: all(one.notice.writable == one.is_leader for one in rig.alive))
     await rig.level()
     return rig.leader
 
@@ -44,6 +43,6 @@ async def repair(rig, member, *tables):
     """Have a follower repair objects of the schema demo, and return the outcome."""
     leader, step = await _settled(rig), member.lifecycle.repair
     await step.request([TableName("demo", table) for table in tables], leader.name)
-    await until(lambda: not step.outcome.running, rig.describe)
+    await rig.until(lambda: not step.outcome.running)
     await rig.level()
     return step.outcome

@@ -22,6 +22,7 @@ from tests.faults.fault_workload import connect_to
 from tests.support.hold import HeldDatabase, LogView, SharedLog
 from tests.support.single_server import ACCOUNT as NODE_ACCOUNT
 from tests.support.single_server import OPTIONS, scratch
+from tests.support.waiting import until
 from wolfscale.changes import Changes
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD, account_statements, database_statement
 from wolfscale.errors import InvariantError, WolfScaleError
@@ -318,20 +319,23 @@ class Rig:
         assert self.log.leader is not None
         return self.members[self.log.leader]
 
+    async def until(self, condition: Callable[[], Any]) -> Any:
+        """Wait for a condition on the members, which may last only briefly; a failure tells what they do."""
+        return await until(condition, self.describe, seconds=LIMIT_SECONDS, every=POLL_SECONDS)
+
     async def writable(self) -> Member:
         """Wait for a member that takes writes."""
-        await until(lambda: any(member.lifecycle.writable for member in self.alive), self.describe)
+        await self.until(lambda: any(member.lifecycle.writable for member in self.alive))
         return self.leader
 
     async def level(self) -> None:
         """Wait until all members serve, one takes writes, and all have applied everything."""
-        await until(self._is_level, self.describe)
+        await self.until(self._is_level)
 
     async def sound(self) -> None:
         """Wait until all members are level, and nothing is known against the data of any."""
-        await until(
-            lambda: self._is_level() and all(one.notice.soundness is Soundness.SOUND for one in self.alive),
-            self.describe,
+        await self.until(
+            lambda: self._is_level() and all(one.notice.soundness is Soundness.SOUND for one in self.alive)
         )
 
     def _is_level(self) -> bool:
@@ -408,15 +412,6 @@ async def contents(database: Any) -> dict[str, str]:
         for what, question in SYSTEM.items():
             held[what] = str(sorted((await connection.query(question)).rows, key=str))
     return held
-
-
-async def until(condition: Callable[[], bool], describe: Callable[[], str] = str) -> None:
-    """Wait for a condition, a minute at most."""
-    with trio.move_on_after(LIMIT_SECONDS):
-        while not condition():
-            await trio.sleep(POLL_SECONDS)
-        return
-    raise AssertionError(f"in vain for {LIMIT_SECONDS:.0f} s: {describe()}")
 
 
 @asynccontextmanager

@@ -12,7 +12,8 @@ import trio
 
 from tests.faults.fault_kinds import SETUP
 from tests.faults.fault_rig import FEED_LOGIN, contents
-from tests.support.single_server import MemoryLog, Node, Primary, until_true
+from tests.support.single_server import MemoryLog, Node, Primary
+from tests.support.waiting import until
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection
 from wolfscale.replication.feed.feed import Feed
@@ -79,7 +80,7 @@ async def send_in_vain(primary: Primary, session: Connection, statement: str) ->
         return (await database.binlog_end()).offset > end
 
     with trio.move_on_after(STUCK_SECONDS):
-        await until_true(has_grown)
+        await until(has_grown)
 
 
 async def _run_until_killed(session: Connection, statement: str) -> None:
@@ -107,7 +108,7 @@ async def replay(node: Node) -> None:
                 raise CannotApply(status.sql_error or status.io_error)
             return await node.database.position() == newest
 
-        await until_true(is_level)
+        await until(is_level)
         await node.database.applier.detach()
         nursery.cancel_scope.cancel()
 

@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from tests.faults.fault_kinds import KINDS
-from tests.faults.fault_rig import Member, Rig, running_rig, until
+from tests.faults.fault_rig import Member, Rig, running_rig
 from tests.support.hold import Stage
 from wolfscale.errors import WolfScaleError
 from wolfscale.replication.lifecycle import clone_step
@@ -32,7 +32,7 @@ async def test_members_that_all_hold_what_the_log_does_not_come_back_identical()
         await rig.level()
         leader = await rig.writable()
         # A primary that dies before it has settled its DDL is in doubt for that reason.
-        await until(lambda: leader.records.current.settled.index >= tables, rig.describe)
+        await rig.until(lambda: leader.records.current.settled.index >= tables)
         for follower in rig.alive:
             if follower is not leader:
                 # An administrator, past the proxy and past read_only.
@@ -58,12 +58,10 @@ async def _commit_alone(rig: Rig, leader: Member) -> None:
     rig.log.hold(Stage.NOT_CAPTURED)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_run_in_vain, leader, "INSERT INTO app.numbers VALUES (4, 4)")
-        await until(lambda: leader.lifecycle.writable, rig.describe)
-        while await leader.database.waiting_commits() == 0:
-            await trio.sleep(0.01)
+        await rig.until(lambda: leader.lifecycle.writable)
+        await rig.until(leader.database.waiting_commits)
         await leader.database.query("SET GLOBAL rpl_semi_sync_master_enabled=0")
-        while await leader.database.value("SELECT COUNT(*) FROM app.numbers WHERE id = 4") != "1":
-            await trio.sleep(0.01)
+        await rig.until(lambda: leader.database.value("SELECT 1 FROM app.numbers WHERE id = 4"))
 
 
 async def _run_in_vain(member: Member, statement: str) -> None:
@@ -118,7 +116,7 @@ async def test_member_killed_while_its_doubtful_data_is_taken_is_in_doubt_again(
         rig.log.hold(Stage.COMMITTED)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_run_in_vain, member, KINDS["CREATE TABLE"][-1])
-            await until(lambda: rig.log.commit_index > rig.log.acknowledged_index, rig.describe)
+            await rig.until(lambda: rig.log.commit_index > rig.log.acknowledged_index)
             await _kill_all(rig)
         reached = trio.Event()
 

@@ -6,7 +6,8 @@ With two members nobody can tell which is right, so the data stays as the log ha
 import pytest
 
 from tests.faults.fault_comparing import unlogged
-from tests.faults.fault_rig import running_rig, until
+from tests.faults.fault_rig import running_rig
+from tests.support.waiting import until
 from wolfscale.mysql.changed_tables import TableName
 
 pytestmark = pytest.mark.faults
@@ -148,7 +149,7 @@ async def test_changes_that_do_not_fit_are_made_where_a_key_allows_and_reported(
         assert causes == {(name, case[4]) for name, case in CASES.items()}
         await follower.database.query("INSERT demo.child VALUES (1, 1)")
         follower.kill_server()
-        await until(lambda: follower.lifecycle.statistics.repairs > 0, rig.describe)
+        await rig.until(lambda: follower.lifecycle.statistics.repairs > 0)
         await rig.level()
         assert await unlogged(follower, "SELECT SUM(g) FROM generated") == [("40",)]
         saved = "".join(path.read_text() for path in (follower.directory / "replaced-rows").iterdir())

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.faults.fault_rig import running_rig, until
+from tests.faults.fault_rig import running_rig
 from wolfscale.replication.recovery.boot import place
 
 pytestmark = pytest.mark.faults
@@ -39,15 +39,15 @@ async def test_replica_that_keeps_crashing_on_the_same_group_is_cloned():
     async with running_rig(members=2) as rig:
         follower = rig.members[2]
         statistics = follower.lifecycle.statistics
-        await until(lambda: follower.records.current.unsettled is None, rig.describe)
+        await rig.until(lambda: follower.records.current.unsettled is None)
         with follower.feed.gate.holds.hold():
             await rig.on_leader("CREATE TABLE demo.fatal SELECT 1 AS id")
             while not follower.clone_reasons:
                 failures = statistics.failures
                 follower.kill_server()
-                await until(lambda before=failures: statistics.failures > before, rig.describe)
-                await until(lambda: not follower.lifecycle.serving, rig.describe)
-                await until(lambda: follower.lifecycle.serving or bool(follower.clone_reasons), rig.describe)
+                await rig.until(lambda before=failures: statistics.failures > before)
+                await rig.until(lambda: not follower.lifecycle.serving)
+                await rig.until(lambda: follower.lifecycle.serving or bool(follower.clone_reasons))
         await rig.level()
         assert statistics.clones == 1
         assert await rig.differences() == []

@@ -9,6 +9,7 @@ import trio
 from tests.faults.fault_cluster import DiskCluster, disk_cluster
 from tests.faults.fault_workload import SCHEMA, Workload
 from tests.support.loop_disk import why_unavailable
+from tests.support.waiting import until
 from wolfscale.demo.accounts import ACCOUNT, PASSWORD
 
 pytestmark = pytest.mark.faults
@@ -90,17 +91,14 @@ async def _let_die(disks: DiskCluster, workload: Workload, number: int) -> None:
 async def _says(disks: DiskCluster, number: int, what: str, advice: str) -> None:
     """Wait until a node's log names the fault and what to do."""
     log = disks.cluster.node(number).log_path
-    with trio.move_on_after(LIMIT_SECONDS):
-        while not any(what in line and advice in line for line in log.read_text().splitlines()):
-            await trio.sleep(0.05)
-        return
-    raise AssertionError(f"node-{number} does not say {what!r}, {advice!r}: {disks.cluster.log_tail(number)}")
+    await until(
+        lambda: any(what in line and advice in line for line in log.read_text().splitlines()),
+        lambda: f"node-{number} does not say {what!r}, {advice!r}: {disks.cluster.log_tail(number)}",
+    )
 
 
 async def _goes_on(disks: DiskCluster, workload: Workload, *, without: int) -> None:
     """Wait until the cluster has acknowledged more, and somebody else takes writes."""
     await disks.cluster.wait_writable(other_than=without)
     before = len(workload.acknowledged)
-    with trio.fail_after(LIMIT_SECONDS):
-        while len(workload.acknowledged) < before + PROGRESS:
-            await trio.sleep(0.05)
+    await until(lambda: len(workload.acknowledged) >= before + PROGRESS)

@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from tests.faults.fault_kinds import KINDS, SETUP, TRIED
-from tests.faults.fault_rig import Member, Rig, running_rig, until
+from tests.faults.fault_rig import Member, Rig, running_rig
 from tests.support.seeds import chance_from
 
 pytestmark = pytest.mark.faults
@@ -59,7 +59,7 @@ async def test_follower_killed_when_a_group_is_applied_and_not_settled_rejoins_e
             async def kill(member: Member, dead: trio.Event = dead) -> None:
                 # The log may hold more, such as the mark of a new sequence, but this hook keeps that back.
                 sent, _ = member.feed.gate.pending
-                await until(lambda: member.lifecycle.applied_sequence == sent.sequence, rig.describe)
+                await rig.until(lambda: member.lifecycle.applied_sequence == sent.sequence)
                 member.kill()
                 dead.set()
                 await trio.sleep_forever()

@@ -5,10 +5,11 @@ import random
 import pytest
 import trio
 
-from tests.faults.fault_rig import Member, Rig, running_rig, until
+from tests.faults.fault_rig import Rig, running_rig
 from tests.faults.fault_workload import SCHEMA, Workload
 from tests.support.hold import Stage
 from tests.support.seeds import CHAOS, chance_from
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.faults
 
@@ -25,11 +26,8 @@ async def test_primary_killed_with_commits_held_at_each_stage_rejoins_equal() ->
         await rig.on_leader(*SCHEMA)
         defined = rig.log.commit_index
         # A primary that dies within moments of DDL is cloned, which is not what is tried here.
-        await until(
-            lambda: all(
-                member.lifecycle.notice().settled_index >= defined for member in rig.members.values()
-            ),
-            rig.describe,
+        await rig.until(
+            lambda: all(member.lifecycle.notice().settled_index >= defined for member in rig.members.values())
         )
         servers = [member.client for member in rig.members.values()]
         with Workload(servers, writers=6, seed=chance.random()) as workload:
@@ -42,11 +40,11 @@ async def test_primary_killed_with_commits_held_at_each_stage_rejoins_equal() ->
 
 async def _cycle(rig: Rig, workload: Workload, stage: Stage, chance: random.Random) -> None:
     before = len(workload.acknowledged)
-    await until(lambda: len(workload.acknowledged) >= before + WRITES, rig.describe)
+    await rig.until(lambda: len(workload.acknowledged) >= before + WRITES)
     await trio.sleep(chance.uniform(0, 0.3))
     old = await rig.writable()
     rig.log.hold(stage)
-    await _until_somebody_waits(old)
+    await until(old.database.waiting_commits)
     await trio.sleep(chance.uniform(0, 0.1))
     node_too = chance.random() < 0.7
     if node_too:
@@ -56,19 +54,13 @@ async def _cycle(rig: Rig, workload: Workload, stage: Stage, chance: random.Rand
         rig.log.depose(keep=chance.randint(0, tail))
     else:
         old.kill_server()
-    await old.wait_dead() if node_too else await until(lambda: rig.log.leader != old.number, rig.describe)
+    await old.wait_dead() if node_too else await rig.until(lambda: rig.log.leader != old.number)
     rig.log.release()
     if node_too:
         rig.log.elect(chance.choice(rig.alive).number)
         await trio.sleep(chance.uniform(0, 0.3))
         old.start()
     await rig.writable()
-
-
-async def _until_somebody_waits(member: Member) -> None:
-    with trio.fail_after(60):
-        while not await member.database.waiting_commits():
-            await trio.sleep(0.005)
 
 
 async def _check(rig: Rig, workload: Workload) -> None:

@@ -5,7 +5,7 @@ import os
 import pytest
 import trio
 
-from tests.faults.fault_rig import running_rig, until
+from tests.faults.fault_rig import running_rig
 from wolfscale.replication.comparison.patch import Patch
 from wolfscale.replication.errors import BeyondRepair
 from wolfscale.replication.lifecycle import doubtful_apply, replica_health
@@ -24,7 +24,7 @@ async def _break_follower(rig, damage, statement, engine="InnoDB"):
 
 async def _wait_settled(rig, member):
     await rig.level()
-    await until(lambda: member.records.current.unsettled is None, rig.describe)
+    await rig.until(lambda: member.records.current.unsettled is None)
 
 
 async def test_member_killed_while_it_replaces_a_table_repairs_it_at_its_next_start(monkeypatch):
@@ -41,7 +41,7 @@ async def test_member_killed_while_it_replaces_a_table_repairs_it_at_its_next_st
             follower = await _break_follower(
                 rig, "INSERT INTO demo.t VALUES (8, 8), (9, 9)", "INSERT INTO demo.t VALUES (9, 0)"
             )
-            await until(reached.is_set, rig.describe)
+            await rig.until(reached.is_set)
             assert not follower.lifecycle.serving
             assert follower.lifecycle.is_in_doubt()
             follower.kill()
@@ -77,7 +77,7 @@ async def test_error_that_repeats_is_reported_and_then_repaired(monkeypatch):
             "INSERT INTO demo.t SELECT seq, seq FROM demo.seq_2_to_20000",
             "MEMORY",
         )
-        await until(lambda: follower.lifecycle.notice().apply_retries > 0, rig.describe)
+        await rig.until(lambda: follower.lifecycle.notice().apply_retries > 0)
         await rig.sound()
         assert await rig.differences() == []
         assert (follower.lifecycle.statistics.clones, follower.lifecycle.notice().apply_retries) == (0, 0)

@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from tests.faults.fault_comparing import compared
-from tests.faults.fault_rig import SERVING, running_rig, until
+from tests.faults.fault_rig import SERVING, running_rig
 from tests.support.held_alters import (
     BESIDE_LEADER,
     COPY,
@@ -22,7 +22,7 @@ from tests.support.held_alters import (
 )
 from tests.support.hold import Stage
 from tests.support.seeds import CHAOS, chance_from
-from tests.support.single_server import until_true
+from tests.support.waiting import until
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.replication.lifecycle import follower_alters, open_alters
 from wolfscale.replication.mariadb import alter_conflicts
@@ -91,7 +91,7 @@ def soon_long(monkeypatch):
 @asynccontextmanager
 async def shop_rig(members=2):
     async with running_rig(members) as rig:
-        await until_true(lambda: is_switched(rig.leader, "1"))
+        await until(lambda: is_switched(rig.leader, "1"))
         await rig.on_leader(*SCHEMA)
         await rig.level()
         yield rig, rig.members[2]
@@ -113,7 +113,7 @@ async def altering(rig, *statements):
     async with held_alter(rig.leader.database.connect, *statements) as held:
         for member in rig.alive:
             if not member.is_leader:
-                await until_true(lambda member=member: alter_thread(member))
+                await until(lambda member=member: alter_thread(member))
         yield held
 
 
@@ -173,7 +173,7 @@ async def test_alter_outlasts_other_ddl_comparisons_and_restarts_of_the_first_co
     async with shop_rig() as (rig, follower):
         await rig.on_leader("CREATE TABLE demo.aria (id INT) ENGINE = Aria", "CREATE SEQUENCE demo.numbers")
         async with altering(rig, COPY) as held:
-            thread = await until_true(lambda: alter_thread(follower))
+            thread = await until(lambda: alter_thread(follower))
             await rig.on_leader(
                 "INSERT INTO shop.other VALUES (1)",
                 "INSERT INTO demo.aria VALUES (NEXTVAL(demo.numbers))",
@@ -186,7 +186,7 @@ async def test_alter_outlasts_other_ddl_comparisons_and_restarts_of_the_first_co
             await rig.on_leader("INSERT INTO shop.other VALUES (2, 2)")
             await rig.level()
             await follower.database.applier.restart()
-            assert await until_true(lambda: alter_thread(follower)) == thread
+            assert await until(lambda: alter_thread(follower)) == thread
             before = await runs(follower)
             assert await held.finish() == 0
         await assert_equal(rig)
@@ -227,7 +227,7 @@ async def test_fact_35_follower_begins_an_alter_after_more_rollbacks_than_it_has
     async with shop_rig() as (rig, follower):
         for number in range(int(await follower.database.value("SELECT @@slave_parallel_threads")) + 1):
             async with altering(rig, COPY) as held:
-                thread = await until_true(lambda: rig.leader.database.value(f"{PROCESSES} info = '{COPY}'"))
+                thread = await until(lambda: rig.leader.database.value(f"{PROCESSES} info = '{COPY}'"))
                 await rig.leader.database.query(f"KILL QUERY {thread}")
                 await held.ended.wait()
                 assert await held.finish() == Errno.QUERY_INTERRUPTED
@@ -269,7 +269,7 @@ async def test_alter_whose_leader_dies_before_the_acknowledgement_of_its_commit_
             async def has_committed():
                 return "`n` bigint" in (await heir.database.query("SHOW CREATE TABLE shop.t")).rows[0][1]
 
-            await until_true(has_committed)
+            await until(has_committed)
             old.kill()
             rig.log.depose()
             await old.wait_dead()
@@ -291,7 +291,7 @@ async def test_follower_that_restarts_begins_the_alter_again(is_killed):
             await follower.stop()
         await follower.wait_dead()
         follower.start()
-        await until_true(lambda: alter_thread(follower))
+        await until(lambda: alter_thread(follower))
         assert await held.finish() == 0
         await assert_equal(rig)
         assert await runs(follower) == 1
@@ -308,7 +308,7 @@ async def test_alter_gives_way_to_a_backup_and_begins_again(statements):
         async with await follower.database.connect() as backup:
             for statement in statements:
                 await backup.query(statement)
-        await until_true(lambda: alter_thread(follower))
+        await until(lambda: alter_thread(follower))
         before = await runs(follower)
         assert await held.finish() == 0
         await assert_equal(rig)
@@ -329,10 +329,10 @@ async def test_fact_35_kill_that_has_come_too_late_for_a_worker_thread_fails_no_
 async def test_fact_37_worker_thread_that_shows_as_killed_is_not_taken_for_a_session():
     async with shop_rig() as (rig, follower), altering(rig, COPY):
         database = follower.database
-        await database.query(f"KILL QUERY {await until_true(lambda: alter_thread(follower))}")
+        await database.query(f"KILL QUERY {await until(lambda: alter_thread(follower))}")
         async with await database.connect() as waiter, trio.open_nursery() as nursery:
             nursery.start_soon(waiter.query, "LOCK TABLES shop.t WRITE")
-            await until_true(lambda: database.replica.waits_for_table(waiter.connection_id))
+            await until(lambda: database.replica.waits_for_table(waiter.connection_id))
             assert await lock_holders(database.query, waiter.connection_id, table=("shop", "t")) == []
             nursery.cancel_scope.cancel()
 
@@ -349,7 +349,7 @@ async def test_alter_that_a_read_lock_ends_before_its_thread_is_seen_begins_agai
         async with await follower.database.connect() as backup:
             await backup.query("FLUSH TABLES WITH READ LOCK")
         unlocked.set()
-        await until_true(lambda: alter_thread(follower))
+        await until(lambda: alter_thread(follower))
         assert await held.finish() == 0
         await assert_equal(rig)
 
@@ -360,8 +360,8 @@ async def test_member_that_is_cloned_from_a_follower_joins_the_alter(alter):
         follower.lifecycle.repair.leader = lambda: None
         await follower.records.update(differs="it needs a clone")
         follower.kill_server()
-        await until(lambda: follower.lifecycle.statistics.clones == 1, rig.describe)
-        await until_true(lambda: alter_thread(follower))
+        await rig.until(lambda: follower.lifecycle.statistics.clones == 1)
+        await until(lambda: alter_thread(follower))
         assert await held.finish() == 0
         await assert_equal(rig, repaired=[follower])
 
@@ -379,7 +379,7 @@ async def test_alter_that_has_failed_on_the_follower_alone_runs_there_again():
             return has_begun and idle and not copies(follower)
 
         async with held_alter(rig.leader.database.connect, *wide) as held:
-            await until_true(has_failed)
+            await until(has_failed)
             assert await held.finish() == 0
         await assert_equal(rig)
         assert follower.database.process_id == server
@@ -388,14 +388,14 @@ async def test_alter_that_has_failed_on_the_follower_alone_runs_there_again():
 async def test_fact_35_alter_that_fails_on_the_follower_at_its_commit_costs_a_restart(monkeypatch):
     monkeypatch.setattr(follower_alters, "HANG_SECONDS", 1)
     async with shop_rig() as (rig, follower), altering(rig, INDEX) as held:
-        server, thread = follower.database.process_id, await until_true(lambda: alter_thread(follower))
+        server, thread = follower.database.process_id, await until(lambda: alter_thread(follower))
         async with await follower.database.connect() as reader:
             for statement in ("BEGIN", "SELECT 1 FROM shop.t LIMIT 1"):
                 await reader.query(statement)
             assert await held.finish() == 0
-            await until_true(follower.database.replica.is_blocked)
+            await until(follower.database.replica.is_blocked)
             await follower.database.query(f"KILL QUERY {thread}")
-            await until(lambda: follower.database.process_id != server, rig.describe)
+            await rig.until(lambda: follower.database.process_id != server)
         await assert_equal(rig, repaired=[follower])
 
 
@@ -404,7 +404,7 @@ async def test_one_member_without_the_key_switches_it_off_for_all():
         await follower.stop()
         follower.two_phase_alter = False
         follower.start()
-        await until_true(lambda: is_switched(rig.leader, "0"))
+        await until(lambda: is_switched(rig.leader, "0"))
         [[file, offset, *_]] = (await rig.leader.database.query("SHOW MASTER STATUS")).rows
         await rig.on_leader("USE shop", COPY)
         events = await rig.leader.database.query(f"SHOW BINLOG EVENTS IN '{file}' FROM {offset}")

@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from tests.faults.fault_kinds import KINDS, SETUP, TRIED
-from tests.faults.fault_rig import Member, Rig, running_rig, until
+from tests.faults.fault_rig import Member, Rig, running_rig
 from tests.support.hold import Stage
 from tests.support.seeds import CHAOS, chance_from
 from wolfscale.errors import WolfScaleError
@@ -101,12 +101,12 @@ async def test_replay_is_given_up_when_a_member_with_good_data_returns_and_is_el
         await rig.level()
         doubtful, good = rig.members.values()
         newest = rig.log.find_sequence(rig.log.newest_sequence())
-        await until(lambda: good.records.current.settled.index == newest, rig.describe)
+        await rig.until(lambda: good.records.current.settled.index == newest)
         good.kill()
         await _die_during(rig, KINDS["CREATE TABLE"], chance_from(SEED), sent=False)
         doubtful.start()
         rig.log.elect(doubtful.number)
-        await until(replaying.is_set, rig.describe)
+        await rig.until(replaying.is_set)
         good.start()
         rig.log.elect(good.number)
         await rig.level()
@@ -143,8 +143,8 @@ async def _die_during(rig: Rig, statements: tuple[str, ...], chance: random.Rand
     rig.log.hold(Stage.COMMITTED)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(partial(_run_in_vain, leader, statements))
-        await until(lambda: len(reached) == len(followers), rig.describe)
-        await until(lambda: rig.log.commit_index > rig.log.acknowledged_index, rig.describe)
+        await rig.until(lambda: len(reached) == len(followers))
+        await rig.until(lambda: rig.log.commit_index > rig.log.acknowledged_index)
         await trio.sleep(chance.uniform(0, MAX_APPLY_SECONDS))
         for member in rig.members.values():
             member.kill()

@@ -10,9 +10,9 @@ import trio
 
 from tests.faults.fault_backlog import BUSY_WORKERS, NEEDS_WORKERS, SCHEMA, write_backlog
 from tests.faults.fault_kinds import KINDS, SETUP
-from tests.faults.fault_rig import SERVING, Member, Rig, running_rig, until
+from tests.faults.fault_rig import SERVING, Member, Rig, running_rig
 from tests.support.seeds import CHAOS, chance_from
-from tests.support.single_server import until_true
+from tests.support.waiting import until
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.feed import dump
 from wolfscale.replication.lifecycle import parallel_apply, row_searches
@@ -54,7 +54,7 @@ async def start_workers(rig: Rig, member: Member) -> None:
             async with await member.database.connect() as reader:
                 await reader.query("LOCK TABLES busy.done READ")
                 await rig.on_leader("INSERT INTO busy.done VALUES ()")
-                await until_true(member.database.replica.is_blocked)
+                await until(member.database.replica.is_blocked)
                 await trio.sleep(2 * parallel_apply.BEHIND_SECONDS)
             await rig.level()
             await trio.sleep(2 * parallel_apply.BEHIND_SECONDS)
@@ -69,7 +69,7 @@ async def start_workers(rig: Rig, member: Member) -> None:
     await rig.level()
     with pytest.MonkeyPatch.context() as patch:
         keep_workers(patch)  # they may start late, and meet the lock of the next turn
-        await until_true(has_workers)
+        await until(has_workers)
 
 
 async def write(rig: Rig, chance: random.Random, transactions: int = BACKLOG) -> None:
@@ -94,7 +94,7 @@ async def write_until_busy(rig: Rig, member: Member, chance: random.Random) -> N
     with pytest.MonkeyPatch.context() as patch:
         keep_workers(patch)
         await write(rig, chance)
-        await until_true(are_busy)
+        await rig.until(are_busy)
 
 
 def keep_workers(patch: pytest.MonkeyPatch) -> None:
@@ -185,7 +185,7 @@ async def test_follower_that_applies_in_parallel_is_promoted_past_a_backup() -> 
             rig.log.depose()
             await old.wait_dead()
             rig.log.elect(follower.number)
-            await until(lambda: follower.lifecycle.writable, rig.describe)
+            await rig.until(lambda: follower.lifecycle.writable)
         old.start()
         assert await follower.database.value("SELECT @@slave_parallel_mode") == "none"
         await write(rig, chance, 100)
@@ -206,7 +206,7 @@ async def test_worker_threads_end_if_they_are_slower_or_not_needed(monkeypatch: 
         await start_workers(rig, follower)
         with monkeypatch.context() as patch:
             patch.setattr(parallel_apply, "CURRENT_SECONDS", 0)
-            await until(lambda: not applier.parallel)
+            await rig.until(lambda: not applier.parallel)
         monkeypatch.setattr(parallel_apply, "TRIAL_POLLS", 1)
 
         async def is_serial() -> bool:
@@ -214,7 +214,7 @@ async def test_worker_threads_end_if_they_are_slower_or_not_needed(monkeypatch: 
             return not applier.parallel
 
         await start_workers(rig, follower)
-        await until_true(is_serial)
+        await until(is_serial)
         await assert_equal_without_a_clone(rig)
 
 
@@ -232,7 +232,7 @@ async def test_error_of_a_worker_thread_costs_no_clone(caplog: pytest.LogCapture
             await rig.level()
             return "a worker thread stopped" in caplog.text
 
-        await until_true(has_failed)
+        await until(has_failed)
         await assert_equal_without_a_clone(rig)
 
 
@@ -246,12 +246,12 @@ async def test_follower_that_is_held_up_is_not_sent_the_whole_backlog(
             await reader.query("LOCK TABLES busy.done READ")
             await rig.on_leader("INSERT INTO busy.done VALUES ()")
             first = rig.log.newest_sequence()
-            await until_true(follower.database.replica.is_blocked)
+            await until(follower.database.replica.is_blocked)
             await rig.on_leader("INSERT INTO busy.done VALUES ()")
-            await until(lambda: follower.feed.served.sequence > first)
+            await rig.until(lambda: follower.feed.served.sequence > first)
             served, heartbeats = follower.feed.served, follower.feed.statistics.heartbeats
             await rig.on_leader("INSERT INTO busy.done VALUES ()")
-            await until(lambda: follower.feed.statistics.heartbeats > heartbeats)
+            await rig.until(lambda: follower.feed.statistics.heartbeats > heartbeats)
             assert follower.feed.served == served
         await assert_equal_without_a_clone(rig)
 
@@ -271,13 +271,13 @@ async def test_data_that_differs_is_found_and_cloned_from_a_follower_that_applie
         await start_workers(rig, follower)
         await follower.database.query("SET STATEMENT sql_log_bin = 0 FOR DELETE FROM busy.hot")
         await rig.on_leader("UPDATE busy.hot SET n = n + 1")
-        await until(lambda: bool(follower.clone_reasons), rig.describe)
+        await rig.until(lambda: bool(follower.clone_reasons))
         assert follower.clone_reasons[0] == "conflict in busy.hot"
         await follower.records.update(differs="it needs a clone")
-        await until(lambda: not follower.lifecycle.concerns.current, rig.describe)
+        await rig.until(lambda: not follower.lifecycle.concerns.current)
         await start_workers(rig, donor)
         follower.kill_server()
-        await until(lambda: follower.lifecycle.state not in SERVING, rig.describe)
+        await rig.until(lambda: follower.lifecycle.state not in SERVING)
         while follower.lifecycle.state not in SERVING:
             await write(rig, chance, 100)
         assert donors == [(donor.name, True)]
@@ -294,7 +294,7 @@ async def test_deadlock_of_two_worker_threads_with_a_reader_ends() -> None:
             # The first waits for the reader. The second has its row then, and waits for the first's commit.
             await rig.on_leader("UPDATE busy.hot SET n = n + 1")
             await rig.on_leader("INSERT INTO busy.parent VALUES (1, 1)")
-            await until(lambda: not follower.database.applier.parallel)
+            await rig.until(lambda: not follower.database.applier.parallel)
             assert (await reader.query("SELECT * FROM busy.parent LOCK IN SHARE MODE")).rows == []
         await assert_equal_without_a_clone(rig)
 

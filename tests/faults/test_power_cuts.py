@@ -11,12 +11,12 @@ import trio
 
 from tests.faults import fault_backlog
 from tests.faults.fault_cluster import DiskCluster, disk_cluster
-from tests.faults.fault_rig import until
 from tests.faults.fault_workload import SCHEMA, Workload
 from tests.support import held_alters
 from tests.support.loop_disk import why_unavailable
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.seeds import CHAOS, chance_from
+from tests.support.waiting import until
 from wolfscale.demo.writers import connect
 from wolfscale.mysql.error_numbers import Errno
 

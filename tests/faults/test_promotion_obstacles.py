@@ -10,7 +10,8 @@ import pytest
 import trio
 
 from tests.faults.fault_kinds import SETUP
-from tests.faults.fault_rig import Member, running_rig, until
+from tests.faults.fault_rig import Member, running_rig
+from tests.support.waiting import until
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 
 pytestmark = pytest.mark.faults
@@ -34,14 +35,12 @@ async def test_replica_with_a_client_that_waits_for_a_gtid_is_promoted() -> None
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(wait_for_ever)
-            with trio.fail_after(LIMIT_SECONDS):
-                while not await _is_waiting(new):
-                    await trio.sleep(0.005)
+            await until(lambda: _is_waiting(new))
             old.kill()
             rig.log.depose()
             await old.wait_dead()
             rig.log.elect(new.number)
-            await until(lambda: new.lifecycle.writable, rig.describe)
+            await rig.until(lambda: new.lifecycle.writable)
             await ended.wait()
 
 
@@ -65,7 +64,7 @@ async def test_replica_that_is_promoted_under_a_backup_ends_it_and_goes_on(last_
             with trio.fail_after(LIMIT_SECONDS), contextlib.suppress(ConnectionLost, ServerError):
                 while not new.lifecycle.writable:
                     await backup.query("SHOW VARIABLES")
-            await until(lambda: new.lifecycle.writable, rig.describe)
+            await rig.until(lambda: new.lifecycle.writable)
 
 
 async def test_replica_killed_while_its_position_is_set_is_in_doubt() -> None:
@@ -74,8 +73,8 @@ async def test_replica_killed_while_its_position_is_set_is_in_doubt() -> None:
         await rig.level()
         replica = rig.members[2]
         newest = rig.log.find_sequence(rig.log.newest_sequence())
-        await until(lambda: replica.records.current.settled.index == newest, rig.describe)
-        await until(lambda: replica.records.current.unsettled is None, rig.describe)
+        await rig.until(lambda: replica.records.current.settled.index == newest)
+        await rig.until(lambda: replica.records.current.unsettled is None)
         # What the table holds between its being emptied and its being filled again.
         await replica.database.query("DELETE FROM mysql.gtid_slave_pos")
         replica.kill()

@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from tests.faults.fault_rig import running_rig
-from tests.support.single_server import until_true
+from tests.support.waiting import until
 from wolfscale.replication.recovery.settler import Settler
 
 pytestmark = pytest.mark.faults
@@ -16,7 +16,7 @@ async def _wait_recorded(rig, name, value):
     async def is_recorded():
         return [tuple(row) for row in (await rig.leader.database.query(sql)).rows] == [(str(value),)]
 
-    await until_true(is_recorded)
+    await until(is_recorded)
 
 
 async def test_new_or_renamed_sequence_is_recorded_before_the_ddl_is_settled(monkeypatch):

@@ -5,7 +5,7 @@ import pytest
 
 from tests.faults.fault_rig import running_rig
 from tests.support.held_alters import is_switched
-from tests.support.single_server import until_true
+from tests.support.waiting import until
 from wolfscale.app.proxies import table_watch
 from wolfscale.app.proxies.table_watch import TableWatch
 from wolfscale.errors import WolfScaleError
@@ -81,7 +81,7 @@ async def test_table_is_unchanged_unless_a_commit_reaches_it(monkeypatch):
         assert await unchanged(*xa) == set()
 
         if member.database.two_phase_alter:
-            await until_true(lambda: is_switched(rig.leader, "1"))
+            await until(lambda: is_switched(rig.leader, "1"))
         statements, before = RecentStatements(member.log), rig.log.newest_sequence()
         assert await unchanged("ALTER TABLE app.aria ENGINE=InnoDB", "DELETE FROM app.aria") == set()
         assert await unchanged() == INNODB | {"aria"}

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from tests.faults.fault_rig import running_rig, until
+from tests.faults.fault_rig import running_rig
 from wolfscale.replication.capture.dump import Dump
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 
@@ -32,7 +32,7 @@ async def test_wait_for_visible_commits_lasts_until_the_primary_has_the_ack(
         monkeypatch.setattr(Dump, "send", hold)
         nursery.start_soon(rig.on_leader, "INSERT INTO shown.t VALUES (1)")
         before = leader.lifecycle.committed_sequence
-        await until(lambda: leader.lifecycle.committed_sequence > before, rig.describe)
+        await rig.until(lambda: leader.lifecycle.committed_sequence > before)
         assert await leader.database.value("SELECT COUNT(*) FROM shown.t") == "0"
         shown = await engine_position()
 

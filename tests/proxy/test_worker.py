@@ -9,6 +9,7 @@ import trio
 
 from tests.support.proxy.pair import Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import raw_client
+from tests.support.waiting import until
 from wolfscale import logs
 from wolfscale.app.proxies import worker
 from wolfscale.app.proxies.worker_options import WorkerOptions
@@ -77,11 +78,11 @@ async def test_worker_serves_what_its_control_stream_tells_and_ends_with_it(
 
         await node.run(client)
         # The end of an intent and the counters are told after the client has its answer.
-        with trio.fail_after(60):
-            while seen.count("intent_begin") != seen.count("intent_end") or not counters.get(
-                "local_statements"
-            ):
-                await trio.sleep(0.005)
+        await until(
+            lambda: (
+                seen.count("intent_begin") == seen.count("intent_end") and counters.get("local_statements")
+            )
+        )
         node_tasks.cancel_scope.cancel()
         passing.close()
     # The mark of the first statement may have served the second too, or end while that one's begins.

@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 import trio
 
 from tests.support.importing import PlainTarget
+from tests.support.waiting import until
 from wolfscale.importing.commands.cluster import Cluster
 from wolfscale.importing.follow.follower import follow
 from wolfscale.importing.keys import sealed
@@ -14,7 +15,6 @@ from wolfscale.importing.records import TABLE, Applied, Phase, Plan, storing
 from wolfscale.importing.source import end_of_binlog
 
 SECRET = b"a secret of sufficient length"
-PATIENCE = 60
 
 
 class Followed:
@@ -32,10 +32,12 @@ class Followed:
 
     async def until(self, condition):
         """Wait for a state of the import, and return it."""
-        with trio.fail_after(PATIENCE):
-            while not condition(state := await self.cluster.state()):
-                await trio.sleep(0.02)
-        return state
+
+        async def wanted_state():
+            state = await self.cluster.state()
+            return state if condition(state) else None
+
+        return await until(wanted_state)
 
     async def stop_or_end(self):
         """Wait until all of the source's log is applied, or the import has stopped; return that stop."""

@@ -7,7 +7,7 @@ from functools import partial
 import pytest
 import trio
 
-from tests.support.single_server import until_true
+from tests.support.waiting import until
 from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo.accounts import ACCOUNT, PASSWORD
 from wolfscale.demo.conditions import level
@@ -131,13 +131,13 @@ async def held_alter(connect, *statements, client=None):
         is_held = False
         await lock(first, "FOR UPDATE")
         nursery.start_soon(alter)
-        await until_true(alter_waits)
+        await until(alter_waits)
         nursery.start_soon(lock, reader, "")
-        await until_true(lambda: is_queued(reader))
+        await until(lambda: is_queued(reader))
         nursery.start_soon(lock, writer, "FOR UPDATE")
-        await until_true(lambda: waits(writer))
+        await until(lambda: waits(writer))
         await first.query("COMMIT")
-        await until_true(is_at_end)
+        await until(is_at_end)
         held.writer, is_held = writer if writer in granted else None, True
         yield held
         nursery.cancel_scope.cancel()
@@ -158,13 +158,13 @@ def on_server(cluster, number):
 async def altering(cluster, *statements, through=None):
     """Hold an ALTER on a cluster's leader until all followers run it; `through` names the client's node."""
     leader, client = await cluster.wait_writable(), None
-    await until_true(partial(_is_true, cluster, leader, "SELECT @@GLOBAL.binlog_alter_two_phase"))
+    await until(partial(_is_true, cluster, leader, "SELECT @@GLOBAL.binlog_alter_two_phase"))
     if through is not None:
         port = cluster.node(through).mysql_port
         client = partial(Connection.connect, user=ACCOUNT, password=PASSWORD, host="127.0.0.1", port=port)
     async with held_alter(on_server(cluster, leader), *statements, client=client) as held:
         for number in set(cluster.numbers) - {leader}:
-            await until_true(partial(_is_true, cluster, number, BESIDE_LEADER))
+            await until(partial(_is_true, cluster, number, BESIDE_LEADER))
         yield held
 
 
@@ -182,7 +182,7 @@ async def assert_like_plain(cluster, plain, *statements):
             for number in cluster.numbers:
                 assert await cluster.query(number, query) == expected
     for number in cluster.numbers:
-        await until_true(partial(_has_no_copy, cluster.node(number).data_dir))
+        await until(partial(_has_no_copy, cluster.node(number).data_dir))
 
 
 async def _has_no_copy(directory):

@@ -12,6 +12,7 @@ from pathlib import Path
 import trio
 
 from tests.support.places import roomy_place
+from tests.support.waiting import until
 from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.gtid import Gtid
@@ -196,7 +197,7 @@ class Primary:
         )
         self.nursery.start_soon(self._capture)
         connection_id = await self.capture.wait_registered()
-        await until_true(lambda: database.is_semi_sync_client(connection_id))
+        await until(lambda: database.is_semi_sync_client(connection_id))
         await database.write_marker(self.term, "node-1")
         await database.set_read_only(False)
         self.settler = Settler(
@@ -232,7 +233,7 @@ class Primary:
             sql = f"SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE ID = {number}"
             return await self.node.database.value(sql) == "0"
 
-        await until_true(has_ended)
+        await until(has_ended)
 
     async def client(self) -> Connection:
         """A client's session, as the node's account."""
@@ -250,7 +251,7 @@ class Primary:
             await client.query(each)
         end = (await self.node.database.binlog_end()).offset
         self.nursery.start_soon(run_until_killed, client, statement)
-        await until_true(lambda: self._binlog_grew(end))
+        await until(lambda: self._binlog_grew(end))
 
     async def leave_group_waiting(self, statements: Sequence[str]) -> None:
         """Send transactions that reach the binlog in one group commit and are not acknowledged.
@@ -264,14 +265,14 @@ class Primary:
         end = (await database.binlog_end()).offset
         for statement in statements:
             await self.send(statement)
-        await until_true(lambda: self._binlog_grew(end))
+        await until(lambda: self._binlog_grew(end))
         await database.query("SET GLOBAL binlog_commit_wait_count=0")
 
     async def send(self, statement: str) -> None:
         """Send a statement that may or may not get as far as the binlog; returns when it got stuck."""
         client = await self.client()
         self.nursery.start_soon(run_until_killed, client, statement)
-        await until_true(lambda: self._is_stuck(client.connection_id))
+        await until(lambda: self._is_stuck(client.connection_id))
 
     async def _is_stuck(self, connection_id: int) -> bool:
         rows = (await self.node.database.query("SHOW PROCESSLIST")).mappings()

@@ -5,10 +5,10 @@ from typing import Any
 
 import pymysql
 import pytest
-import trio
 
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, RawClient, raw_client
+from tests.support.waiting import until
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.results import parse_error
@@ -38,17 +38,13 @@ def _leader_ids(proxy: Cluster) -> list[int]:
 
 async def _spare(proxy: Cluster) -> int:
     """The primary's id of the one connection that is spare, once it is."""
-    with trio.fail_after(60):
-        while not (spare := [row for row in await proxy.sessions() if SPARE in row]):
-            await trio.sleep(0.01)
+    spare = await proxy.until_sessions(lambda found: [row for row in found if SPARE in row])
     [row] = spare
     return int(row["Leader_id"])
 
 
-async def _until(proxy: Cluster, hold: Callable[[list[int]], bool]) -> None:
-    with trio.fail_after(60):
-        while not hold(await proxy.run(_leader_ids, proxy)):
-            await trio.sleep(0.05)
+async def _until_leader_ids(proxy: Cluster, hold: Callable[[list[int]], bool]) -> None:
+    await until(lambda: proxy.run(lambda: hold(_leader_ids(proxy))), every=0.05)
 
 
 def _write(proxy: Cluster, **options: Any) -> tuple[Any, ...]:
@@ -173,7 +169,7 @@ async def test_connection_with_something_left_on_it_is_closed(servers: Pair) -> 
 
     async with cluster(servers, leads=True) as proxy:
         await proxy.run(leave_lock)
-        await _until(proxy, lambda ids: not ids)
+        await _until_leader_ids(proxy, lambda ids: not ids)
 
 
 async def test_no_list_shows_spare_connections(servers: Pair) -> None:
@@ -194,4 +190,4 @@ async def test_spare_connections_are_closed_with_a_change_of_leader(servers: Pai
         id = await _spare(proxy)
         proxy.change(term=2)
         await proxy.run(_write, proxy)
-        await _until(proxy, lambda ids: id not in ids)
+        await _until_leader_ids(proxy, lambda ids: id not in ids)

@@ -2,7 +2,7 @@
 
 import contextlib
 import socket
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 
 import pytest
@@ -10,6 +10,7 @@ import trio
 
 from tests.support.proxy.pair import Cluster, Pair, cluster
 from tests.support.proxy.raw_client import RawClient, raw_client
+from tests.support.waiting import until
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.results import parse_error
@@ -69,12 +70,6 @@ async def tapped(pair: Pair) -> AsyncIterator[tuple[Cluster, Direction, Directio
         await until(lambda: proxy.views.progress.committed_sequence == int(position.rpartition("-")[2]))
         yield proxy, there, back
         nursery.cancel_scope.cancel()
-
-
-async def until(condition: Callable[[], object]) -> None:
-    with trio.fail_after(60):
-        while not condition():
-            await trio.sleep(0.005)
 
 
 def written(pair: Pair) -> list[str]:

@@ -14,6 +14,7 @@ from pymysql.constants import CLIENT
 from tests.support.leftovers import HELPER_COLUMNS
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import raw_client
+from tests.support.waiting import until
 from wolfscale.proxy.execution.leader_rows import LeaderRows
 
 pytestmark = pytest.mark.mariadb
@@ -302,8 +303,7 @@ async def test_fault_after_any_step_loses_no_write_and_a_second_run_finishes(
         await reached.wait()
         nursery.start_soon(proxy.run, rows, other, "INSERT INTO moved (i, j) VALUES (7, 7)")
         waiting = "SELECT 1 FROM information_schema.PROCESSLIST WHERE STATE LIKE 'Waiting for table meta%'"
-        while not servers.primary.execute(waiting):
-            await trio.sleep(0.01)
+        await until(lambda: servers.primary.execute(waiting))
         if fault == "lost":
             servers.primary.execute(f"KILL {leader_ids[0]}")
         elif fault != "none":

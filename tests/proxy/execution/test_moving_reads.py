@@ -10,6 +10,7 @@ import pytest
 import trio
 
 from tests.support.proxy.pair import LIMITS, Cluster, Pair, cluster, rows
+from tests.support.waiting import until
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.cluster.limits import SessionLimits
 
@@ -115,10 +116,11 @@ async def test_read_that_breaks_while_nobody_leads_runs_elsewhere(servers: Pair)
                 answers.append(await proxy.run(rows, client, "SELECT SLEEP(0.5), COUNT(*) FROM t"))
 
             nursery.start_soon(read)
-            while not servers.replica.execute(
-                "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'SELECT SLEEP%'"
-            ):
-                await trio.sleep(0.01)
+            await until(
+                lambda: servers.replica.execute(
+                    "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'SELECT SLEEP%'"
+                )
+            )
             several.streams[0].close()
         assert answers == [[(0, 3)]]
         assert len(several.streams) == 2
@@ -138,8 +140,7 @@ async def waiting_for_a_leader(proxy: Cluster, client: Any, sql: str = COUNT) ->
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(read)
-        while (await proxy.sessions())[0]["State"] != "Waiting for a leader":
-            await trio.sleep(0.01)
+        await proxy.until_sessions(lambda found: found[0]["State"] == "Waiting for a leader")
         yield answers
     assert proxy.listener.statistics.leader_statements == 0
 

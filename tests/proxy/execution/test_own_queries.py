@@ -5,9 +5,9 @@ from typing import Any
 
 import pymysql
 import pytest
-import trio
 
 from tests.support.proxy.pair import Cluster, Pair, cluster, rows
+from tests.support.waiting import until
 from wolfscale.proxy.session import held_connections
 
 pytestmark = pytest.mark.mariadb
@@ -85,13 +85,9 @@ async def test_session_outlives_its_connections_under_any_setting(servers: Pair,
         statistics = proxy.listener.statistics
         with await proxy.run(_connect, proxy, setting) as proxied:
             errors = await proxy.run(run, proxied)
-            with trio.fail_after(60):
-                while (await proxy.sessions())[0]["Leader_id"]:
-                    await trio.sleep(0.01)
+            await proxy.until_sessions(lambda found: not found[0]["Leader_id"])
             assert (errors, await proxy.run(rows, proxied, STATE)) == expected
-        with trio.fail_after(60):
-            while statistics.sessions:
-                await trio.sleep(0.01)
+        await until(lambda: not statistics.sessions)
         assert statistics.sessions_failed == 0
 
 

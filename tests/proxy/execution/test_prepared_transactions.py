@@ -7,6 +7,7 @@ import pytest
 import trio
 
 from tests.support.proxy.pair import PASSWORD, Pair, cluster, rows
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.mariadb
 
@@ -23,9 +24,7 @@ def _prepare(connection: Any) -> int:
 
 async def _until_gone(servers: Pair, connection_id: int) -> None:
     find = f"SELECT 1 FROM information_schema.PROCESSLIST WHERE ID = {connection_id}"
-    with trio.fail_after(60):
-        while servers.primary.execute(find):
-            await trio.sleep(0.005)
+    await until(lambda: not servers.primary.execute(find))
 
 
 @pytest.mark.parametrize("end", ["COMMIT", "ROLLBACK"])
@@ -77,9 +76,7 @@ async def test_end_of_a_prepared_transaction_that_a_demoted_leader_refuses_runs_
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(proxy.run, rows, connection, "XA COMMIT 'x'")
-                with trio.fail_after(60):
-                    while "Waiting for a leader" not in str(await proxy.sessions()):
-                        await trio.sleep(0.005)
+                await proxy.until_sessions(lambda found: "Waiting for a leader" in str(found))
                 servers.primary.execute("SET GLOBAL read_only = 0")
                 await _until_gone(servers, leader_id)
                 proxy.change(term=2)

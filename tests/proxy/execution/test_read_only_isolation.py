@@ -5,7 +5,7 @@ import itertools
 import pytest
 
 from tests.support.proxy.pair import Pair, cluster, rows
-from tests.support.proxy.replays import until
+from tests.support.waiting import until
 from wolfscale.proxy.cluster.consistency import sequence_of
 
 pytestmark = pytest.mark.mariadb

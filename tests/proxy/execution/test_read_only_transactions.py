@@ -9,7 +9,8 @@ import trio
 
 from tests.support.proxy.pair import LIMITS, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import MODERN_CLIENT, raw_client
-from tests.support.proxy.replays import run, until
+from tests.support.proxy.replays import run
+from tests.support.waiting import until
 from wolfscale.mysql.constants import Status
 from wolfscale.proxy.cluster.consistency import sequence_of
 

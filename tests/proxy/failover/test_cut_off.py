@@ -7,6 +7,7 @@ import trio
 
 from tests.support.proxy.pair import Pair, cluster
 from tests.support.proxy.raw_client import raw_client
+from tests.support.waiting import until
 from wolfscale.mysql.results import parse_error, parse_ok
 from wolfscale.proxy.cluster.limits import SessionLimits
 
@@ -25,8 +26,7 @@ async def test_ok_that_waits_for_its_commit_becomes_an_unknown_outcome_and_the_n
         before = servers.primary.execute("SELECT @@gtid_binlog_pos")
         await client.send(b"\x03INSERT INTO t (v) VALUES ('y')")
         with trio.fail_after(PATIENCE):
-            while servers.primary.execute("SELECT @@gtid_binlog_pos") == before:
-                await trio.sleep(0.005)
+            await until(lambda: servers.primary.execute("SELECT @@gtid_binlog_pos") != before)
             proxy.change(leader=None, writable=False, cut_off=True)
             (answer,) = await client.answer(3)
             assert parse_error(answer).errno == 1180
@@ -47,8 +47,9 @@ async def test_write_that_waited_for_the_leader_is_not_sent_on_a_connection_that
         proxy.change(writable=False)
         await client.send(b"\x03UPDATE t SET v = 'two' WHERE id = 1")
         with trio.fail_after(PATIENCE):
-            while [row["State"] for row in await proxy.sessions()] != ["Waiting for a leader"]:
-                await trio.sleep(0.005)
+            await proxy.until_sessions(
+                lambda found: [row["State"] for row in found] == ["Waiting for a leader"]
+            )
             proxy.leader_streams[-1].plain_socket.shutdown(socket.SHUT_RDWR)
             proxy.change(writable=True)
             (answer,) = await client.answer(3)

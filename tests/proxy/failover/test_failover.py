@@ -13,6 +13,7 @@ from pymysql.constants import CLIENT, SERVER_STATUS
 from tests.support.lost_packets import lose_packets
 from tests.support.proxy.pair import NO_REPLAY, PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, raw_client
+from tests.support.waiting import until
 from wolfscale.mysql.buffer import lenenc_bytes
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.results import parse_error, parse_ok
@@ -24,12 +25,6 @@ from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.responses import Responses
 
 pytestmark = pytest.mark.mariadb
-
-
-async def _until(proxy: Cluster, condition: Any) -> None:
-    with trio.fail_after(60):
-        while not condition():
-            await trio.sleep(0.005)
 
 
 def _expect(connection: Any, sql: str, errno: int) -> str:
@@ -218,9 +213,7 @@ async def test_transaction_is_on_the_new_leader_what_it_was_to_be(servers: Pair,
             await proxy.run(_expect, connection, "UPDATE t SET v = 'one' WHERE id = 1", 1792)
             await proxy.run(rows, connection, "SELECT COUNT(*) FROM t")
             # InnoDB makes this list anew only if nobody has read it for a tenth of a second.
-            with trio.fail_after(60):
-                while not (found := await proxy.run(rows, connection, level)):
-                    await trio.sleep(0.2)
+            found = await until(lambda: proxy.run(rows, connection, level), every=0.2)
             assert found == [("SERIALIZABLE",)]
             await proxy.run(connection.commit)
             # The next one is as always.
@@ -295,7 +288,7 @@ async def test_first_write_of_a_transaction_that_a_demoted_leader_refuses_runs_o
                 async with trio.open_nursery() as nursery:
                     update = f"UPDATE t SET v = '{text}' WHERE id = 1"
                     nursery.start_soon(proxy.run, rows, connection, update)
-                    await _until(proxy, lambda turn=turn: declined == turn)
+                    await until(lambda turn=turn: declined == turn)
                     servers.primary.execute("SET GLOBAL read_only = 0")
                     proxy.change(term=turn + 1)
             finally:
@@ -365,7 +358,7 @@ async def test_statement_of_several_steps_is_not_begun_again_by_the_next_leader(
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(proxy.run, take_steps)
-                await _until(proxy, lambda: servers.primary.execute(steps))
+                await until(lambda: servers.primary.execute(steps))
                 servers.primary.execute("SET GLOBAL read_only = 1")
                 await gate.query("DO RELEASE_LOCK('gate')")
         finally:
@@ -400,11 +393,11 @@ async def test_client_that_has_got_a_part_when_a_leaving_leader_interrupts_is_to
             await gate.query("SELECT v FROM demo.t FOR UPDATE")
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(proxy.run, ask)
-                await _until(proxy, lambda: servers.primary.execute(running))
+                await until(lambda: servers.primary.execute(running))
                 [(id,)] = servers.primary.execute(running)
                 proxy.change(writable=False)
                 servers.primary.execute(f"KILL QUERY {id}")
-                await _until(proxy, lambda turn=turn: len(told) == turn)
+                await until(lambda turn=turn: len(told) == turn)
                 await gate.query("ROLLBACK")
                 proxy.change(term=turn + 1, writable=True)
             assert told[-1][0] == 1213
@@ -430,11 +423,11 @@ async def test_statement_that_a_leaving_leader_interrupts_runs_on_the_next_one(s
             await gate.query("SELECT v FROM demo.counted FOR UPDATE")
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(proxy.run, rows, connection, "UPDATE counted SET v = v + 1")
-                await _until(proxy, lambda: servers.primary.execute(running))
+                await until(lambda: servers.primary.execute(running))
                 [(id,)] = servers.primary.execute(running)
                 proxy.change(writable=False)
                 servers.primary.execute(f"KILL QUERY {id}")
-                await _until(proxy, lambda: not servers.primary.execute(running))
+                await until(lambda: not servers.primary.execute(running))
                 await gate.query("ROLLBACK")
                 proxy.change(term=turn + 1, writable=True)
             assert servers.primary.execute(count) == ((turn,),)
@@ -468,8 +461,7 @@ async def test_insert_that_waits_for_its_number_when_it_is_interrupted_runs_on_t
             await gate.query("DO GET_LOCK('gate', 60)")
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(other.query, taking)
-                await _until(
-                    proxy,
+                await until(
                     lambda: servers.primary.execute(
                         "SELECT 1 FROM information_schema.PROCESSLIST WHERE STATE = 'User lock'"
                     ),
@@ -663,9 +655,7 @@ async def test_statement_that_commits_nothing_runs_again_when_its_leader_dies(
         servers.primary.pause()
         try:
             await client.send(b"\x03" + statement.encode())
-            with trio.fail_after(60):
-                while not any(row["Runs_on"] for row in await proxy.sessions()):
-                    await trio.sleep(0.01)
+            await proxy.until_sessions(lambda found: any(row["Runs_on"] for row in found))
             proxy.change(term=2)
             for stream in proxy.leader_streams:
                 await trio.aclose_forcefully(stream)
@@ -690,7 +680,7 @@ async def test_session_whose_statement_is_lost_does_not_go_on_without_its_tempor
         errno = 1213 if begin == "BEGIN" else 1180
         async with trio.open_nursery() as nursery:
             nursery.start_soon(proxy.run, _expect, connection, "INSERT INTO shadowed SELECT SLEEP(99)", errno)
-            await _until(proxy, lambda: servers.primary.execute(running))
+            await until(lambda: servers.primary.execute(running))
             [(id,)] = servers.primary.execute(running)
             servers.primary.execute(f"KILL {id}")
             proxy.change(term=2)
@@ -718,7 +708,7 @@ async def test_statement_in_flight_when_the_leader_dies_has_an_unknown_outcome(s
         await client.query("SET autocommit = 1")
         await client.query("UPDATE t SET v = 'one' WHERE id = 1")
         await client.send(b"\x03UPDATE t SET v = 'one' WHERE id = 1 AND SLEEP(60) = 0")
-        await _until(proxy, lambda: len(_sleeping(servers)) == 1)
+        await until(lambda: len(_sleeping(servers)) == 1)
         for stream in proxy.leader_streams:
             await trio.aclose_forcefully(stream)
         (answer,) = await client.answer(3)
@@ -743,7 +733,7 @@ async def test_unknown_outcome_is_told_by_the_command_line_client_in_words(serve
                 assert b"look before trying again" in ended.stderr
 
             nursery.start_soon(client)
-            await _until(proxy, lambda: len(_sleeping(servers)) == 1)
+            await until(lambda: len(_sleeping(servers)) == 1)
             proxy.change(term=2)
         servers.primary.execute(f"KILL {_sleeping(servers)[0]}")
 
@@ -751,7 +741,7 @@ async def test_unknown_outcome_is_told_by_the_command_line_client_in_words(serve
 async def test_old_leader_that_does_not_answer_is_cut_off(servers: Pair) -> None:
     async with cluster(servers) as proxy, raw_client(proxy) as client:
         await client.send(b"\x03UPDATE t SET v = 'one' WHERE id = 1 AND SLEEP(60) = 0")
-        await _until(proxy, lambda: len(_sleeping(servers)) == 1)
+        await until(lambda: len(_sleeping(servers)) == 1)
         proxy.change(term=2)
         (answer,) = await client.answer(3)
         assert (parse_error(answer).errno, parse_error(answer).sqlstate) == (1180, "HY000")
@@ -843,7 +833,7 @@ async def test_no_ok_before_the_log_has_committed_the_gtid(
         proxy.hold_commits = True
         before = servers.primary.execute("SELECT @@gtid_binlog_pos")
         await client.send(b"\x03" + sql.encode())
-        await _until(proxy, lambda: servers.primary.execute("SELECT @@gtid_binlog_pos") != before)
+        await until(lambda: servers.primary.execute("SELECT @@gtid_binlog_pos") != before)
         with trio.move_on_after(0.3):
             await client.answer(3)
         assert not client.tracker.done
@@ -860,7 +850,7 @@ async def test_ok_whose_term_ends_uncommitted_becomes_an_unknown_outcome(servers
         proxy.hold_commits = True
         before = servers.primary.execute("SELECT @@gtid_binlog_pos")
         await client.send(b"\x03INSERT INTO t (v) VALUES ('y')")
-        await _until(proxy, lambda: servers.primary.execute("SELECT @@gtid_binlog_pos") != before)
+        await until(lambda: servers.primary.execute("SELECT @@gtid_binlog_pos") != before)
         # The next term's numbers prove nothing about this term's group.
         proxy.change(term=2, committed_sequence=1 << 40)
         (answer,) = await client.answer(3)

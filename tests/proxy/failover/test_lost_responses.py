@@ -1,11 +1,11 @@
 """A leader that dies between its commit and its answer: the client is told what the log says."""
 
 import pytest
-import trio
 
 from tests.support.proxy.dying_leader import content, dying, fill, told
 from tests.support.proxy.pair import NO_REPLAY, Pair, cluster
 from tests.support.proxy.raw_client import MODERN_CLIENT, execution, raw_client
+from tests.support.waiting import until
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.results import parse_error
 
@@ -213,9 +213,7 @@ async def test_ok_of_a_leader_that_is_replaced_is_checked_in_the_log(servers: Pa
         proxy.hold_commits = True
         before = content(proxy)
         await client.send(b"\x03INSERT INTO n (v) VALUES ('x')")
-        with trio.fail_after(60):
-            while content(proxy) == before:
-                await trio.sleep(0.002)
+        await until(lambda: content(proxy) != before, every=0.002)
         proxy.forgets = not kept
         proxy.change(term=2)
         answer = await client.answer(Command.QUERY)

@@ -9,7 +9,8 @@ import trio
 from tests.support.proxy.dying_leader import content, fill
 from tests.support.proxy.pair import Cluster, Pair, cluster
 from tests.support.proxy.raw_client import RawClient, raw_client
-from tests.support.proxy.replays import errno_of, fail_over, lose_leader, run, until
+from tests.support.proxy.replays import errno_of, fail_over, lose_leader, run
+from tests.support.waiting import until
 from wolfscale.proxy.execution import replayed_ids
 
 pytestmark = pytest.mark.mariadb

@@ -9,7 +9,8 @@ import pytest
 from tests.support.proxy.dying_leader import content, dying, fill, told
 from tests.support.proxy.pair import LIMITS, NO_REPLAY, Cluster, Pair, cluster
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, RawClient, execution, raw_client
-from tests.support.proxy.replays import errno_of, fail_over, lose_leader, run, until
+from tests.support.proxy.replays import errno_of, fail_over, lose_leader, run
+from tests.support.waiting import until
 from wolfscale.mysql.constants import Capability, ColumnType, Command
 from wolfscale.proxy.session import replay_starter
 

@@ -16,6 +16,7 @@ import trio.testing
 
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, execution
+from tests.support.waiting import until
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost, ProtocolError, ServerError
@@ -196,7 +197,7 @@ async def _hostile(proxy: Cluster, chance: random.Random, markers: Markers) -> N
                         await connection.packets.receive_raw()
 
 
-async def _honest(proxy: Cluster, chance: random.Random, markers: Markers, until: float) -> int:
+async def _honest(proxy: Cluster, chance: random.Random, markers: Markers, ends_at: float) -> int:
     """A client beside them: each answer must be the right one."""
     own = markers.give(chance)
     stream = Tampering(await trio.open_tcp_stream(*proxy.address), chance, markers, own, rate=0)
@@ -204,7 +205,7 @@ async def _honest(proxy: Cluster, chance: random.Random, markers: Markers, until
     asked = 0
     try:
         await connection.query(f"SET @own = '{own.decode()}'")
-        while trio.current_time() < until:
+        while trio.current_time() < ends_at:
             asked += 1
             assert (
                 await connection.value(f"SELECT CONCAT('{own.decode()}', {asked})")
@@ -259,21 +260,19 @@ async def test_hostile_conversations_harm_nobody(servers: Pair, caplog: pytest.L
     async with cluster(servers) as proxy:
         # What is made once for good is made before anything is counted.
         await _honest(proxy, random.Random(0), markers, trio.current_time() + 0.1)
-        with trio.fail_after(60):
-            while proxy.listener.statistics.sessions or _backend_sessions(servers):
-                await trio.sleep(0.01)
+        await until(lambda: not proxy.listener.statistics.sessions and not _backend_sessions(servers))
         before = _descriptors()
-        until = trio.current_time() + SECONDS
+        ends_at = trio.current_time() + SECONDS
 
         async def attack(own_chance: random.Random) -> None:
             nonlocal conversations
-            while trio.current_time() < until:
+            while trio.current_time() < ends_at:
                 await _hostile(proxy, own_chance, markers)
                 conversations += 1
 
         async def be_honest(own_chance: random.Random) -> None:
             nonlocal answered
-            answered += await _honest(proxy, own_chance, markers, until)
+            answered += await _honest(proxy, own_chance, markers, ends_at)
 
         async with trio.open_nursery() as nursery:
             for _ in range(HOSTILE):
@@ -282,11 +281,9 @@ async def test_hostile_conversations_harm_nobody(servers: Pair, caplog: pytest.L
                 nursery.start_soon(be_honest, random.Random(chance.getrandbits(64)))
         print(f"{conversations} hostile conversations, {answered} honest rounds")
         with trio.fail_after(60):
-            while proxy.listener.statistics.sessions or _backend_sessions(servers):
-                await trio.sleep(0.01)
+            await until(lambda: not proxy.listener.statistics.sessions and not _backend_sessions(servers))
             # A closed socket's descriptor goes when its task has ended.
-            while _descriptors() > before:
-                await trio.sleep(0.01)
+            await until(lambda: _descriptors() <= before)
         assert markers.leaks == []
         assert [record.getMessage() for record in caplog.records if record.levelname == "ERROR"] == []
         assert conversations >= MIN_CONVERSATIONS

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from tests.support.proxy.examples import examples
 from tests.support.proxy.pair import Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, raw_client
+from tests.support.waiting import until
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError
@@ -50,9 +51,7 @@ async def _still_serves(proxy: Cluster) -> None:
             assert rows(connection, "SELECT v FROM t WHERE id = 1") == [("one",)]
 
     await proxy.run(client)
-    with trio.fail_after(60):
-        while proxy.listener.statistics.sessions:
-            await trio.sleep(0.005)
+    await until(lambda: not proxy.listener.statistics.sessions)
 
 
 async def test_garbage_instead_of_a_login_is_survived(servers: Pair) -> None:

@@ -10,6 +10,7 @@ import trio
 import trio.testing
 
 from tests.support.proxy.pair import Pair, cluster, rows
+from tests.support.waiting import until
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
 from wolfscale.proxy.cluster.limits import SessionLimits
@@ -77,9 +78,7 @@ async def test_flood_of_silent_connections_from_one_address_keeps_nobody_else_ou
         async with trio.open_nursery() as nursery:
             await nursery.start(listener.serve, [listening])
             flood = [await _from("127.0.0.2", port) for _ in range(35)]
-            with trio.fail_after(60):
-                while listener.statistics.refused_connections < 5:
-                    await trio.sleep(0.005)
+            await until(lambda: listener.statistics.refused_connections >= 5)
             assert listener.statistics.sessions == 30
             proxy.address = ("127.0.0.1", port)
 
@@ -90,9 +89,7 @@ async def test_flood_of_silent_connections_from_one_address_keeps_nobody_else_ou
             await proxy.run(client)
             for stream in flood:
                 await stream.aclose()
-            with trio.fail_after(60):
-                while listener.statistics.sessions:
-                    await trio.sleep(0.005)
+            await until(lambda: not listener.statistics.sessions)
             assert listener._admission.addresses == 0
             nursery.cancel_scope.cancel()
 

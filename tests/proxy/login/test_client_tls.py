@@ -16,6 +16,7 @@ from tests.support.proxy.examples import examples
 from tests.support.proxy.logins import CERTIFICATE, offered
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import MODERN_CLIENT
+from tests.support.waiting import until
 from wolfscale.mysql.constants import Capability
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.handshake import build_tls_request, is_tls_request
@@ -165,9 +166,7 @@ async def _rest(stream: trio.SocketStream) -> bytes:
 
 async def _failed_logins(proxy: Cluster, count: int) -> None:
     """Wait for the proxy to be done with clients that are gone."""
-    with trio.fail_after(60):
-        while proxy.listener.statistics.sessions:
-            await trio.sleep(0.005)
+    await until(lambda: not proxy.listener.statistics.sessions)
     assert proxy.listener.statistics.log_ins_failed == count
 
 

@@ -13,6 +13,7 @@ import trio
 
 from tests.support.proxy.logins import offered
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
+from tests.support.waiting import until
 from wolfscale.mysql.proxy_protocol import SIGNATURE_V2, build_local, build_v1, build_v2
 from wolfscale.mysql.results import parse_error
 from wolfscale.mysql.transport import PacketStream
@@ -160,8 +161,13 @@ async def test_flood_through_the_load_balancer_keeps_out_its_own_address_only(se
                 stream = await flood.enter_async_context(await trio.open_tcp_stream(*proxy.address))
                 for byte in WITH_FIELDS:
                     await stream.send_all(bytes((byte,)))
-                while proxy.listener.statistics.sessions_total < count or "127.0.0.1" in admission._addresses:
-                    await trio.sleep(0.001)
+                await until(
+                    lambda count=count: (
+                        proxy.listener.statistics.sessions_total >= count
+                        and "127.0.0.1" not in admission._addresses
+                    ),
+                    every=0.001,
+                )
             assert parse_error(await PacketStream(stream).read()).errno == 1040
         assert await proxy.run(outcome, proxy.address, build_v2(("10.9.9.9", 1))) == "app@10.9.9.9"
 

@@ -6,12 +6,12 @@ from typing import Any
 
 import pymysql
 import pytest
-import trio
 from msgspec.structs import replace
 
 from tests.support.proxy.logins import command_line, offered, refusal
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, RawClient, raw_client
+from tests.support.waiting import until
 from wolfscale.mysql.auth import scramble, sha1_of_password
 from wolfscale.mysql.constants import Capability
 from wolfscale.mysql.handshake import HandshakeResponse, build_handshake_response, parse_greeting
@@ -73,9 +73,7 @@ def _ask(proxy: Cluster, *statements: str, **options: Any) -> list[tuple[Any, ..
 async def _until_left(proxy: Cluster) -> None:
     """The last session's connection is there for the next one."""
     spares = proxy.listener._worker.pool
-    with trio.fail_after(60):
-        while not any(spares._spare.values()):
-            await trio.sleep(0.01)
+    await until(lambda: any(spares._spare.values()))
 
 
 async def test_next_session_finds_nothing_of_the_one_before(
@@ -90,9 +88,8 @@ async def test_next_session_finds_nothing_of_the_one_before(
             await _until_left(proxy)
             await proxy.run(_ask, proxy, leave, "SELECT * FROM t", "COMMIT")
         assert taken_over == [False, *[True] * 6]
-        with trio.fail_after(60):
-            while proxy.listener.statistics.reused_connections < 6:  # counted when a session has ended
-                await trio.sleep(0.01)
+        # A connection is counted when its session has ended.
+        await until(lambda: proxy.listener.statistics.reused_connections >= 6)
 
 
 @pytest.mark.parametrize("capabilities", [OLD_CLIENT, MODERN_CLIENT], ids=["old", "modern"])

@@ -8,6 +8,7 @@ import pytest
 import trio
 
 from tests.support.proxy.pair import Pair, cluster, rows
+from tests.support.waiting import until
 from wolfscale.proxy import listener
 from wolfscale.proxy.login.reserve import MAX_CANDIDATES, MAX_LOGINS, RESERVED_SESSIONS
 
@@ -18,12 +19,6 @@ def _error_of(connect) -> int:
     with pytest.raises(pymysql.err.OperationalError) as refused:
         connect()
     return refused.value.args[0]
-
-
-async def _until(condition) -> None:
-    with trio.fail_after(60):
-        while not condition():
-            await trio.sleep(0.005)
 
 
 @pytest.fixture(autouse=True)
@@ -54,7 +49,7 @@ async def test_administrator_enters_a_full_proxy_and_makes_room(servers: Pair, *
                 shown = await proxy.run(rows, keepers[0], "SHOW PROCESSLIST")
                 assert (first.thread_id(), "crowd") in [row[:2] for row in shown]
                 await proxy.run(rows, keepers[0], f"KILL {first.thread_id()}")
-            await _until(lambda: not statistics.sessions)
+            await until(lambda: not statistics.sessions)
             opened.enter_context(await proxy.run(crowd))
         assert statistics.refused_connections == 2
 
@@ -74,7 +69,7 @@ async def test_silent_clients_beyond_the_limit_keep_no_administrator_out(
 
         for _ in range(MAX_CANDIDATES):
             await silent("127.0.0.2")
-        await _until(lambda: statistics.sessions + statistics.refused_connections == MAX_CANDIDATES)
+        await until(lambda: statistics.sessions + statistics.refused_connections == MAX_CANDIDATES)
         assert MAX_LOGINS < statistics.sessions < MAX_CANDIDATES
         (await proxy.run(proxy.connect)).close()
 

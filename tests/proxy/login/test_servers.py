@@ -9,6 +9,7 @@ import trio
 from tests.support.mariadb import give_to_server_user, scratch_directory
 from tests.support.proxy.logins import command_line, refusal
 from tests.support.proxy.pair import PASSWORD, Pair, cluster, rows
+from tests.support.waiting import until
 from wolfscale.proxy.login.client_tls import ClientTls
 from wolfscale.security.certificates import ServerCertificate
 
@@ -144,9 +145,7 @@ async def test_address_that_is_blocked_for_its_errors_is_alone_with_that(servers
                 await sock.connect(proxy.address)
                 async with trio.SocketStream(sock) as stream:
                     assert await stream.receive_some()
-            with trio.fail_after(60):
-                while broken_logins() < before + 5:
-                    await trio.sleep(0.005)
+            await until(lambda: broken_logins() >= before + 5)
             number, message = await refusal(proxy, bind_address="127.0.0.2")
             assert number == 1129
             assert "is blocked because of many connection errors" in message

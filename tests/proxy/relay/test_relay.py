@@ -3,7 +3,6 @@
 import os
 import socket
 import struct
-from typing import Any
 
 import pymysql
 import pytest
@@ -11,6 +10,7 @@ import trio
 
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, RawClient, execution, raw_client
+from tests.support.waiting import until
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost
@@ -28,12 +28,6 @@ PING = bytes((Command.PING,))
 QUIT = bytes((Command.QUIT,))
 BIG = "SELECT REPEAT('x', 1000000) FROM seq_1_to_1000 LIMIT {}"
 """A result of so many megabytes, made as it is sent."""
-
-
-async def _until(condition: Any) -> None:
-    with trio.fail_after(60):
-        while not condition():
-            await trio.sleep(0.005)
 
 
 def query(sql: str) -> bytes:
@@ -131,7 +125,7 @@ async def test_no_ok_of_a_carried_write_leaves_before_the_log_has_it(
         proxy.hold_commits = True
         before = servers.primary.execute("SELECT @@gtid_binlog_pos")
         await client.send(b"\x03INSERT INTO t (v) VALUES ('y')")
-        await _until(lambda: servers.primary.execute("SELECT @@gtid_binlog_pos") != before)
+        await until(lambda: servers.primary.execute("SELECT @@gtid_binlog_pos") != before)
         with trio.move_on_after(0.3):
             await client.answer(3)
         assert not client.tracker.done
@@ -234,7 +228,7 @@ async def test_client_that_closes_its_side_gets_its_answers_first(servers: Pair)
         assert (await client.answer(Command.QUERY))[-2][1:] == b"two"
         with pytest.raises(ConnectionLost):
             await client.packets.read()
-        await _until(lambda: proxy.listener.statistics.sessions == 0)
+        await until(lambda: proxy.listener.statistics.sessions == 0)
 
 
 async def test_client_that_stops_reading_stops_its_server_and_goes_on(servers: Pair) -> None:
@@ -243,7 +237,7 @@ async def test_client_that_stops_reading_stops_its_server_and_goes_on(servers: P
         await known(slow, BIG.format(1))
         await known(other, READ.format(1))
         await slow.send(query(BIG.format(300))[4:])
-        await _until(
+        await until(
             lambda: (
                 servers.replica.execute(
                     "SELECT COUNT(*) FROM information_schema.processlist WHERE state = 'Writing to net'"
@@ -307,7 +301,7 @@ async def test_read_in_flight_when_its_server_dies_is_answered_by_another_connec
         running = (
             "SELECT id FROM information_schema.processlist WHERE info LIKE 'SELECT COUNT(*) FROM t WHERE%'"
         )
-        await _until(lambda: servers.replica.execute(running))
+        await until(lambda: servers.replica.execute(running))
         for row in servers.replica.execute(running):
             servers.replica.execute(f"KILL {row[0]}")
         answer = await client.answer(Command.QUERY)
@@ -323,7 +317,7 @@ async def test_write_in_flight_when_the_leader_dies_has_an_unknown_outcome(serve
         await known(client, text.format(0))
         await client.send(query(text.format(60))[4:])
         running = "SELECT id FROM information_schema.processlist WHERE info LIKE 'UPDATE%SLEEP(60)%'"
-        await _until(lambda: servers.primary.execute(running))
+        await until(lambda: servers.primary.execute(running))
         for stream in proxy.leader_streams:
             await trio.aclose_forcefully(stream)
         (answer,) = await client.answer(Command.QUERY)
@@ -339,7 +333,7 @@ async def test_transaction_in_flight_when_its_leader_is_cut_off_is_to_be_tried_a
         await client.query("BEGIN")
         await client.send(query(text.format(60))[4:])
         running = "SELECT id FROM information_schema.processlist WHERE info LIKE 'UPDATE%SLEEP(60)%'"
-        await _until(lambda: servers.primary.execute(running))
+        await until(lambda: servers.primary.execute(running))
         proxy.change(term=2)
         (answer,) = await client.answer(Command.QUERY)
         assert (parse_error(answer).errno, parse_error(answer).sqlstate) == (1213, "40001")
@@ -382,7 +376,7 @@ async def test_proxy_that_is_stopped_closes_everything(servers: Pair) -> None:
                 )
             stream = await _logged_in(proxy, sql)
             clients.append(stream)
-        await _until(
+        await until(
             lambda: (
                 servers.replica.execute(
                     "SELECT COUNT(*) FROM information_schema.processlist WHERE info LIKE 'SELECT SLEEP(60)'"
@@ -398,9 +392,7 @@ async def test_proxy_that_is_stopped_closes_everything(servers: Pair) -> None:
             except trio.BrokenResourceError:
                 pass
         await stream.aclose()
-    with trio.fail_after(60):
-        while _descriptors() - before:
-            await trio.sleep(0.01)
+    await until(lambda: not _descriptors() - before)
     for sql in ("SELECT SLEEP(60)", "UPDATE t SET v = 'x' WHERE SLEEP(60)"):
         for server in (servers.replica, servers.primary):
             for row in server.execute(
@@ -429,7 +421,7 @@ async def test_client_that_vanishes_with_a_command_under_way_leaves_nothing(serv
         await stream.receive_some(100_000)
         stream.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         await stream.aclose()
-        await _until(lambda: proxy.listener.statistics.sessions == 0)
+        await until(lambda: proxy.listener.statistics.sessions == 0)
         assert proxy.listener.statistics.sessions_failed == 0
 
 
@@ -459,7 +451,7 @@ async def test_busy_sessions_all_make_progress(servers: Pair) -> None:
             async with trio.open_nursery() as nursery:
                 for number in range(sessions):
                     nursery.start_soon(work, proxy, number, start)
-                await _until(lambda: len(ready) == sessions)
+                await until(lambda: len(ready) == sessions)
                 start.set()
         assert done == [commands] * sessions
         assert least_when_first_ended[0] > commands // 4
@@ -510,5 +502,5 @@ async def test_session_under_tls_is_carried_like_a_plain_one(servers: Pair) -> N
                 assert (await client.answer(Command.QUERY))[-2][1:] == b"two"
             assert proxy.listener.statistics.relayed_statements == relayed + 506
             await client.send(QUIT)
-            await _until(lambda: proxy.listener.statistics.sessions == 1)
+            await until(lambda: proxy.listener.statistics.sessions == 1)
             await secured.aclose()

@@ -1,11 +1,11 @@
 """What replicas make of virtual columns that each session computes differently: a limit, written in docs/."""
 
-import time
 from collections.abc import Iterator
 
 import pytest
 
 from tests.support.proxy.pair import Pair
+from tests.support.waiting import until_blocking
 
 pytestmark = pytest.mark.mariadb
 
@@ -48,12 +48,13 @@ def test_fact_31_replica_finds_no_row_by_a_virtual_column_that_depends_on_the_se
 
 def _applies(pair: Pair, position: str) -> bool:
     """Whether the replica comes to a position; false: it has stopped before."""
-    deadline = time.monotonic() + 60
-    while time.monotonic() < deadline:
-        if pair.replica.execute("SELECT @@gtid_slave_pos")[0][0] == position:
-            return True
+
+    def has_come() -> bool:
+        return pair.replica.execute("SELECT @@gtid_slave_pos")[0][0] == position
+
+    def has_stopped() -> bool:
         # This counts SQL threads. Slave_running is also OFF while the I/O thread is connecting.
-        if pair.replica.execute("SHOW STATUS LIKE 'Slaves_running'")[0][1] == "0":
-            return False
-        time.sleep(0.05)
-    raise AssertionError(f"the replica neither stops nor comes to {position}")
+        return pair.replica.execute("SHOW STATUS LIKE 'Slaves_running'")[0][1] == "0"
+
+    until_blocking(lambda: has_come() or has_stopped(), f"the replica neither stops nor comes to {position}")
+    return has_come()

@@ -4,7 +4,7 @@ import contextlib
 import functools
 import itertools
 import socket
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 
 import pytest
 import trio
@@ -13,6 +13,7 @@ from tests.support.proxy.compressed_client import CompressedClient
 from tests.support.proxy.logins import offered
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster
 from tests.support.proxy.raw_client import MODERN_CLIENT, RawClient
+from tests.support.waiting import until
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.framing import packet
@@ -27,22 +28,18 @@ IN_STEPS = "ALTER TABLE {t} ADD u CHAR(36) DEFAULT UUID()"
 _numbers = itertools.count()
 
 
-async def _until(condition: Callable[[], object]) -> None:
-    with trio.fail_after(60):
-        while not condition():
-            await trio.sleep(0.02)
-
-
 async def _until_running(server: Connection, table: str, *, count: int, ms: int = 100) -> None:
     running = f"INFO LIKE '%{table}%' AND USER = 'app' AND TIME_MS >= {ms}"
     sql = f"SELECT 1 FROM information_schema.PROCESSLIST WHERE {running}"
-    with trio.fail_after(60):
-        while len((await server.query(sql)).rows) != count:
-            await trio.sleep(0.1)
+
+    async def so_many_run() -> bool:
+        return len((await server.query(sql)).rows) == count
+
+    await until(so_many_run, every=0.1)
 
 
 async def _until_empty(proxy: Cluster) -> None:
-    await _until(lambda: not proxy.listener.statistics.sessions)
+    await until(lambda: not proxy.listener.statistics.sessions)
     assert not proxy.listener.statistics.sessions_failed
 
 
@@ -183,7 +180,7 @@ async def test_alter_in_steps_that_has_its_lock_is_finished(
             await client.send(
                 f"\3ALTER TABLE {table} ADD u TEXT DEFAULT SHA2(REPEAT(UUID(), 400000), 512)".encode()
             )
-            await _until(lambda: proxy.intents)
+            await until(lambda: proxy.intents)
         await _until_empty(proxy)
         assert [row[0] for row in (await holder.query(f"DESCRIBE {table}")).rows] == ["id", "v", "u"]
 

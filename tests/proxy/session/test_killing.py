@@ -11,6 +11,7 @@ import trio
 from pymysql.constants import CLIENT
 
 from tests.support.proxy.pair import Cluster, Pair, cluster, rows
+from tests.support.waiting import until
 from wolfscale.proxy.cluster.kill_calls import KillCall
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.errors import ControlLost
@@ -58,9 +59,7 @@ async def _run_until(
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(proxy.run, run)
-        with trio.fail_after(60):
-            while not where():
-                await trio.sleep(0.02)
+        await until(where)
         await proxy.run(kill)
     return outcome[0]
 
@@ -161,9 +160,7 @@ async def test_kill_ends_a_session_that_runs_a_statement(servers: Pair, leads: b
         )
         assert outcome == LOST
         # It was not begun again on the other server.
-        with trio.fail_after(60):
-            while _is_running(servers.primary, "SELECT COUNT(*) FROM seq_1")():
-                await trio.sleep(0.02)
+        await until(lambda: not _is_running(servers.primary, "SELECT COUNT(*) FROM seq_1")())
         assert len(proxy.interrupted) == 1
         assert await proxy.run(_error, victim, "SELECT 1") in (2006, 2013, 0)
         assert proxy.listener.statistics.sessions_failed == 0
@@ -335,9 +332,7 @@ async def _kill_while_waiting(proxy: Cluster, victim: Any, sql: str, kill: str) 
             outcome.append(await proxy.run(_error, victim, sql))
 
         nursery.start_soon(run)
-        with trio.fail_after(60):
-            while not waits.state.startswith("Waiting"):
-                await trio.sleep(0.005)
+        await until(lambda: waits.state.startswith("Waiting"))
         killed = await proxy.kill(KillCall(connection=kill == "KILL", by="app", id=number))
         assert killed.done == 1
     return outcome[0]

@@ -9,6 +9,7 @@ import pytest
 import trio
 
 from tests.support.proxy.pair import Cluster, Pair, cluster, rows
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.mariadb
 
@@ -39,11 +40,9 @@ async def _load_behind_a_lock(
         async with trio.open_nursery() as nursery:
             nursery.start_soon(proxy.run, run)
             with trio.fail_after(60):
-                while not (found := servers.primary.execute(LOADING)):
-                    await trio.sleep(POLL_SECONDS)
+                found = await until(lambda: servers.primary.execute(LOADING), every=POLL_SECONDS)
                 end(found[0][0])
-                while servers.primary.execute(LOADING):
-                    await trio.sleep(POLL_SECONDS)
+                await until(lambda: not servers.primary.execute(LOADING), every=POLL_SECONDS)
             proxy.change(term=proxy.views.current.term + 1, writable=True)
         await gate.query("ROLLBACK")
     [error] = errors

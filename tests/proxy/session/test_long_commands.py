@@ -11,6 +11,7 @@ import trio
 from tests.support.proxy.compressed_client import compressed_client
 from tests.support.proxy.pair import LIMITS, Cluster, Pair, cluster
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, RawClient, execution, raw_client
+from tests.support.waiting import until
 from wolfscale.mysql.constants import MAX_PACKET_PAYLOAD, Capability, Command
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.mysql.framing import pieces
@@ -420,8 +421,9 @@ async def half_sent(client: RawClient, payload: bytes) -> AsyncIterator[bytes]:
 
 
 async def until_receiving(proxy: Cluster, id: int) -> None:
-    while [row["State"] for row in await proxy.sessions() if row["Id"] == str(id)] != [RECEIVING]:
-        await trio.sleep(0.01)
+    await proxy.until_sessions(
+        lambda found: [row["State"] for row in found if row["Id"] == str(id)] == [RECEIVING]
+    )
 
 
 async def session_id(client: RawClient) -> int:
@@ -518,11 +520,12 @@ async def until_closed(client: RawClient) -> None:
 
 async def leader_id_of(proxy: Cluster, id: int) -> int:
     """The id of a session's connection on the leader, as soon as it has one."""
-    while True:
+
+    async def leader_id() -> str:
         [text] = [row["Leader_id"] for row in await proxy.sessions() if row["Id"] == str(id)]
-        if text:
-            return int(text)
-        await trio.sleep(0.01)
+        return text
+
+    return int(await until(leader_id))
 
 
 async def test_part_of_a_parameter_that_is_killed_fails_at_the_execution(allowing: Pair) -> None:
@@ -587,8 +590,7 @@ async def test_call_that_is_cut_short_leaves_no_intent_mark(allowing: Pair, end:
                         assert parse_error((await client.answer(Command.QUERY))[0]).errno == 1317
                     else:
                         await client.packets.aclose_forcefully()
-        while len(proxy.intents) < 2:
-            await trio.sleep(0.01)
+        await until(lambda: len(proxy.intents) >= 2)
         assert [what for what, _ in proxy.intents] == ["begin", "end"]
         assert await stored(other) == []
 
@@ -598,8 +600,7 @@ async def test_call_whose_last_byte_was_sent_keeps_its_intent_mark(allowing: Pai
     async with client_of(allowing) as (proxy, client):
         await client.send(QUERY + b"CALL sleep_long('" + b"c" * (20 * MEBIBYTE) + b"')")
         running = "SELECT id FROM information_schema.processlist WHERE state = 'User sleep'"
-        while not (found := allowing.primary.execute(running)):
-            await trio.sleep(0.01)
+        found = await until(lambda: allowing.primary.execute(running))
         proxy.leader_streams[-1].close()
         [packet] = await client.answer(Command.QUERY)
         assert (parse_error(packet).errno, parse_error(packet).sqlstate) == (1180, "HY000")

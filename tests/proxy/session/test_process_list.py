@@ -13,6 +13,7 @@ import trio
 
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import raw_client
+from tests.support.waiting import until
 from wolfscale.mysql.constants import Command
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import node_name
@@ -59,12 +60,11 @@ def _row(connection: Any, id: int) -> dict[str, str]:
 
 
 async def _row_when(proxy: Cluster, watcher: Any, id: int, state: str) -> dict[str, str]:
-    with trio.fail_after(60):
-        while True:
-            row: dict[str, str] = await proxy.run(_row, watcher, id)
-            if row["State"] == state:
-                return row
-            await trio.sleep(0.01)
+    async def row_in_state() -> dict[str, str] | None:
+        row = await proxy.run(_row, watcher, id)
+        return row if row["State"] == state else None
+
+    return await until(row_in_state, f"the state {state!r}")
 
 
 @asynccontextmanager

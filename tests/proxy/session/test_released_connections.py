@@ -11,6 +11,7 @@ import pytest
 import trio
 
 from tests.support.proxy.pair import PASSWORD, Pair, cluster, rows
+from tests.support.waiting import until
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
 from wolfscale.proxy.cluster.processes import SPARE
@@ -125,9 +126,7 @@ async def test_idle_session_has_no_connection_and_gets_one_again(servers: Pair) 
         connection = await proxy.run(proxy.connect)
         await proxy.run(rows, connection, "INSERT INTO t (v) VALUES ('released')")
         before = await proxy.run(rows, connection, "SELECT LAST_INSERT_ID(), CONNECTION_ID()")
-        with trio.fail_after(60):
-            while proxy.listener.statistics.released_connections < 2:
-                await trio.sleep(0.05)
+        await until(lambda: proxy.listener.statistics.released_connections >= 2)
         [session] = [row for row in await proxy.sessions() if SPARE not in row]
         assert (session["Command"], session["Leader_id"]) == ("Sleep", "")
         assert await proxy.run(rows, connection, "SELECT LAST_INSERT_ID(), CONNECTION_ID()") == before
@@ -160,9 +159,7 @@ async def test_each_assignment_of_one_set_lasts_as_on_a_plain_server(servers, mo
                 return [await proxy.run(rows, connection, sql) for sql in statements]
 
             before = await run("SET timestamp = 1", f"SET {of_leader}, {of_all}", settings, insert)
-            with trio.fail_after(60):
-                while any(row["Leader_id"] for row in await proxy.sessions()):
-                    await trio.sleep(0.01)
+            await proxy.until_sessions(lambda found: not any(row["Leader_id"] for row in found))
             after = await run("SELECT LAST_INSERT_ID()", insert, "SELECT id FROM ids", settings)
             return before, after, await run("SELECT NOW(6)") == await run("SELECT NOW(6)")
 
@@ -215,9 +212,7 @@ async def test_state_that_a_stored_program_has_left_is_restored_or_keeps_the_con
                 assert (not session["Leader_id"]) is is_released
                 assert await proxy.run(rows, connection, "SHOW WARNINGS") == []
                 assert await proxy.run(rows, connection, question) == expected
-            with trio.fail_after(60):
-                while proxy.listener.statistics.sessions:
-                    await trio.sleep(0.01)
+            await until(lambda: not proxy.listener.statistics.sessions)
 
 
 def _note_decisions(monkeypatch: pytest.MonkeyPatch) -> list[float]:
@@ -238,9 +233,7 @@ async def _until_decided(decided: list[float], command: Awaitable[object]) -> No
     """Run a session's last command, and wait for the decision that follows it."""
     began = time.monotonic()
     await command
-    with trio.fail_after(60):
-        while not any(idle_since >= began for idle_since in decided):
-            await trio.sleep(0.01)
+    await until(lambda: any(idle_since >= began for idle_since in decided))
 
 
 @pytest.mark.mariadb

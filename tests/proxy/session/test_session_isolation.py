@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 from pymysql.constants import COMMAND
 
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
+from tests.support.waiting import until
 from wolfscale.proxy.backend import pool
 from wolfscale.proxy.login import recent_accounts
 
@@ -195,9 +196,7 @@ async def _visit(proxy: Cluster, user: str, statements: Sequence[str], **options
             return [_outcome(connection, sql) for sql in statements]
 
     outcomes: list[object] = await proxy.run(client)
-    with trio.fail_after(60):
-        while proxy.listener.statistics.sessions:
-            await trio.sleep(0.001)
+    await until(lambda: not proxy.listener.statistics.sessions, every=0.001)
     return outcomes
 
 
@@ -208,9 +207,7 @@ async def _until_closed_ones_are_gone(proxy: Cluster) -> None:
         f"SELECT 1 FROM information_schema.PROCESSLIST WHERE USER IN {ACCOUNTS} "
         f"AND ID NOT IN ({', '.join(['0', *pooled])})"
     )
-    with trio.fail_after(60):
-        while proxy.pair.primary.execute(others):
-            await trio.sleep(0.001)
+    await until(lambda: not proxy.pair.primary.execute(others), every=0.001)
     if proxy.pair.primary.execute("XA RECOVER"):  # it outlives its session on any server
         with contextlib.suppress(pymysql.Error):
             proxy.pair.primary.execute("XA ROLLBACK 'left'")

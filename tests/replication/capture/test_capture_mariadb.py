@@ -16,6 +16,7 @@ from tests.support.replication.capture_clients import (
 )
 from tests.support.replication.memory_log import MemoryLog
 from tests.support.replication.servers import LIMIT_SECONDS, PRIMARY, TERM, capturing, connector, run
+from tests.support.waiting import until
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.mysql.client import Connection
 from wolfscale.replication.capture.capture import Capture
@@ -119,9 +120,11 @@ async def test_waiting_clients_survive_reconnects_and_are_released(
             old = capture.connection_id
             resent = capture.statistics.resent
             await run(server, f"KILL {old}")
-            with trio.fail_after(LIMIT_SECONDS):
-                while capture.connection_id == old or capture.statistics.resent == resent:
-                    await trio.sleep(0.01)
+            await until(
+                lambda old=old, resent=resent: (
+                    capture.connection_id != old and capture.statistics.resent != resent
+                )
+            )
         assert clients.done == 0
         log.release()
         await clients.wait_done(3)
@@ -300,9 +303,7 @@ async def test_hook_is_called_in_order_for_what_is_not_plain_and_holds_nobody_up
         assert capture.acknowledged.sequence == start.sequence + 6
         texts = [group.statement and group.statement.sql for group in noted]
         go.set()
-        with trio.fail_after(LIMIT_SECONDS):
-            while len(calls) < 5:
-                await trio.sleep(0.01)
+        await until(lambda: len(calls) >= 5)
     assert calls == [1, 3, 4, 5, 6]
     assert texts[0].startswith("CREATE TABLE m")
     assert "event e ON SCHEDULE" in texts[2] or "EVENT e ON SCHEDULE" in texts[2]
@@ -318,9 +319,7 @@ async def test_reading_waits_while_the_disk_is_behind(server: ScratchMariaDB, st
     ):
         log.unpersisted_bytes = 1001
         clients.start("INSERT INTO a (b) VALUES (REPEAT('x', 30000000))")
-        with trio.fail_after(LIMIT_SECONDS):
-            while capture.statistics.pauses == 0:
-                await trio.sleep(0.01)
+        await until(lambda: capture.statistics.pauses != 0)
         fragments = capture.statistics.fragments
         for _ in range(20):
             log.changes.notify()

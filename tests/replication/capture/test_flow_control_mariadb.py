@@ -3,7 +3,8 @@
 import pytest
 import trio
 
-from tests.support.single_server import fresh_node, until_true
+from tests.support.single_server import fresh_node
+from tests.support.waiting import until
 from wolfscale.replication.capture.flow_control import POLL_SECONDS, FlowControl
 from wolfscale.replication.mariadb.held_up import HeldUp
 from wolfscale.replication.mariadb.watchdog import Progress
@@ -43,7 +44,7 @@ async def test_held_commits_stay_out_of_the_log_and_survive_the_watchdog_and_a_r
                 for number in range(WRITERS):
                     writing.start_soon(primary.execute, f"INSERT INTO app.t VALUES ({number})")
                 watching.start_soon(watch.run)
-                await until_true(is_held_for_long)
+                await until(is_held_for_long)
                 assert node.log.commit_index == before
                 assert await database.value("SELECT COUNT(*) FROM app.t") == "0"
                 await database.query(f"KILL {capture.connection_id}")

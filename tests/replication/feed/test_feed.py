@@ -13,6 +13,7 @@ from tests.support.replication.feed_client import CONTROL, feed_client
 from tests.support.replication.logged_groups import FORMAT, append_group, events, fragments
 from tests.support.replication.memory_log import MemoryEntry, MemoryLog
 from tests.support.replication.servers import LIMIT_SECONDS, feeding
+from tests.support.waiting import until
 from wolfscale.mariadb_versions import is_newer
 from wolfscale.mysql.binlog.events import parse_gtid_list
 from wolfscale.mysql.binlog.format import BinlogFormat, parse_format_description
@@ -282,9 +283,7 @@ async def test_group_that_is_not_plain_is_served_between_its_hooks() -> None:
         log.commit()
         assert await client.data_events(2) == events(4, plain=False)
         hooks.settle(4)
-        with trio.fail_after(LIMIT_SECONDS):
-            while len(hooks.calls) < 6:
-                await trio.sleep(0.001)
+        await until(lambda: len(hooks.calls) >= 6, every=0.001)
     assert hooks.calls == [
         "before 0-7-2 at 2",
         "after 0-7-2 at 2",
@@ -470,8 +469,7 @@ async def test_what_is_committed_while_a_definition_is_settled_has_the_next_turn
         log.commit()
         feed.demand.renew()
         await client.data_events(2)
-        while feed.demand.lasts:
-            await trio.sleep(0.05)
+        await until(lambda: not feed.demand.lasts)
         append_group(log, 3, plain=False)
         log.commit()
         hooks.settle(2)

@@ -20,6 +20,7 @@ from tests.support.replication.servers import (
     replica_arguments,
     run,
 )
+from tests.support.waiting import until
 from wolfscale.demo.plan import free_ports
 from wolfscale.mysql.binlog.format import BinlogFormat
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
@@ -275,8 +276,7 @@ async def test_groups_of_several_server_versions_are_applied(log: MemoryLog) -> 
         await run(fresh, "STOP SLAVE", "CHANGE MASTER TO MASTER_HEARTBEAT_PERIOD=0.05", "START SLAVE")
         with trio.fail_after(60):
             await feed.changes.wait_until(lambda: feed.connected)
-            while feed.statistics.heartbeats < 3:
-                await trio.sleep(0.01)
+            await until(lambda: feed.statistics.heartbeats >= 3)
         mixed.commit()
         last = newest(mixed)
         assert last is not None
@@ -325,9 +325,7 @@ async def test_fact_03_heartbeats_do_not_disturb_the_replica(
             await run(primary, f"INSERT INTO t.no_key VALUES ({number}, 'beat')")
             await assert_equal(primary, replica, log)
             seen = feed.statistics.heartbeats
-            with trio.fail_after(60):
-                while feed.statistics.heartbeats < seen + 5:
-                    await trio.sleep(0.01)
+            await until(lambda seen=seen: feed.statistics.heartbeats >= seen + 5)
         async with await replica.connect() as admin:
             status = (await admin.query("SHOW SLAVE STATUS")).mappings()[0]
             assert (status["Slave_IO_Running"], status["Last_IO_Errno"]) == ("Yes", "0")
@@ -347,9 +345,7 @@ async def test_fact_03_replica_counts_beyond_what_a_heartbeat_says_and_goes_on(
         await run(primary, "INSERT INTO t.no_key VALUES (1, 'beyond')")
         await assert_equal(primary, replica, log)
         seen = feed.statistics.heartbeats
-        with trio.fail_after(60):
-            while feed.statistics.heartbeats < seen + 10:
-                await trio.sleep(0.01)
+        await until(lambda: feed.statistics.heartbeats >= seen + 10)
         await run(primary, "INSERT INTO t.no_key VALUES (2, 'beyond')")
         await assert_equal(primary, replica, log)
         async with await replica.connect() as admin:

@@ -5,7 +5,8 @@ from contextlib import AsyncExitStack
 import pytest
 import trio
 
-from tests.support.single_server import TIMEOUT_SECONDS, Node, fresh_node, until_true
+from tests.support.single_server import TIMEOUT_SECONDS, Node, fresh_node
+from tests.support.waiting import until
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
@@ -47,7 +48,7 @@ async def test_session_past_proxies_cannot_go_on_under_the_old_server_id() -> No
             await busy.query("SELECT SLEEP(0.3)")
 
         nursery.start_soon(run_for_a_while)
-        await until_true(lambda: _sleeps(node, busy))
+        await until(lambda: _sleeps(node, busy))
 
         def start_capture(position: Gtid | None) -> Capture:
             capture = Capture(connect=node.database.connect, log=node.log, term=TERM, start=position)
@@ -118,7 +119,7 @@ async def test_backup_of_a_replica_does_not_keep_it_from_becoming_primary() -> N
                     await backup.query("SELECT SLEEP(600)")
 
             nursery.start_soon(read_for_long)
-            await until_true(lambda: _sleeps(node, backup))
+            await until(lambda: _sleeps(node, backup))
 
             def start_capture(position: Gtid | None) -> Capture:
                 capture = Capture(connect=node.database.connect, log=node.log, term=TERM, start=position)

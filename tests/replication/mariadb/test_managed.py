@@ -19,8 +19,8 @@ from tests.support.single_server import (
     TIMEOUT_SECONDS,
     fresh_node,
     scratch,
-    until_true,
 )
+from tests.support.waiting import until
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.mariadb.children import servers_on
@@ -382,7 +382,7 @@ async def test_fact_26_read_only_gives_up_a_lock_wait_after_a_second_and_open_tr
             await client.query("INSERT INTO app.t VALUES (2)")
             assert len(await node.database.sessions.open_transactions()) == 1
             await node.database.sessions.kill_with_open_transactions()
-            await until_true(lambda: _none_open(node.database))
+            await until(lambda: _none_open(node.database))
             await node.database.set_read_only(True)
             await client.aclose()
 

@@ -4,7 +4,7 @@ import os
 import shutil
 import signal
 import subprocess
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
@@ -18,8 +18,8 @@ from tests.support.single_server import (
     Primary,
     fresh_node,
     scratch,
-    until_true,
 )
+from tests.support.waiting import until
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.proxy_protocol import build_local
@@ -49,13 +49,6 @@ async def watched_primary(
             nursery.start_soon(watch.run)
             yield node, primary, held_up, nursery
             nursery.cancel_scope.cancel()
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    async def holds() -> bool:
-        return condition()
-
-    await until_true(holds)
 
 
 async def test_primary_whose_writers_wait_for_a_lock_is_let_be_and_the_holder_is_named() -> None:
@@ -89,7 +82,7 @@ async def test_statement_that_a_backup_waits_for_is_named_as_what_keeps_writers_
         )
         async with await primary.client() as busy, await primary.client() as backup:
             nursery.start_soon(_run, busy, "UPDATE app.t SET id = id + SLEEP(600)")
-            await until_true(lambda: _state(node, busy, "User sleep"))
+            await until(lambda: _state(node, busy, "User sleep"))
             nursery.start_soon(_run, backup, "FLUSH TABLES WITH READ LOCK")
             assert await _held_up_by(held_up) == busy.connection_id
             await node.database.sessions.kill(busy.connection_id)

@@ -7,6 +7,7 @@ import pytest
 import trio
 
 from tests.support.mariadb import ScratchMariaDB
+from tests.support.waiting import until
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.mariadb import schema_changes
 from wolfscale.replication.mariadb.schema_changes import SchemaChanges
@@ -56,12 +57,12 @@ async def running(server: ScratchMariaDB, statement: str) -> AsyncIterator[None]
 async def poll_until(server: ScratchMariaDB, wanted, *, with_clients: bool = True) -> SchemaChange:
     async with await server.connect() as connection:
         changes = SchemaChanges(connection.query, lambda: True)
-        with trio.move_on_after(60):
-            while not (found := list(filter(wanted, changes.notice()))):
-                await trio.sleep(0.02)
-                await changes.poll(with_clients=with_clients)
-        assert found, changes.notice()
-        return found[0]
+
+        async def polled() -> list[SchemaChange]:
+            await changes.poll(with_clients=with_clients)
+            return list(filter(wanted, changes.notice()))
+
+        return (await until(polled, changes.notice))[0]
 
 
 @pytest.mark.mariadb

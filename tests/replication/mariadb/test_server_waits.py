@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from tests.support.single_server import TIMEOUT_SECONDS
+from tests.support.waiting import until
 from wolfscale import logs
 from wolfscale.logs import LoggedEvent
 from wolfscale.replication.mariadb.waits import SHOWN_AFTER_SECONDS, Waits
@@ -54,9 +54,7 @@ async def test_long_wait_is_logged_once_with_what_was_looked_at(clock: Clock) ->
         clock.now += 30
         async with trio.open_nursery() as nursery:
             nursery.start_soon(waits.watch)
-            with trio.fail_after(TIMEOUT_SECONDS):
-                while not events:
-                    await trio.sleep(0.01)
+            await until(lambda: events)
             nursery.cancel_scope.cancel()
     assert [(event.text, event.fields["reason"]) for event in events] == [("waiting", "a server: it says no")]
     assert events[0].fields["seconds"] == "30.0"

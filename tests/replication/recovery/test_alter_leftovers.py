@@ -4,7 +4,8 @@ import pytest
 import trio
 
 from tests.support.held_alters import PROCESSES
-from tests.support.single_server import fresh_node, run_until_killed, until_true
+from tests.support.single_server import fresh_node, run_until_killed
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.mariadb
 
@@ -27,7 +28,7 @@ async def test_fact_16_recovery_drops_the_copy_of_an_alter(definition, is_logged
             for statement in ("BEGIN", "SELECT * FROM `grün-1`.t"):
                 await reader.query(statement)
             nursery.start_soon(run_until_killed, altering, "ALTER TABLE t MODIFY n BIGINT, LOCK = SHARED")
-            await until_true(lambda: database.value(f"{PROCESSES} state LIKE 'Waiting for table meta%'"))
+            await until(lambda: database.value(f"{PROCESSES} state LIKE 'Waiting for table meta%'"))
             if is_logged:
                 await database.flush_engine_logs()
             assert list(database.data_directory.glob("*/#sql-alter*"))

@@ -12,7 +12,8 @@ import pytest
 import trio
 
 from tests.support.replication.clones import serving, set_up
-from tests.support.single_server import fresh_node, scratch_node, until_true
+from tests.support.single_server import fresh_node, scratch_node
+from tests.support.waiting import until
 from wolfscale.backup.take import take
 from wolfscale.replication.recovery import backup_flow, backup_programs, backup_spool
 from wolfscale.replication.recovery.backup_programs import RunningServer, beside, send_files
@@ -21,6 +22,8 @@ from wolfscale.replication.server_errors import CloneFailed
 
 pytestmark = pytest.mark.mariadb
 
+POLL_SECONDS = 0.005
+"""A copy of so little data is soon over, and the tests must act while it runs."""
 LOG_BYTES = 16 << 20
 CHECKPOINT = "SET GLOBAL innodb_log_checkpoint_now = ON"
 """A backup that begins with much log to copy would read ahead, perhaps to its end."""
@@ -113,9 +116,9 @@ async def test_stalled_clone_survives_more_writes_than_the_redo_log_holds(monkey
             nursery.start_soon(
                 receive_clone, recipient.database, recipient.store, source.open(), CloneState()
             )
-            await until_true(partial(has_started, node))
+            await until(partial(has_started, node), every=POLL_SECONDS)
             # The writer waits for the copy of the log, so that the speed of the machine does not matter.
-            await write_log(node, primary, 2 * LOG_BYTES, partial(until_true, is_copied))
+            await write_log(node, primary, 2 * LOG_BYTES, partial(until, is_copied, every=POLL_SECONDS))
             resumed.set()
         await recipient.boot()
         rows = await recipient.database.query("SELECT COUNT(*), COUNT(DISTINCT v) FROM app.t")
@@ -127,7 +130,7 @@ async def test_stalled_backup_whose_redo_log_is_overwritten_ends_at_once(monkeyp
     async with leading() as (node, primary):
 
         async def overwrite():
-            await until_true(partial(has_started, node))
+            await until(partial(has_started, node), every=POLL_SECONDS)
             children[0].send_signal(signal.SIGSTOP)
             await write_log(node, primary, LOG_BYTES * 5 // 4)
             children[0].send_signal(signal.SIGCONT)
@@ -140,12 +143,12 @@ async def test_stalled_backup_whose_redo_log_is_overwritten_ends_at_once(monkeyp
 async def test_stalled_backup_reads_no_data_ahead_and_blocks_no_ddl_while_another_waits(monkeypatch):
     spools, messages = recorded(monkeypatch, "Spool"), recorded(monkeypatch, "Messages")
     async with leading() as (node, primary), beside(partial(send_files, running(node), stall)):
-        await until_true(partial(has_started, node))
+        await until(partial(has_started, node), every=POLL_SECONDS)
         async with beside(partial(send_files, running(node), stall)):
             for number in range(5):
                 await primary.execute(f"ALTER TABLE app.t ADD c{number} INT, ALGORITHM=COPY")
                 lsn = await status(node, "Innodb_lsn_current")
-                await until_true(partial(has_copied, messages[0], lsn))
+                await until(partial(has_copied, messages[0], lsn))
             assert len(messages) == 1
             assert await backup_locks(node) == ["MDL_BACKUP_START"]
             assert spools[0].size_bytes <= backup_flow.PIPE_BYTES
@@ -183,12 +186,12 @@ async def test_backup_into_a_full_pipe_can_be_cancelled_and_the_pipe_closed():
                     return not select.select([], [file], [], 0)[1]
 
                 async with beside(partial(take, running(node), file, node="a", on_progress=lambda _: None)):
-                    await until_true(is_full)
+                    await until(is_full)
 
             async def is_unlocked():
                 return not await backup_locks(node)
 
-            await until_true(is_unlocked)
+            await until(is_unlocked)
             assert b"".join([piece async for piece in pipe]).startswith(b"wolfscale-backup")
 
 

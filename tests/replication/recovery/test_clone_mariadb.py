@@ -19,7 +19,8 @@ from tests.support.replication.clones import (
     socket_stream,
     still_boots,
 )
-from tests.support.single_server import MemoryLog, Node, Primary, fresh_node, scratch_node, until_true
+from tests.support.single_server import MemoryLog, Node, Primary, fresh_node, scratch_node
+from tests.support.waiting import until
 from wolfscale.mysql.binlog.gtid import parse_gtid
 from wolfscale.node import Credentials
 from wolfscale.node.peers.tls import HOSTNAME
@@ -65,7 +66,7 @@ async def test_fact_15_clone_of_a_primary_under_writers_and_ddl_goes_on_where_it
                 for number in range(3):
                     writers.start_soon(_write, primary, number * 1_000_000, stop)
                 writers.start_soon(_change_schema, primary, stop)
-                await until_true(lambda: _has_written(donor, 50))
+                await until(lambda: _has_written(donor, 50))
                 state = await clone(donor, recipient, lambda: 5)
                 stop.set()
             assert state.phase is Phase.SWAPPING
@@ -259,8 +260,7 @@ async def test_clone_whose_donor_dies_in_the_middle_says_so() -> None:
         nursery.start_soon(serve_clone, donor, theirs, lambda: None)
 
         async def die() -> None:
-            while not state.received_bytes:
-                await trio.sleep(0.001)
+            await until(lambda: state.received_bytes, every=0.001)
             ends[1].socket.shutdown(socket.SHUT_RDWR)
 
         nursery.start_soon(die)

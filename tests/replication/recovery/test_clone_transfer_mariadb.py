@@ -9,7 +9,8 @@ from tests.support.replication.clones import (
     serving,
     still_boots,
 )
-from tests.support.single_server import fresh_node, scratch_node, until_true
+from tests.support.single_server import fresh_node, scratch_node
+from tests.support.waiting import until
 from wolfscale.replication.recovery import backup_spool, clone_donor, clone_space
 from wolfscale.replication.recovery.clone import CloneState, receive_clone
 from wolfscale.replication.recovery.clone_frames import Frame
@@ -77,7 +78,7 @@ async def test_abandoned_clone_yields_to_the_next_and_cannot_be_resumed(
         abandoned = Inbox(source.open(bytes_per_second=1))
         header = await abandoned.header()
         await abandoned.next()
-        await until_true(source.backup_statements)
+        await until(source.backup_statements, every=0.005)
         await source.streams[0].aclose()
         await Inbox(source.open()).header()
         assert "a new clone" in await source.outcomes.receive()

@@ -3,7 +3,8 @@
 import pytest
 import trio
 
-from tests.support.single_server import Node, Primary, fresh_node, run_until_killed, until_true
+from tests.support.single_server import Node, Primary, fresh_node, run_until_killed
+from tests.support.waiting import until
 from wolfscale.replication.mariadb.binlog_files import delete_files
 from wolfscale.replication.mariadb.settings import Boot
 from wolfscale.replication.recovery import boot as recovery_module
@@ -411,7 +412,7 @@ async def test_change_without_a_transaction_asks_for_a_clone_only_if_it_was_kill
                 client = await primary.client()
                 insert = "INSERT INTO app.visits VALUES (2, 0), (3, SLEEP(1000))"
                 primary.nursery.start_soon(run_until_killed, client, insert)
-                await until_true(sleeps)
+                await until(sleeps)
             recovery = await node.crash()
         outcome = node.decide(recovery)
         if ended:
@@ -462,7 +463,7 @@ async def test_committed_group_that_the_log_does_not_hold_is_divergence() -> Non
             await primary.captured_everything()
             # What a KILL, or semi-synchronous replication switched off by hand, does.
             await node.database.query("SET GLOBAL rpl_semi_sync_master_enabled=0")
-            await until_true(lambda: _has(node, 2))
+            await until(lambda: _has(node, 2))
             await node.database.flush_engine_logs()
             node.log.truncate()
             recovery = await node.crash()

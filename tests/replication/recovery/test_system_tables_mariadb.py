@@ -3,7 +3,8 @@
 import pytest
 import trio
 
-from tests.support.single_server import Node, fresh_node, until_true
+from tests.support.single_server import Node, fresh_node
+from tests.support.waiting import until
 from wolfscale.replication.recovery.decision import CloneReason
 from wolfscale.replication.recovery.system_tables import tables_version, upgrade_tables, used_by_newer
 
@@ -31,7 +32,7 @@ async def test_fact_34_upgrade_of_tables_killed_with_its_server_is_done_again_an
             await connection.query(f"DROP TABLE mysql.{LACKING}")
         async with trio.open_nursery() as nursery:
             nursery.start_soon(upgrade_tables, node.database)
-            await until_true(lambda: has_table(node))
+            await until(lambda: has_table(node))
             nursery.cancel_scope.cancel()
         await node.boot_after_crash()
         await upgrade_tables(node.database)

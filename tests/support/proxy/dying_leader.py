@@ -13,6 +13,7 @@ import trio
 
 from tests.support.proxy.pair import Cluster, Pair, cluster
 from tests.support.proxy.raw_client import RawClient
+from tests.support.waiting import until
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import parse_error, parse_ok
 from wolfscale.net.streams import NonblockingStream
@@ -113,8 +114,7 @@ class Dying:
         await client.send(command)
         with trio.fail_after(60):
             await self._came.wait()
-            while self._has_unread_bytes():
-                await trio.sleep(0.002)
+            await until(lambda: not self._has_unread_bytes(), every=0.002)
         self.meanwhile()
         self._proxy.change(term=2)
         return await client.answer(command[0])
@@ -141,9 +141,9 @@ async def fill(proxy: Cluster) -> None:
         "INSERT INTO demo.n (v) VALUES ('a'), ('b'), ('c')",
     )
     [(position,)] = primary.execute("SELECT @@gtid_binlog_pos")
-    with trio.fail_after(60):
-        while proxy.views.progress.committed_sequence < int(position.rpartition("-")[2]):
-            await trio.sleep(0.002)
+    await until(
+        lambda: proxy.views.progress.committed_sequence >= int(position.rpartition("-")[2]), every=0.002
+    )
 
 
 def content(proxy: Cluster) -> Sequence[Any]:

@@ -17,6 +17,7 @@ import pytest
 import trio
 
 from tests.support.mariadb import SCHEMAS_AND_ACCOUNTS, ScratchMariaDB
+from tests.support.waiting import until
 from wolfscale.app.proxies.session_relay import log_in_and_relay
 from wolfscale.mariadb_versions import Version, parse_version
 from wolfscale.mysql.binlog.events import thread_of_group
@@ -460,6 +461,14 @@ class Cluster:
                 if fresh != view:
                     self.views.update(fresh)
                 await trio.sleep(0.001)
+
+    async def until_sessions(self, condition: Callable[[list[dict[str, str]]], Any]) -> Any:
+        """Wait until a function of the proxy's list of sessions has a true result, and return it."""
+
+        async def result() -> Any:
+            return condition(await self.sessions())
+
+        return await until(result, condition.__qualname__)
 
     async def run(self, function: Callable[..., Any], *arguments: Any) -> Any:
         """Run a synchronous client in a thread, bounded."""

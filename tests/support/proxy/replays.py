@@ -1,9 +1,5 @@
 """Tests of replayed transactions share these steps."""
 
-from collections.abc import Callable
-
-import trio
-
 from tests.support.proxy.pair import Cluster
 from tests.support.proxy.raw_client import RawClient
 from wolfscale.mysql.results import parse_error
@@ -18,12 +14,6 @@ async def run(client: RawClient, *statements: str) -> None:
 
 def errno_of(response: list[bytes]) -> int:
     return parse_error(response[-1]).errno if response[-1][0] == 0xFF else 0
-
-
-async def until(condition: Callable[[], object]) -> None:
-    with trio.fail_after(60):
-        while not condition():
-            await trio.sleep(0.005)
 
 
 async def lose_leader(proxy: Cluster) -> None:

@@ -8,6 +8,7 @@ import trio
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.replication.memory_log import MemoryLog
 from tests.support.replication.servers import LIMIT_SECONDS, run
+from tests.support.waiting import until
 from wolfscale.replication.capture.capture import Capture
 from wolfscale.replication.log.fragments import decode_fragment
 
@@ -67,12 +68,12 @@ async def acknowledged(capture: Capture, sequence: int) -> None:
 async def waiting_sessions(server: ScratchMariaDB, count: int) -> None:
     """Wait until so many sessions wait for an ACK, or behind one that does."""
     async with await server.connect() as admin:
-        with trio.fail_after(LIMIT_SECONDS):
-            while True:
-                found = await admin.value(
-                    "SELECT COUNT(*) FROM information_schema.processlist WHERE command='Query' "
-                    "AND (state LIKE '%semi-sync%' OR state='Commit')"
-                )
-                if found is not None and int(found) >= count:
-                    return
-                await trio.sleep(0.01)
+
+        async def enough_wait() -> bool:
+            found = await admin.value(
+                "SELECT COUNT(*) FROM information_schema.processlist WHERE command='Query' "
+                "AND (state LIKE '%semi-sync%' OR state='Commit')"
+            )
+            return found is not None and int(found) >= count
+
+        await until(enough_wait)

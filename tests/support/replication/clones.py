@@ -7,7 +7,8 @@ from contextlib import asynccontextmanager, suppress
 
 import trio
 
-from tests.support.single_server import Node, Primary, fresh_node, until_true
+from tests.support.single_server import Node, Primary, fresh_node
+from tests.support.waiting import until
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.mariadb.process import Account
 from wolfscale.replication.recovery.clone import CloneState, receive_clone
@@ -78,7 +79,7 @@ async def catch_up(node: Node) -> None:
         assert status.sql_errno == 0, status.sql_error
         return await node.database.position() == newest
 
-    await until_true(is_level)
+    await until(is_level)
 
 
 async def checksums(node: Node) -> list[tuple[str | None, ...]]:
