@@ -574,6 +574,7 @@ async def test_writes_with_keys_across_killed_leaders_are_there_exactly_once(
             number += 10
             body = {"table": "exactly_once", "values": {"number": number}}
             answered[number] = await _until_done(http_client, cluster, body, f"exactly-{number}", client)
+            await cluster.spare_starting_nodes()
 
     async def progress(more: int) -> None:
         wanted = len(answered) + more
@@ -632,6 +633,7 @@ async def test_planned_change_of_leader_fails_no_request(
             replies.append(await http_client.post(number, "/write/insert", body))
             query = {"sql": "SELECT COUNT(*) AS n FROM users WHERE name = 'planned'"}
             replies.append(await http_client.post(number, "/query", query))
+            await cluster.spare_starting_nodes()
 
     async def progress(more: int) -> None:
         wanted = len(replies) + more

@@ -37,7 +37,7 @@ class Taker:
     def count(self) -> int:
         return sum(len(ids) for ids in self.taken.values())
 
-    async def run(self) -> None:
+    async def run(self, cluster: ClusterUnderTest) -> None:
         turn = 0
         while True:
             number = self.nodes[turn % len(self.nodes)]
@@ -49,6 +49,7 @@ class Taker:
                 await trio.sleep(POLL_SECONDS)
             else:
                 self.taken.setdefault(number, []).extend(ids)
+                await cluster.spare_starting_nodes()
 
 
 async def _until(condition: Callable[[], bool], takers: list[Taker]) -> None:
@@ -115,7 +116,7 @@ async def test_ids_stay_distinct_and_ascending_while_a_node_is_killed(
     killed = await victim(cluster)
     async with trio.open_nursery() as nursery:
         for taker in takers:
-            nursery.start_soon(taker.run)
+            nursery.start_soon(taker.run, cluster)
         await _until(lambda: all(taker.count >= EACH for taker in takers), takers)
         failures = {taker.name: len(taker.failures) for taker in takers}
         cluster.kill(killed, Part.BOTH)

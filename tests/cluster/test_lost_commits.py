@@ -14,6 +14,7 @@ import trio
 
 from tests.support.cluster.clients import Client
 from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.waiting import until
 from wolfscale.demo.cluster import Part
 from wolfscale.mariadb_versions import parse_version
 
@@ -48,6 +49,7 @@ class Commits:
             try:
                 while not self._stop.is_set():
                     self._write_one(connection)
+                    self._cluster.pace.rest()
             except pymysql.err.MySQLError as error:
                 if error.args[0] not in LOST_CONNECTION:
                     self.errors[str(error)] += 1
@@ -71,6 +73,11 @@ class Commits:
                     raise
                 self.refused.add(name)
 
+    async def wait_told(self, more: int) -> None:
+        wanted = len(self.told) + more
+        with self._cluster.pace.hurried():
+            await until(lambda: len(self.told) >= wanted, lambda: f"more commits; {self.errors}")
+
     def stop(self) -> None:
         self._stop.set()
 
@@ -89,9 +96,7 @@ async def test_clients_learn_what_became_of_their_commits(
                 nursery.start_soon(trio.to_thread.run_sync, commits.write, node)
         try:
             for _ in range(KILLS):
-                before = len(commits.told)
-                while len(commits.told) < before + 100:
-                    await trio.sleep(0.01)
+                await commits.wait_told(100)
                 leader = await cluster.wait_writable()
                 cluster.kill(leader, Part.BOTH)
                 await cluster.wait_successor(leader)

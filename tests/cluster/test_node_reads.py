@@ -69,7 +69,8 @@ async def test_reads_of_other_sessions_see_what_was_acknowledged(cluster: Cluste
     await cluster.on_writable([TABLE])
     await cluster.wait_level()
     follower = cluster.followers(await cluster.wait_writable())[0]
-    async with writers_running(cluster) as writers:
+    # The load makes the follower lag, without which every read would be fresh anyway.
+    async with writers_running(cluster, flat_out=True) as writers:
         assert await trio.to_thread.run_sync(_write_and_read_elsewhere, cluster, follower) == []
     await assert_nothing_lost(cluster, writers)
 

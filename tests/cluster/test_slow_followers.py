@@ -83,7 +83,7 @@ async def test_leader_slows_down_until_the_lag_falls_and_its_death_loses_nothing
         lags.append(min(one.applied.lag_groups for one in status.members if one.id != status.id))
         return lags[-1] < 0.8 * max(lags)
 
-    async with writers_running(cluster) as writers:
+    async with writers_running(cluster, flat_out=True) as writers:
         async with churning(cluster, leader), slowed(cluster, followers):
             await wait_finding(cluster, followers[0], "flow control slows commits")
             await cluster.wait_for(lag_has_fallen, "the best follower's lag to fall")

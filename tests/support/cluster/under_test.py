@@ -15,11 +15,12 @@ import trio
 
 from tests.support.cluster.clients import Clients
 from tests.support.cluster.logs import DOUBTS, logged
+from tests.support.cluster.pace import REST_SECONDS, Pace
 from tests.support.forked_nodes import ForkedCluster
 from tests.support.places import roomy_place
 from wolfscale.api.models import NodeStatus
 from wolfscale.app.admin import admin_connection_info
-from wolfscale.demo.cluster import Part
+from wolfscale.demo.cluster import STOP_WAIT_SECONDS, Part
 from wolfscale.demo.conditions import level, serving, writable_node
 from wolfscale.demo.plan import ClusterPlan, NodePlan, Settings, free_ports
 from wolfscale.demo.processes import send_signal
@@ -54,6 +55,8 @@ class ClusterUnderTest(ForkedCluster):
         super().__init__(plan)
         self.clients = Clients(self)
         self._earlier_doubts: dict[int, int] = {}
+        self.pace = Pace()
+        """Clients in the background keep this pace. Kills, pauses and stops meet them flat out."""
         self.nobody_awaited = threading.Event()
         """Clear during `wait_serving`."""
         self.nobody_awaited.set()
@@ -71,10 +74,26 @@ class ClusterUnderTest(ForkedCluster):
 
     # Hurting
 
+    def kill(self, number: int, part: Part = Part.BOTH) -> None:
+        """Send SIGKILL to a node, its MariaDB or both, while the clients' commits are under way."""
+        with self.pace.hurried():
+            super().kill(number, part)
+
+    def pause(self, number: int, part: Part = Part.BOTH) -> None:
+        """Freeze a node's processes, while the clients' commits are under way."""
+        with self.pace.hurried():
+            super().pause(number, part)
+
+    async def terminate(self, number: int, timeout_seconds: float = STOP_WAIT_SECONDS) -> int:
+        """Stop a node gracefully, while the clients' commits are under way, and return its exit code."""
+        with self.pace.hurried():
+            return await super().terminate(number, timeout_seconds)
+
     def kill_together(self, numbers: Sequence[int]) -> None:
         """`kill -9` all processes of several nodes in one go, as one power switch would."""
         pids = [pid for number in numbers for pid in self.process_ids(number)]
-        send_signal(pids, signal.SIGKILL)
+        with self.pace.hurried():
+            send_signal(pids, signal.SIGKILL)
         for number in numbers:
             self.kill(number, Part.BOTH)
 
@@ -116,6 +135,10 @@ class ClusterUnderTest(ForkedCluster):
             await self.wait_for(serving(*wanted), f"nodes {wanted} to serve")
         finally:
             self.nobody_awaited.set()
+
+    async def spare_starting_nodes(self) -> None:
+        """Let a client that is a task, and otherwise runs flat out, rest during `wait_serving`."""
+        await trio.sleep(0 if self.nobody_awaited.is_set() else REST_SECONDS)
 
     async def wait_successor(self, old: int) -> int:
         """Wait until another node than `old` takes writes, whatever `old` says of itself."""

@@ -1,7 +1,6 @@
 """Writers that go on whatever happens to the cluster, and the judgement of what became of their writes."""
 
 import itertools
-import os
 import threading
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator
@@ -12,7 +11,8 @@ import pymysql
 import trio
 
 from tests.support.cluster.clients import Client
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import POLL_SECONDS, ClusterUnderTest
+from tests.support.waiting import until
 
 WriteKey = tuple[int, int]
 """A write's writer and its number, both part of each row that it makes."""
@@ -30,8 +30,6 @@ TABLES = (
 )
 TRANSACTION_EVERY = 4
 """Each so-many-th write is a transaction over all tables; the others are single rows."""
-PAUSE_SECONDS = 0.0 if os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos" else 0.1
-"""Between two writes while a test waits for nodes to start: flat out, writers take the processors for it."""
 
 
 @dataclass(slots=True)
@@ -54,13 +52,17 @@ class Record:
 
 
 class Writers:
-    """Threads that write one row or one transaction after another through any node that takes them."""
+    """Threads that write one row or one transaction after another through any node that takes them.
+
+    They keep the cluster's pace unless `flat_out` is set, and hurry for as many writes as a test waits for.
+    """
 
     _next_writer = itertools.count(1)
 
-    def __init__(self, cluster: ClusterUnderTest, count: int = 4) -> None:
+    def __init__(self, cluster: ClusterUnderTest, count: int = 4, *, flat_out: bool = False) -> None:
         self.record = Record()
         self._cluster = cluster
+        self._flat_out = flat_out
         self._stop = threading.Event()
         self._numbers = [next(self._next_writer) for _ in range(count)]
         self._threads = [
@@ -81,21 +83,19 @@ class Writers:
     async def stop(self) -> None:
         """End after the write that is under way; returns when all have ended."""
         self._stop.set()
-        with trio.fail_after(PATIENCE):
-            while any(thread.is_alive() for thread in self._threads):
-                await trio.sleep(POLL_SECONDS)
+        await until(lambda: not any(thread.is_alive() for thread in self._threads), "the writers to end")
 
     async def wait_acknowledged(self, more: int = 100) -> None:
         """Wait until so many more writes are acknowledged."""
         wanted = len(self.record.acknowledged) + more
-        with trio.move_on_after(PATIENCE):
-            while len(self.record.acknowledged) < wanted:
-                await trio.sleep(POLL_SECONDS)
-            return
-        missing = wanted - len(self.record.acknowledged)
-        raise AssertionError(
-            f"{missing} of {more} writes not acknowledged in {PATIENCE:.0f} s; {dict(self.record.errors)}"
-        )
+        with self._cluster.pace.hurried():
+            await until(
+                lambda: len(self.record.acknowledged) >= wanted,
+                lambda: (
+                    f"{wanted - len(self.record.acknowledged)} of {more} writes are not acknowledged; "
+                    f"{dict(self.record.errors)}"
+                ),
+            )
 
     def nodes_of(self, writer: int) -> list[int]:
         """Return the nodes that a writer connects to, the next one after each error."""
@@ -133,8 +133,8 @@ class Writers:
                 return
             self.record.acknowledged.add(key)
             self.record.newest[writer] = key[1]
-            if PAUSE_SECONDS:
-                self._cluster.nobody_awaited.wait(PAUSE_SECONDS)
+            if not self._flat_out:
+                self._cluster.pace.rest()
 
     def _count(self, error: Exception) -> None:
         self.record.errors[" ".join(str(part) for part in error.args)[:200]] += 1
@@ -161,10 +161,12 @@ def _write(connection: Client, key: WriteKey) -> None:
 
 
 @asynccontextmanager
-async def writers_running(cluster: ClusterUnderTest, count: int = 4) -> AsyncIterator[Writers]:
+async def writers_running(
+    cluster: ClusterUnderTest, count: int = 4, *, flat_out: bool = False
+) -> AsyncIterator[Writers]:
     """Writers that write while the block runs, and have stopped after it."""
     await cluster.on_writable(TABLES)
-    writers = Writers(cluster, count)
+    writers = Writers(cluster, count, flat_out=flat_out)
     writers.start()
     try:
         await writers.wait_acknowledged(100)
