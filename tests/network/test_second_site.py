@@ -1,16 +1,14 @@
 """The votes move to a second site and back, and then that site takes over from the lost first one."""
 
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
-import trio
 
 from tests.cluster.test_automatic_backups import backing_up, wait_uploaded
 from tests.network.network_cluster import MARKS, NetworkCluster, network_cluster
 from tests.support.cluster.commands import config_of, run
 from tests.support.cluster.writing import assert_nothing_lost, writers_running, written_wholly
+from tests.support.forked_nodes import run_command
 from wolfscale.api.models import NodeStatus
 from wolfscale.cli.exits import Exit
 from wolfscale.demo.conditions import Statuses, writable_node
@@ -26,15 +24,9 @@ NOTES = "SELECT number FROM demo.written WHERE writer = 0"
 
 async def command(cluster: NetworkCluster, number: int, *arguments: str) -> tuple[int, str]:
     """Run a command on a node's host, and return its exit code and all that it printed."""
-    host = ["nsenter", f"--net={cluster.network.namespace(number)}"]
-    done = await trio.run_process(
-        [*host, sys.executable, "-m", "wolfscale", *arguments, *config_of(cluster, number)],
-        stdin=subprocess.DEVNULL,
-        capture_stdout=True,
-        stderr=subprocess.STDOUT,
-        check=False,
-    )
-    return done.returncode, done.stdout.decode()
+    host = cluster.network.namespace(number)
+    code, output, errors = await run_command(*arguments, *config_of(cluster, number), network=host)
+    return code, output.decode() + errors
 
 
 def names(numbers: tuple[int, ...]) -> list[str]:

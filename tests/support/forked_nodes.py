@@ -1,4 +1,4 @@
-"""Nodes and proxies that begin as copies of a process that has imported the product already.
+"""Nodes, proxies and commands that begin as copies of a process that has imported the product already.
 
 Its imports take each more than a second of processor time, and the tests start hundreds.
 """
@@ -7,6 +7,8 @@ import ctypes
 import multiprocessing
 import os
 import signal
+import sys
+import tempfile
 import tomllib
 from collections.abc import Sequence
 from pathlib import Path
@@ -17,7 +19,7 @@ from wolfscale.app.node import retention
 from wolfscale.cli import main
 from wolfscale.demo.cluster import DemoCluster
 from wolfscale.demo.plan import ClusterPlan, NodePlan
-from wolfscale.demo.processes import is_alive
+from wolfscale.demo.processes import is_alive, wait_ended
 
 CHECK_SECONDS = 5.0
 """So often such a node looks for what its log no longer needs; a test cannot wait for the usual minute."""
@@ -29,13 +31,16 @@ _context.set_forkserver_preload([__name__, "wolfscale.cli.start"])
 class ForkedCommand:
     """A `NodeProcess` that runs a command of `wolfscale` in a process group of its own.
 
-    It runs in the network namespace `network`, if one is given.
+    It runs in the network namespace `network`, if one is given. Its standard input is empty, and its
+    output is appended to `log`, except for standard error if `errors` names a file for that.
     """
 
-    def __init__(self, arguments: Sequence[str], log: Path, network: Path | None = None) -> None:
+    def __init__(
+        self, arguments: Sequence[str], log: Path, network: Path | None = None, *, errors: Path | None = None
+    ) -> None:
         environment = {name: value for name, value in os.environ.items() if not name.startswith("WOLFSCALE_")}
         self._process = _context.Process(
-            target=_run, args=(arguments, log, environment, network), daemon=True
+            target=_run, args=(arguments, log, errors or log, environment, network), daemon=True
         )
         self._process.start()
         assert self._process.pid is not None
@@ -65,6 +70,20 @@ class ForkedCommand:
         self._process.kill()
 
 
+async def run_command(*arguments: str, network: Path | None = None) -> tuple[int, bytes, str]:
+    """Run a command of `wolfscale` to its end; return its exit code, standard output and standard error."""
+    with tempfile.NamedTemporaryFile() as output, tempfile.NamedTemporaryFile("r") as errors:
+        process = ForkedCommand(arguments, Path(output.name), network, errors=Path(errors.name))
+        try:
+            await wait_ended(process.pid)
+        except BaseException:
+            process.kill()
+            raise
+        finally:
+            code = process.wait()
+        return code, output.read(), errors.read()
+
+
 class ForkedCluster(DemoCluster):
     """A cluster of such nodes."""
 
@@ -90,14 +109,18 @@ def _configured_workers(config: Path) -> int:
     return workers if isinstance(workers, int) else 1
 
 
-def _run(arguments: Sequence[str], log: Path, environment: dict[str, str], network: Path | None) -> None:
+def _run(
+    arguments: Sequence[str], log: Path, errors: Path, environment: dict[str, str], network: Path | None
+) -> None:
     """Become what a process of its own would be: nothing of the tests' stays open."""
     os.setpgid(0, 0)
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGTERM)
     os.closerange(3, os.sysconf("SC_OPEN_MAX"))
-    with log.open("ab") as output:
-        os.dup2(output.fileno(), 1)
-        os.dup2(output.fileno(), 2)
+    for number, (path, mode) in enumerate([(os.devnull, "rb"), (log, "ab"), (errors, "ab")]):
+        with open(path, mode) as file:
+            os.dup2(file.fileno(), number)
+    # The one that multiprocessing has made has lost its descriptor.
+    sys.stdin = os.fdopen(0, closefd=False)
     if network is not None:
         with network.open("rb") as namespace:
             if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), _CLONE_NEWNET):

@@ -1,6 +1,5 @@
 """The command line beside a cluster, and a new cluster from a backup."""
 
-import sys
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -8,18 +7,13 @@ from pathlib import Path
 import trio
 
 from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.forked_nodes import run_command
 from wolfscale.cli.exits import Exit
 
 
 async def wolfscale(*arguments: str) -> tuple[int, bytes, str]:
-    """Run a command; its exit code, and what it wrote to standard output and standard error."""
-    done = await trio.run_process(
-        [sys.executable, "-m", "wolfscale", *arguments],
-        capture_stdout=True,
-        capture_stderr=True,
-        check=False,
-    )
-    return done.returncode, done.stdout, done.stderr.decode()
+    """Run a command, and return its exit code and what it wrote to standard output and standard error."""
+    return await run_command(*arguments)
 
 
 def config_of(cluster: ClusterUnderTest, number: int) -> tuple[str, str]:

@@ -71,7 +71,7 @@ async def run_import(cluster, number, *arguments):
 
 
 async def wait_ready(cluster, number, seconds=PATIENCE):
-    """Wait until `status` exits with 0; the command is slow to start, so HTTP is asked first."""
+    """Wait until `status` exits with 0; the command costs more than HTTP, which is asked first."""
     said = ""
     with trio.move_on_after(seconds):
         while True:
