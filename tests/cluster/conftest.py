@@ -1,8 +1,12 @@
 """Clusters for tests: one for all modules with the same settings, made anew only after a test that failed."""
 
 import gc
+import json
+import shutil
 from collections.abc import Generator, Iterator
+from contextlib import ExitStack
 from pathlib import Path
+from types import ModuleType
 
 import pymysql
 import pytest
@@ -11,9 +15,12 @@ import trio
 from tests.support.cluster.logs import assert_no_secret
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.mariadb import SCHEMAS_AND_ACCOUNTS
+from wolfscale.api.verification import VerifyRequest
+from wolfscale.api.verify_client import VerifyClient
 from wolfscale.app.http.api_account import USER as API_USER
 from wolfscale.demo.plan import Settings
 
+HERE = Path(__file__).parent
 FAILED = pytest.StashKey[bool]()
 
 
@@ -31,7 +38,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     # PyMySQL leaks its socket when a connection is refused or breaks during the login (1.1, `connect`).
     leaks = pytest.mark.filterwarnings(r"ignore:.*socket.socket (.*family=1|\[closed\]):Warning")
     for item in items:
-        if item.path.parent == Path(__file__).parent:
+        if item.path.parent == HERE:
             item.add_marker(leaks)
 
 
@@ -39,11 +46,17 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> None:
     # Three idle nodes would take memory and time from the tests that follow.
     if nextitem is None or nextitem.path.parent != item.path.parent:
-        PLAIN.close()
+        with ExitStack() as closing:
+            for source in SHARED.values():
+                closing.callback(source.close)
 
 
 async def _made(cluster: ClusterUnderTest) -> set[str]:
     return {what for rows in await cluster.on_writable(SCHEMAS_AND_ACCOUNTS) for (what,) in rows}
+
+
+class SpoiledError(Exception):
+    """An earlier module has left the members with different data."""
 
 
 class ClusterSource:
@@ -71,7 +84,7 @@ class ClusterSource:
         if self._cluster is not None:
             try:
                 trio.run(self._clear, self._cluster)
-            except pymysql.MySQLError as error:  # such as a lock that a forgotten connection holds
+            except (pymysql.MySQLError, SpoiledError) as error:  # such as a forgotten connection's lock
                 print(f"the cluster is made anew: {error}")
                 self.close()
 
@@ -86,6 +99,13 @@ class ClusterSource:
         await cluster.run_on(await cluster.wait_writable(), statements)
         await cluster.create_account()
         await cluster.wait_level()
+        if self._settings.get("cluster", {}).get("verify_percent") == 0:
+            # Such modules damage data, and only a comparison confirms their last repairs.
+            report = await VerifyClient(cluster.node(1).endpoint).compare(VerifyRequest(percent=100))
+            if not report.is_equal:
+                raise SpoiledError(report)
+            for number in cluster.numbers:
+                shutil.rmtree(cluster.node(number).data_dir / "replaced-rows", ignore_errors=True)
 
     def close(self, *, keep_files: bool = False) -> None:
         """Stop the cluster; the next one is new."""
@@ -100,22 +120,35 @@ class ClusterSource:
                 cluster.remove_files()
 
 
-PLAIN = ClusterSource({})
-"""For all modules without settings of their own: starting a cluster takes longer than most tests."""
+SHARED: dict[str, ClusterSource] = {}
+"""These sources are kept by their settings: starting a cluster takes longer than most tests."""
+
+
+def _sharing_key(module: ModuleType) -> str | None:
+    """Return what the modules that may share a cluster have in common, or None if this one shares none."""
+    if getattr(module, "OWN_CLUSTER", False):
+        return None
+    return json.dumps(getattr(module, "SETTINGS", {}), sort_keys=True)
+
+
+def _is_wanted_later(request: pytest.FixtureRequest, key: str) -> bool:
+    modules = list(dict.fromkeys(item.module for item in request.session.items if item.path.parent == HERE))
+    return key in map(_sharing_key, modules[modules.index(request.module) + 1 :])
 
 
 @pytest.fixture(scope="module")
 def cluster_source(request: pytest.FixtureRequest) -> Iterator[ClusterSource]:
-    """The module's `SETTINGS` are keys of wolfscale.toml for all nodes, by section."""
-    settings = getattr(request.module, "SETTINGS", None)
-    if settings is None:
-        PLAIN.clear()
-        yield PLAIN
-        return
-    source = ClusterSource(settings)
-    try:
-        yield source
-    finally:
+    """Yield the source for the module's `SETTINGS`, which are keys of wolfscale.toml for all nodes.
+
+    A module sets `OWN_CLUSTER` if it needs a new cluster, or leaves one that others cannot use.
+    """
+    key = _sharing_key(request.module)
+    source = ClusterSource(getattr(request.module, "SETTINGS", {}))
+    if key is not None:
+        source = SHARED.setdefault(key, source)
+        source.clear()
+    yield source
+    if key is None or not _is_wanted_later(request, key):
         source.close()
 
 

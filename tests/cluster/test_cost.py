@@ -16,7 +16,7 @@ from wolfscale.demo.processes import processor_seconds, resident_bytes
 
 pytestmark = pytest.mark.cluster
 
-SETTINGS = {}
+OWN_CLUSTER = True
 """A new cluster: one that other modules have used has up to 16 MiB more in each node's cache of entries."""
 
 MEBIBYTE = 1 << 20

@@ -13,6 +13,8 @@ from wolfscale.demo import Part
 pytestmark = pytest.mark.cluster
 
 SETTINGS = {"proxy": {"workers": 2}}
+OWN_CLUSTER = True
+"""The test counts all statements since the start, and leaves a node dead."""
 
 
 async def test_statements_of_all_proxies_are_counted_once(cluster):
