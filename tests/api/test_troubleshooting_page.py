@@ -4,7 +4,8 @@ import re
 
 import pytest
 
-from tests.api.test_findings import ROWS, seen
+from tests.api.finding_rows import ROWS
+from tests.api.situations import seen
 from tests.support.paths import ROOT
 from tests.support.statuses import node
 from wolfscale.api.dashboard_models import Event, HistorySeries, Severity

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.backup.test_backup_files import BACKUP
+from tests.backup.sample_backup import BACKUP
 from wolfscale.backup import archive as module
 from wolfscale.backup.archive import ArchiveWriter, archive_files, open_archive
 from wolfscale.backup.errors import ArchiveUnusable

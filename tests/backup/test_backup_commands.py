@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.backup.test_backup_files import BACKUP
+from tests.backup.sample_backup import BACKUP
 from wolfscale.cli import main
 from wolfscale.cli.exits import Exit
 from wolfscale.cli.transfer import shown_size

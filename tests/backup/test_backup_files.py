@@ -10,28 +10,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tests.backup.sample_backup import BACKUP, HEADER, written
 from wolfscale.backup import places
 from wolfscale.backup.errors import BackupNotWritten, BackupUnreadable
-from wolfscale.backup.format import PIECE_BYTES, End, Header, Kind
+from wolfscale.backup.format import PIECE_BYTES, End, Kind
 from wolfscale.backup.reader import BackupReader
 from wolfscale.backup.writer import BackupWriter
-
-HEADER = Header(
-    node="db2",
-    server_version="10.11.19-MariaDB",
-    wolfscale_version="0.1.0",
-    node_account="wolfscale",
-    began_at=1.0,
-)
-
-
-def written(*data: bytes) -> bytes:
-    file = io.BytesIO()
-    writer = BackupWriter(file, HEADER)
-    for piece in data:
-        writer.write(piece)
-    writer.finish(End(gtid="0-3-7", data_bytes=writer.data_bytes, ended_at=2.0))
-    return file.getvalue()
 
 
 def read(backup: bytes) -> bytes:
@@ -61,9 +45,6 @@ def test_backup_tells_what_it_is_and_the_sum_of_its_file() -> None:
     assert reader.end == End(gtid="0-3-7", data_bytes=1000, ended_at=2.0)
     assert reader.checksum == checksum
     assert reader.stored_bytes == writer.stored_bytes == len(file.getvalue())
-
-
-BACKUP = written(b"abc" * 1000)
 
 
 @given(st.integers(0, len(BACKUP) - 1))

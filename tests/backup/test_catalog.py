@@ -7,48 +7,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tests.backup.sample_store import START, backup, gtid, listing, log
 from wolfscale.backup.errors import RestoreRefused
 from wolfscale.backup.keeper.orders import Schedule
 from wolfscale.backup.replay import Until
 from wolfscale.backup.store.catalog import Catalog
 from wolfscale.backup.store.choice import choose
-from wolfscale.backup.store.names import VERSION, LogFile, Manifest, backup_name, manifest_name
-from wolfscale.mysql.binlog.gtid import Gtid
+from wolfscale.backup.store.names import VERSION, manifest_name
 
-START = 1_800_000_000
 LAST = 30
 """Transaction n of these tests begins and commits 10 n seconds after the start."""
-
-
-def gtid(sequence: int) -> Gtid:
-    return Gtid(domain=0, server_id=3, sequence=sequence)
-
-
-def backup(sequence: int, *, version: int = VERSION) -> Manifest:
-    ended = START + 10 * sequence + 5.5
-    return Manifest(
-        format=version,
-        name=backup_name(ended - 1, "db-2.x"),
-        members=("db-2.x",),
-        last=gtid(sequence),
-        began_at=ended - 1,
-        ended_at=ended,
-        lineage=0,
-        parts=2,
-        stored_bytes=14,
-        checksum="",
-    )
-
-
-def log(after: int, last: int) -> LogFile:
-    return LogFile(after=after, last=gtid(last), time=START + 10 * last, size=9, tag="ab")
-
-
-def listing(backups: list[Manifest], files: list[LogFile]) -> tuple[dict[str, int], str]:
-    sizes = {file.name: file.size for file in files}
-    for each in backups:
-        sizes |= dict.fromkeys([*each.part_names, manifest_name(each.name)], 7)
-    return sizes, b"".join(each.encoded() for each in backups).decode()
 
 
 def restored(catalog: Catalog, until: Until) -> set[int] | None:

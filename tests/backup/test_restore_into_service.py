@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.backup.test_backup_files import BACKUP
+from tests.backup.sample_backup import BACKUP
 from tests.support.external_service import Service, external_service
 from wolfscale.backup.errors import BackupUnreadable, RestoreRefused
 from wolfscale.backup.reader import BackupReader

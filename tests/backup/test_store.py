@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.backup.test_catalog import START, backup, listing, log
+from tests.backup.sample_store import START, backup, listing, log
 from tests.support.requirements import Requirement
 from wolfscale.backup.errors import StoreFailed
 from wolfscale.backup.keeper import spool

@@ -9,12 +9,11 @@ import pytest
 
 from tests.compat import compat_environment
 from tests.compat.compat_addresses import Address, Addresses
+from tests.compat.compat_scripts import LIMIT_SECONDS, SCRIPTS, run
 
 pytestmark = pytest.mark.cluster
 
-SCRIPTS = Path(__file__).parent / "scripts"
 OPERATIONS = 30
-LIMIT_SECONDS = 120
 DBAPI_DRIVERS = (
     ("pymysql",),
     ("mysqlclient",),
@@ -31,20 +30,6 @@ _GTIDS = re.compile(
     r',"stateChanges":\{"systemVariables":\{"last_gtid":"[0-9-]+"(?:,"sql_big_selects":"ON")?\}[^}]*\}'
 )
 _STATE_CHANGED = 0x4000
-
-
-def run(command: list[str | Path], *, directory: Path | None = None, text: str | None = None) -> str:
-    done = subprocess.run(
-        command,
-        cwd=directory,
-        input=text,
-        capture_output=True,
-        encoding="utf-8",
-        timeout=LIMIT_SECONDS,
-        check=False,
-    )
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
 
 
 def assert_alike(direct: str, proxied: str) -> None:

@@ -13,7 +13,7 @@ import pytest
 
 from tests.compat import compat_environment
 from tests.compat.compat_addresses import Address, Addresses
-from tests.compat.test_compat_drivers import SCRIPTS
+from tests.compat.compat_scripts import SCRIPTS
 
 pytestmark = pytest.mark.compat
 

@@ -10,7 +10,7 @@ import trio
 from tests.support.held_alters import HAS_TWO_PHASES
 from tests.support.mariadb import scratch_directory
 from tests.support.paths import ROOT
-from tests.support.single_server import until_true
+from tests.support.waiting import until
 from wolfscale.api.client import fetch_diagnosis
 from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo.accounts import DATABASE
@@ -115,7 +115,7 @@ async def test_rolling_upgrade_loses_nothing_and_copies_nothing(commit, leader_f
                 if number != order[-1]:
                     assert not await logs_two_phases()
                 elif HAS_TWO_PHASES:
-                    await until_true(logs_two_phases)
+                    await until(logs_two_phases)
                 await trio.to_thread.run_sync(alter, cluster.node(number).mysql_port, number)
             writers.stop()
         await cluster.wait_for(level(*cluster.numbers), "all nodes to be level")

@@ -9,12 +9,12 @@ import os
 import shutil
 import subprocess
 import tempfile
-import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 from tests.support.paths import ROOT
+from tests.support.waiting import until_blocking
 
 BASE: Final = "docker.io/library/debian:13-slim"
 IMAGE: Final = "docker.io/library/wolfscale:latest"
@@ -90,11 +90,12 @@ class Engine:
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
         )
-        deadline = time.monotonic() + _COMMAND_SECONDS
-        while not self._socket.exists():
-            assert self._service.poll() is None
-            assert time.monotonic() < deadline
-            time.sleep(0.05)
+        until_blocking(
+            lambda: self._socket.exists() or self._service.poll() is not None,
+            "podman's socket",
+            seconds=_COMMAND_SECONDS,
+        )
+        assert self._service.poll() is None
 
     def podman(self, *arguments: str, check: bool = True, text: str = "") -> subprocess.CompletedProcess[str]:
         """Run podman."""

@@ -1,8 +1,8 @@
 """The image, built and run by a real engine, and docker/compose.yaml; only with `make image-test`."""
 
+import functools
 import re
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any
 
 import pymysql
@@ -10,6 +10,7 @@ import pytest
 
 from tests.containers.container_engine import IMAGE, ROOT, Engine, missing_programs
 from tests.support.requirements import Requirement
+from tests.support.waiting import until_blocking
 from wolfscale.demo.plan import free_ports
 
 pytestmark = [
@@ -23,11 +24,7 @@ TIMEOUT_SECONDS = 180.0
 DUMP = "mariadb-dump --host=127.0.0.1 --port=3307 --user=app --single-transaction --routines --triggers demo"
 
 
-def wait_for(condition: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not condition():
-        assert time.monotonic() < deadline, f"waited in vain for {what}"
-        time.sleep(0.5)
+wait_for = functools.partial(until_blocking, seconds=TIMEOUT_SECONDS, every=0.5)
 
 
 @pytest.fixture(scope="module")

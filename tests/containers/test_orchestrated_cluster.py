@@ -5,11 +5,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.containers import test_unprivileged_cluster
-from tests.containers.test_unprivileged_cluster import variables, wait_serving
+from tests.containers.unprivileged_cluster import MARKS, variables, wait_serving
 from tests.containers.unprivileged_nodes import Machine, UnprivilegedNode, wait_for
 
-pytestmark = test_unprivileged_cluster.pytestmark
+pytestmark = MARKS
 
 BOOTSTRAPPED = "made a new cluster"
 WAITING = "waiting for all peers"

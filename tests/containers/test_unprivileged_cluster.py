@@ -1,52 +1,15 @@
 """Three containers' nodes, without an engine: founded from variables, used, stopped, wiped and back again."""
 
-import os
 from collections.abc import Iterator
 from pathlib import Path
 
 import pymysql
 import pytest
 
+from tests.containers.unprivileged_cluster import MARKS, variables, wait_serving
 from tests.containers.unprivileged_nodes import IMAGE_USER, Machine, UnprivilegedNode, wait_for
-from tests.support.requirements import Requirement
-from wolfscale.demo.plan import free_ports
 
-pytestmark = [
-    pytest.mark.faults,
-    pytest.mark.requires(Requirement.MOUNTS),
-    pytest.mark.skipif(
-        os.path.exists("/etc/wolfscale"), reason="this machine has a configuration of its own"
-    ),
-]
-
-NAMES = ("node-1", "node-2", "node-3")
-
-
-def variables() -> dict[str, dict[str, str]]:
-    """What docker/compose.yaml gives its nodes, on ports of loopback."""
-    ports = free_ports(9)
-    peers = dict(zip(NAMES, ports[:3], strict=True))
-    every = {
-        "WOLFSCALE_CLUSTER_DIR": "/var/lib/wolfscale-cluster",
-        "WOLFSCALE_DATABASE": "demo",
-        "WOLFSCALE_USER": "app",
-        "WOLFSCALE_PASSWORD": "secret",
-        "WOLFSCALE_DATABASE_BUFFER_POOL_MB": "32",
-    }
-    return {
-        name: {
-            **every,
-            "WOLFSCALE_NODE_ID": name,
-            "WOLFSCALE_NODE_BIND_ADDRESS": f"127.0.0.1:{peers[name]}",
-            "WOLFSCALE_PEERS": " ".join(
-                f"127.0.0.1:{port}" for other, port in peers.items() if other != name
-            ),
-            "WOLFSCALE_PROXY_BIND_ADDRESS": f"127.0.0.1:{ports[3 + number]}",
-            "WOLFSCALE_API_BIND_ADDRESS": f"127.0.0.1:{ports[6 + number]}",
-            **({"WOLFSCALE_BOOTSTRAP": "true"} if number == 0 else {}),
-        }
-        for number, name in enumerate(NAMES)
-    }
+pytestmark = MARKS
 
 
 @pytest.fixture(scope="module")
@@ -64,16 +27,6 @@ def nodes() -> Iterator[list[UnprivilegedNode]]:
         for node in found:
             node.end()
         machine.remove()
-
-
-def wait_serving(nodes: list[UnprivilegedNode]) -> None:
-    try:
-        for node in nodes:
-            wait_for(node.is_healthy, f"{node.name} to serve")
-    except AssertionError:
-        for node in nodes:
-            print(f"--- {node.name}\n{node.log.read_text()[-3000:]}")
-        raise
 
 
 def leader_of(nodes: list[UnprivilegedNode]) -> UnprivilegedNode:

@@ -4,24 +4,24 @@ Each is in a mount namespace of its own in which its volume, the shared director
 the image has them, and runs as the image's user without any capability. Needs root, to come down from.
 """
 
+import functools
 import os
 import shutil
 import signal
 import subprocess
 import sys
 import tempfile
-import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 import pymysql
 
 import wolfscale
+from tests.support.waiting import until_blocking
 
 IMAGE_USER: Final = 7400
 TIMEOUT_SECONDS: Final = 120.0
-_POLL_SECONDS: Final = 0.5
 
 _ENTER = """
 set -e
@@ -39,12 +39,7 @@ exec setpriv --reuid="$IMAGE_USER" --regid="$IMAGE_USER" --clear-groups --no-new
 """
 
 
-def wait_for(condition: Callable[[], bool], what: str) -> None:
-    """Poll until something is so; fails after two minutes."""
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not condition():
-        assert time.monotonic() < deadline, f"waited in vain for {what}"
-        time.sleep(_POLL_SECONDS)
+wait_for = functools.partial(until_blocking, seconds=TIMEOUT_SECONDS, every=0.5)
 
 
 class Machine:

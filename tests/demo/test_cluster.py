@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.support.paths import ROOT
+from tests.demo.stand_ins import start_fake
 from wolfscale.demo import ClusterPlan, DemoCluster, Part
 from wolfscale.demo import cluster as cluster_module
 from wolfscale.demo.conditions import serving
@@ -18,23 +18,6 @@ from wolfscale.demo.errors import DemoError, NodeEndedError, WaitedInVainError
 from wolfscale.demo.processes import is_alive, start_node_process, wait_ended
 
 pytestmark = pytest.mark.slow
-
-
-def start_fake(config: Path, log: Path, *, bootstrap: bool) -> subprocess.Popen[bytes]:
-    with log.open("ab") as output:
-        return subprocess.Popen(
-            [
-                sys.executable,
-                "-m",
-                "tests.demo.fake_node",
-                str(config),
-                *(["--bootstrap"] if bootstrap else []),
-            ],
-            stdout=output,
-            stderr=output,
-            process_group=0,
-            cwd=ROOT,
-        )
 
 
 @pytest.fixture(autouse=True)

@@ -6,9 +6,9 @@ import sys
 from pathlib import Path
 
 import pytest
-import trio
 
 from tests.support.paths import ROOT
+from tests.support.waiting import until_blocking
 from wolfscale.demo.plan import free_ports
 from wolfscale.demo.processes import kill_now, server_processes, with_descendants
 
@@ -17,7 +17,7 @@ import sys
 sys.path.insert(0, sys.argv.pop(1))
 import trio
 import wolfscale.app.admin
-from tests.demo.test_cluster import start_fake
+from tests.demo.stand_ins import start_fake
 from wolfscale.demo import cluster, restarts
 
 async def query(access, statements, database=None):
@@ -80,7 +80,7 @@ def test_demo_restarts_a_killed_node_until_it_fails_by_itself(tmp_path: Path) ->
             told_until(process, "mysql+pymysql")
             kill_now(with_descendants(process.pid)[1:])
             assert "node-1 has ended; it starts again" in told_until(process, "starting node-1 again")
-            trio.run(_wait_for_server, tmp_path)
+            until_blocking(lambda: server_processes(tmp_path), "a server to start")
             data = tmp_path / "node-1" / "data"
             data.rename(tmp_path / "moved")
             data.touch()  # the stand-in cannot make its data directory
@@ -90,12 +90,6 @@ def test_demo_restarts_a_killed_node_until_it_fails_by_itself(tmp_path: Path) ->
             process.terminate()
             process.communicate()
     assert server_processes(tmp_path) == []
-
-
-async def _wait_for_server(directory: Path) -> None:
-    with trio.fail_after(60):
-        while not server_processes(directory):
-            await trio.sleep(0.02)
 
 
 def test_demo_never_removes_a_directory_that_was_there(tmp_path: Path) -> None:

@@ -11,6 +11,7 @@ from typing import Any
 import pymysql
 import pytest
 
+from tests.docs.pages import DOCS, cells
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.paths import ROOT
 from wolfscale.api.data.query_models import QueryRequest
@@ -32,7 +33,6 @@ from wolfscale.config.shape import SECTIONS
 from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.session.admin.proxy_statements import Hint, parse_proxy_statement
 
-DOCS = ROOT / "docs"
 PAGES = sorted(DOCS.glob("*.md"))
 ALL_PAGES = [
     *(ROOT / name for name in ("README.md", "CONTRIBUTING.md", "CHANGELOG.md", "tests/compat/README.md")),
@@ -68,11 +68,6 @@ def anchors(page: Path) -> Iterator[str]:
         if kind == "heading":
             words = re.sub(r"[^\w\- ]", "", line.lstrip("#").strip().lower())
             yield words.replace(" ", "-")
-
-
-def cells(line: str) -> list[str]:
-    """What stands in a table's row."""
-    return [cell.strip() for cell in re.split(r"(?<!\\)\|", line.strip().strip("|"))]
 
 
 def code_of(page: Path) -> str:

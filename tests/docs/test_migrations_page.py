@@ -3,7 +3,7 @@
 import pymysql
 import pytest
 
-from tests.docs.test_documentation import DOCS, cells
+from tests.docs.pages import DOCS, cells
 from tests.support.mariadb import ScratchMariaDB
 
 pytestmark = pytest.mark.mariadb

@@ -1,15 +1,16 @@
 """This module runs etcd, the API server, the controller manager and the scheduler on loopback."""
 
+import functools
 import http.client
 import json
 import os
 import secrets
 import ssl
 import subprocess
-import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+
+from tests.support.waiting import until_blocking
 
 NAMESPACE = "shop"
 CORE = f"/api/v1/namespaces/{NAMESPACE}"
@@ -19,12 +20,7 @@ _PORT = 6443
 Object = dict[str, Any]
 
 
-def wait_for(condition: Callable[[], object], what: str) -> None:
-    """Poll until a condition holds, and fail after five minutes."""
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not condition():
-        assert time.monotonic() < deadline, f"waited in vain for {what}"
-        time.sleep(0.5)
+wait_for = functools.partial(until_blocking, seconds=TIMEOUT_SECONDS, every=0.5)
 
 
 class ControlPlane:

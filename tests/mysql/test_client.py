@@ -4,7 +4,7 @@ import pytest
 import trio
 import trio.testing
 
-from tests.mysql.test_transport import ScriptedStream
+from tests.mysql.sample_streams import ScriptedStream
 from wolfscale.mysql.client import DEFAULT_CAPABILITIES, Connection
 from wolfscale.mysql.constants import Capability, Status
 from wolfscale.mysql.errors import ConnectionLost, LocalProtocolError, RemoteProtocolError, ServerError

@@ -11,7 +11,7 @@ import pytest
 import trio
 import trio.testing
 
-from tests.mysql.test_transport import make_contexts
+from tests.mysql.sample_streams import make_contexts
 from tests.support.login_server import SERVER_CAPABILITIES, LoggedIn, accept_login
 from wolfscale.mysql.auth import double_sha1, sha1_of_password
 from wolfscale.mysql.client import Connection

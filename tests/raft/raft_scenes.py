@@ -3,8 +3,17 @@
 from typing import TypeVar
 
 from tests.support.raft.simulator import Cluster, ids
-from wolfscale.raft import Index, Message, NodeId, Raft, Role, Term
-from wolfscale.raft.messages import RequestVote, TimeoutNow, VoteResponse
+from wolfscale.raft import (
+    Entry,
+    EntryKind,
+    Index,
+    Message,
+    NodeId,
+    Raft,
+    Role,
+    Term,
+)
+from wolfscale.raft.messages import Append, RequestVote, TimeoutNow, VoteResponse
 
 N1, N2, N3, N4, N5 = ids(1, 2, 3, 4, 5)
 
@@ -123,3 +132,16 @@ def make_leader_of(cluster: Cluster, id: NodeId, *, voter: NodeId) -> None:
     carry(cluster, RequestVote, by=id, to=voter)
     carry(cluster, VoteResponse, by=voter, to=id)
     assert cluster.raft(id).is_leader, cluster.describe()
+
+
+def an_append(term: int, prev: int, prev_term: int, *terms: int, commit: int = 0) -> Append:
+    return Append(
+        term=Term(term),
+        prev_index=Index(prev),
+        prev_term=Term(prev_term),
+        commit_index=Index(commit),
+        entries=tuple(
+            Entry(index=Index(index), term=Term(own), kind=EntryKind.EVENTS, data=b"t%d" % own)
+            for index, own in enumerate(terms, prev + 1)
+        ),
+    )

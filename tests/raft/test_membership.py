@@ -5,8 +5,7 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from tests.raft.raft_scenes import N1, N2, N3, N4, carry, make_leader, make_leader_of, sent, tell
-from tests.raft.test_replication import an_append
+from tests.raft.raft_scenes import N1, N2, N3, N4, an_append, carry, make_leader, make_leader_of, sent, tell
 from tests.support.raft.disk import ChainedLog
 from tests.support.raft.simulator import ELECTION_TICKS, HEARTBEAT_TICKS, Cluster, new_member
 from wolfscale.raft import (

@@ -4,13 +4,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.raft.raft_scenes import N1, N2, N3, carry, make_leader, make_leader_of, sent, tell
+from tests.raft.raft_scenes import N1, N2, N3, an_append, carry, make_leader, make_leader_of, sent, tell
 from tests.raft.raft_values import MESSAGES, NODE_IDS
 from tests.support.raft.simulator import ELECTION_TICKS, HEARTBEAT_TICKS, Cluster
 from wolfscale.errors import InvariantError
 from wolfscale.raft import (
-    Entry,
-    EntryKind,
     Index,
     LogBase,
     Message,
@@ -28,19 +26,6 @@ def a_cluster(*, sync: bool = True, voters: int = 3, max_append_bytes: int = 1 <
     cluster = Cluster(1, sync=sync, voters=voters, max_append_bytes=max_append_bytes)
     make_leader(cluster, N1)
     return cluster
-
-
-def an_append(term: int, prev: int, prev_term: int, *terms: int, commit: int = 0) -> Append:
-    return Append(
-        term=Term(term),
-        prev_index=Index(prev),
-        prev_term=Term(prev_term),
-        commit_index=Index(commit),
-        entries=tuple(
-            Entry(index=Index(index), term=Term(own), kind=EntryKind.EVENTS, data=b"t%d" % own)
-            for index, own in enumerate(terms, prev + 1)
-        ),
-    )
 
 
 def test_proposal_reaches_every_log_and_is_committed_everywhere() -> None:

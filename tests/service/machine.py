@@ -5,19 +5,18 @@ import shutil
 import signal
 import subprocess
 import tempfile
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 
 from tests.support.paths import ROOT
 from tests.support.requirements import Requirement
+from tests.support.waiting import until_blocking
 
-Found = TypeVar("Found")
 PROJECT = ROOT
+TIMEOUT_SECONDS = 120
 ENVIRONMENT = ("env", "-i", "HOME=/root", "LANG=C.UTF-8", "TERM=dumb", "PATH=/usr/sbin:/usr/bin:/sbin:/bin")
 
 needs_a_machine = pytest.mark.requires(
@@ -58,16 +57,7 @@ class Machine:
             done = self.run("bash", "-euc", script, check=False)
             return (done.stdout,) if done.returncode == 0 else None
 
-        return wait_for(what, output)[0]
-
-
-def wait_for(what: str, find: Callable[[], Found | None], seconds: float = 120) -> Found:
-    """Look for something until it is there."""
-    end = time.monotonic() + seconds
-    while not (found := find()):
-        assert time.monotonic() < end, f"not within {seconds:.0f} s: {what}"
-        time.sleep(0.2)
-    return found
+        return until_blocking(output, what, seconds=TIMEOUT_SECONDS, every=0.2)[0]
 
 
 @contextmanager
@@ -91,7 +81,9 @@ def booted(project: Path = PROJECT) -> Iterator[Machine]:
             return []
 
     try:
-        wait_for("systemd runs", lambda: boot.poll() is not None or bool(init()))
+        until_blocking(
+            lambda: boot.poll() is not None or init(), "systemd runs", seconds=TIMEOUT_SECONDS, every=0.2
+        )
         assert boot.poll() is None, f"the boot has failed: {log.read_text()}"
         machine = Machine(init()[0], project)
         # A boot that succeeds and one that fails both leave systemd without jobs.

@@ -1,0 +1,239 @@
+"""Each row is a situation with its finding. The warnings are in `warning_rows`."""
+
+from tests.api.situations import (
+    ERROR,
+    GIB,
+    HEALTHY,
+    INFO,
+    LED,
+    NOW,
+    Row,
+    backed_up,
+    database,
+    down,
+    importing,
+    outdated,
+    with_member,
+    without_successor,
+)
+from tests.api.warning_rows import WARNING_ROWS
+from tests.support.statuses import follower, member, node
+from wolfscale.api.models import (
+    CloneStatus,
+    DatabaseState,
+    DatabaseStatus,
+    DifferingStatus,
+    HostStatus,
+    LogStatus,
+    VerificationStatus,
+)
+
+ROWS: list[Row] = [
+    ("first backup", backed_up(restorable_to=None), INFO, "no backup is known yet", "wait"),
+    ("no backup", backed_up(restorable_to=None, problem="x"), ERROR, "no backup is known:", "store"),
+    ("stale log", backed_up(log_stale_at=NOW - 1), ERROR, "lacks the last 15 minutes", "store"),
+    ("stopped import", importing(problem="x", stopped=True), ERROR, "has stopped: x", "import resume"),
+    ("differing import", importing(differing=("shop.t",)), ERROR, "source: shop.t", "import compare"),
+    ("gap", backed_up(gaps=1), INFO, "has a gap", "backup list"),
+    (
+        "data differs",
+        node().model_copy(
+            update={
+                "verification": VerificationStatus(
+                    differing=(DifferingStatus(name="a.b", members=("node-2",)),)
+                )
+            }
+        ),
+        ERROR,
+        "a.b differs on node-2",
+        "--repair",
+    ),
+    (
+        "a table is corrupt",
+        with_member(
+            2,
+            database=DatabaseStatus(
+                state=DatabaseState.REPLICA, concerns=[{"name": "a.b", "cause": "corruption"}]
+            ),
+        ),
+        ERROR,
+        "node-2 has corrupt files of a.b",
+        "disk",
+    ),
+    (
+        "a change does not fit",
+        with_member(
+            2,
+            database=DatabaseStatus(
+                state=DatabaseState.REPLICA, concerns=[{"name": "a.b", "cause": "conflict"}]
+            ),
+        ),
+        ERROR,
+        "a change of a.b did not fit the data on node-2",
+        "compares",
+    ),
+    (
+        "an error repeats",
+        with_member(2, database=DatabaseStatus(state=DatabaseState.REPLICA, reason="full", apply_retries=3)),
+        ERROR,
+        "MariaDB on node-2 keeps failing to apply a transaction: full",
+        "disk space",
+    ),
+    (
+        "quorum lost",
+        node(leader=None, members=down(2, 3)),
+        ERROR,
+        "no leader: 1 of 3 voters are up, 2 are needed",
+        "start node-2 and node-3",
+    ),
+    (
+        "cut off from the leader alone",
+        follower().model_copy(
+            update={"leader": None, "members": (*down(1)[:2], member(3).model_copy(update={"leader": LED}))}
+        ),
+        ERROR,
+        "node-2 does not hear from node-1, which leads node-3: clients of node-2 cannot write, others can",
+        "the network between node-2 and node-1",
+    ),
+    ("election", node(leader=None), ERROR, "no leader is known", "an election takes a second or two"),
+    (
+        "leader cannot write",
+        with_member(1, writable=False, database=database(DatabaseState.STOPPED, "it crashed")),
+        ERROR,
+        "node-1 leads, but its MariaDB is stopped",
+        "hands leadership",
+    ),
+    (
+        "leader silent",
+        node(members=down(1)),
+        ERROR,
+        "node-1 leads, but is not heard from",
+        "election",
+    ),
+    (
+        "failed",
+        with_member(2, database=database(DatabaseState.FAILED, "no room")),
+        ERROR,
+        "MariaDB on node-2 failed: no room",
+        "error log on node-2",
+    ),
+    (
+        "crash loop",
+        with_member(2, database=database(DatabaseState.STOPPED, "exit code 1")),
+        ERROR,
+        "MariaDB on node-2 is stopped: exit code 1",
+        "server/mysql.err",
+    ),
+    (
+        "cloning",
+        with_member(
+            2,
+            database=database(
+                DatabaseState.CLONING,
+                clone=CloneStatus(donor="node-1", phase="receiving", received_bytes=5 << 20),
+            ),
+        ),
+        INFO,
+        "from node-1 (receiving, 5 MiB received)",
+        "wait",
+    ),
+    (
+        "cloning with an estimate",
+        with_member(
+            2,
+            database=database(
+                DatabaseState.CLONING,
+                clone=CloneStatus(
+                    donor="node-1",
+                    phase="receiving",
+                    received_bytes=5 << 20,
+                    total_bytes=GIB,
+                    seconds_left=180,
+                ),
+            ),
+        ),
+        INFO,
+        "(receiving, 5 of 1024 MiB received, 3 minutes left)",
+        "wait",
+    ),
+    (
+        "recovering",
+        with_member(2, database=database(DatabaseState.RECOVERING, "the log is behind")),
+        INFO,
+        "MariaDB on node-2 is recovering: the log is behind",
+        "majority",
+    ),
+    ("learner", with_member(3, suffrage="learner"), INFO, "node-3 has no vote yet", "level"),
+    (
+        "no successor",
+        without_successor(*HEALTHY[1:]),
+        ERROR,
+        "no other member could take over from node-1",
+        "do not stop node-1",
+    ),
+    (
+        "witnesses only",
+        without_successor(member(2, suffrage="witness"), member(3, suffrage="witness")),
+        ERROR,
+        "no other member could take over from node-1",
+        "start another voter that has a MariaDB",
+    ),
+    (
+        "log full",
+        node().model_copy(update={"log": LogStatus(problem="no room on /x")}),
+        ERROR,
+        "node-1 cannot write its log: no room on /x",
+        "make room",
+    ),
+    (
+        "log of another member full",
+        with_member(2, host=HostStatus(log_problem="no room on /x")),
+        ERROR,
+        "node-2 cannot write its log: no room on /x",
+        "make room",
+    ),
+    (
+        "disk full",
+        with_member(2, host=HostStatus(disk_total_bytes=100 * GIB, disk_free_bytes=GIB)),
+        ERROR,
+        "the disk of node-2 is nearly full",
+        "make room",
+    ),
+    (
+        "expired",
+        with_member(2, host=HostStatus(certificate_ends=NOW - 5)),
+        ERROR,
+        "a certificate of node-2 has expired",
+        "tls_cert",
+    ),
+    (
+        "untried version",
+        with_member(2, database=DatabaseStatus(state=DatabaseState.REPLICA, version="99.1.2-MariaDB")),
+        INFO,
+        "the newest that WolfScale was tried with: node-2 99.1.2-MariaDB",
+        "docs/upgrades.md",
+    ),
+    (
+        "outdated leader",
+        with_member(1, writable=False, database=outdated()),
+        ERROR,
+        "node-1 leads with MariaDB 10.11 and cannot apply what 11.8 wrote",
+        "start a member with MariaDB 11.8",
+    ),
+    ("alone", node(members=HEALTHY[:1]), INFO, "one voter holds everything", "start two more nodes"),
+    (
+        "two",
+        node(members=HEALTHY[:2]),
+        INFO,
+        "2 voters survive the loss of none, the same as 1 would",
+        "witness",
+    ),
+    (
+        "four",
+        node(members=(*HEALTHY, member(4))),
+        INFO,
+        "4 voters survive the loss of 1, the same as 3 would",
+        "witness",
+    ),
+    *WARNING_ROWS,
+]

@@ -1,0 +1,37 @@
+"""This module makes a store's manifests, files of the log and listing, with a transaction every 10 s."""
+
+from wolfscale.backup.store.names import VERSION, LogFile, Manifest, backup_name, manifest_name
+from wolfscale.mysql.binlog.gtid import Gtid
+
+START = 1_800_000_000
+
+
+def gtid(sequence: int) -> Gtid:
+    return Gtid(domain=0, server_id=3, sequence=sequence)
+
+
+def backup(sequence: int, *, version: int = VERSION) -> Manifest:
+    ended = START + 10 * sequence + 5.5
+    return Manifest(
+        format=version,
+        name=backup_name(ended - 1, "db-2.x"),
+        members=("db-2.x",),
+        last=gtid(sequence),
+        began_at=ended - 1,
+        ended_at=ended,
+        lineage=0,
+        parts=2,
+        stored_bytes=14,
+        checksum="",
+    )
+
+
+def log(after: int, last: int) -> LogFile:
+    return LogFile(after=after, last=gtid(last), time=START + 10 * last, size=9, tag="ab")
+
+
+def listing(backups: list[Manifest], files: list[LogFile]) -> tuple[dict[str, int], str]:
+    sizes = {file.name: file.size for file in files}
+    for each in backups:
+        sizes |= dict.fromkeys([*each.part_names, manifest_name(each.name)], 7)
+    return sizes, b"".join(each.encoded() for each in backups).decode()
