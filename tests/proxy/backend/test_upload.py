@@ -31,6 +31,7 @@ def small_packets() -> Iterator[None]:
         for changed in (framing, module):
             patch.setattr(changed, "MAX_PACKET_PAYLOAD", FULL)
         patch.setattr(module, "HEAD_BYTES", HEAD)
+        patch.setattr(module, "STREAMED_BYTES", FULL)
         patch.setattr(module, "CHUNK_BYTES", 7)
         patch.setattr(module, "MAX_COMMAND_BYTES", 5 * FULL)
         yield
@@ -91,7 +92,7 @@ async def _arrives(length: int, longer: int) -> None:
         longer = 0  # a beginning is only changed of what takes several packets
     upload, client = await begun(payload, behind=b"the next command")
     assert upload.head == payload[:HEAD]
-    assert upload.continued is (length >= FULL)
+    assert upload.streamable is (length >= FULL)
     connection, stream = server()
     head = b"y" * longer + upload.head
     assert await upload.send(connection, head)

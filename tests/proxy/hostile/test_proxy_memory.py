@@ -13,6 +13,7 @@ from tests.support.proxy.memory import (
     LARGE_MEBIBYTES,
     MEBIBYTE,
     SESSIONS,
+    SMALL_MEBIBYTES,
     Uploader,
     bulk,
     load_data,
@@ -32,7 +33,7 @@ pytestmark = pytest.mark.mariadb
 
 AT_ONCE = 50
 MAX_BYTES_EACH = 60 * 1024
-COMMAND_MEBIBYTES = min(LARGE_MEBIBYTES, 512)
+MAX_COMMAND_MEBIBYTES = 512
 MAX_GROWTH = 8 * MEBIBYTE
 ROWS = "SELECT REPEAT('x', 1048576) FROM seq_1_to_4096 LIMIT {}"
 """A result of so many mebibytes, made as it is sent."""
@@ -118,35 +119,37 @@ async def test_large_result_goes_through_in_bounded_memory_beside_small_reads(
             assert most < MAX_GROWTH, f"{most / MEBIBYTE:.1f} MiB more than before"
 
 
-async def _query(uploader: Uploader) -> None:
+async def _query(uploader: Uploader, mebibytes: int) -> None:
     """So much in statements as long as MariaDB takes them without much memory of its own."""
-    for _ in range(LARGE_MEBIBYTES // COMMAND_MEBIBYTES):
-        await uploader.send(b"\x03SELECT LENGTH('", COMMAND_MEBIBYTES, b"')")
-        assert (await uploader.client.answer(Command.QUERY))[-2][1:] == b"%d" % (COMMAND_MEBIBYTES * MEBIBYTE)
+    each = min(mebibytes, MAX_COMMAND_MEBIBYTES)
+    for _ in range(mebibytes // each):
+        await uploader.send(b"\x03SELECT LENGTH('", each, b"')")
+        assert (await uploader.client.answer(Command.QUERY))[-2][1:] == b"%d" % (each * MEBIBYTE)
 
 
-async def _execute(uploader: Uploader) -> None:
+async def _execute(uploader: Uploader, mebibytes: int) -> None:
     """Likewise in executions of a prepared statement."""
     statement = await uploader.client.prepare("SELECT LENGTH(?)")
     head = execution(statement, [b""])[:-1].replace(
         bytes((ColumnType.VAR_STRING,)), bytes((ColumnType.BLOB,))
     )
-    for _ in range(LARGE_MEBIBYTES // COMMAND_MEBIBYTES):
-        await uploader.send(head + lenenc_int(COMMAND_MEBIBYTES * MEBIBYTE), COMMAND_MEBIBYTES)
+    each = min(mebibytes, MAX_COMMAND_MEBIBYTES)
+    for _ in range(mebibytes // each):
+        await uploader.send(head + lenenc_int(each * MEBIBYTE), each)
         packets = await uploader.client.answer(Command.STMT_EXECUTE)
-        assert int.from_bytes(packets[-2][2:], "little") == COMMAND_MEBIBYTES * MEBIBYTE
+        assert int.from_bytes(packets[-2][2:], "little") == each * MEBIBYTE
 
 
 @pytest.mark.parametrize("upload", [load_data, _query, _execute, long_data, bulk])
 async def test_large_uploads_are_taken_in_bounded_memory(
-    mariadb: ScratchMariaDB, upload: Callable[[Uploader], Awaitable[None]]
+    mariadb: ScratchMariaDB, upload: Callable[[Uploader, int], Awaitable[None]]
 ) -> None:
     with proxy_process(mariadb) as (process, port):
         async with clients_of(port, 1) as (client,):
             before = resident_bytes(process)
             uploader = Uploader(client, lambda: resident_bytes(process) - before)
             with trio.fail_after(300):
-                await upload(uploader)
+                await upload(uploader, LARGE_MEBIBYTES if upload is load_data else SMALL_MEBIBYTES)
             assert uploader.most < MAX_GROWTH, f"{uploader.most / MEBIBYTE:.1f} MiB more than before"
 
 

@@ -11,6 +11,7 @@ from tests.support.mariadb import ScratchMariaDB
 from tests.support.proxy.memory import (
     FILE_CLIENT,
     MEBIBYTE,
+    SMALL_MEBIBYTES,
     Uploader,
     bulk,
     load_data,
@@ -32,7 +33,8 @@ from wolfscale.proxy.login.compression import begin_compression
 mariadb = server
 pytestmark = pytest.mark.mariadb
 
-MEBIBYTES = 128
+FULL_MEBIBYTES = 128
+FULL_CASE = (bulk, "compressed under tls")
 MAX_GROWTH = 12 * MEBIBYTE
 """Of 2 GiB 8 were measured, under TLS."""
 
@@ -83,5 +85,5 @@ async def test_upload_is_taken_in_bounded_memory(
         async with client_of(port, tls="tls" in way, compressed="compressed" in way) as client:
             before = resident_bytes(process)
             uploader = Uploader(client, lambda: resident_bytes(process) - before)
-            await upload(uploader, MEBIBYTES)
+            await upload(uploader, FULL_MEBIBYTES if (upload, way) == FULL_CASE else SMALL_MEBIBYTES)
             assert uploader.most < MAX_GROWTH, f"{uploader.most / MEBIBYTE:.1f} MiB more than before"

@@ -53,11 +53,14 @@ def _command_line(proxy: Cluster, text: str, *options: str) -> str:
 async def test_command_line_client_loads_and_reads_mebibytes(
     servers: Pair, tmp_path: Path, leads: bool, tls: bool
 ) -> None:
+    # The case with most layers has a row of several packets; the others have a quarter of everything.
+    part = 1 if tls and not leads else 4
+    long_row = "z" * (20_000_000 // part)
     # Neither all alike nor noise: some compressed packets are shorter than what they hold, some are not.
-    lines = "".join(f"{n}\t{zlib.crc32(str(n).encode()):x}{'y' * (n % 60)}\n" for n in range(100_000))
+    lines = "".join(f"{n}\t{zlib.crc32(str(n).encode()):x}{'y' * (n % 60)}\n" for n in range(100_000 // part))
     file = tmp_path / "lines"
     file.write_text(lines)
-    value = "".join(f"{n * n:x}" for n in range(500_000))
+    value = "".join(f"{n * n:x}" for n in range(500_000 // part))
     script = f"""
         CREATE OR REPLACE TABLE squeezed (id INT PRIMARY KEY, v LONGTEXT);
         LOAD DATA LOCAL INFILE '{file}' INTO TABLE squeezed;
@@ -67,7 +70,7 @@ async def test_command_line_client_loads_and_reads_mebibytes(
         EXECUTE p USING @id;
         EXECUTE p USING @id;
         SELECT * FROM squeezed ORDER BY id;
-        SELECT REPEAT('z', 20000000);
+        SELECT REPEAT('z', {len(long_row)});
         status
         DROP TABLE squeezed;
     """
@@ -76,7 +79,7 @@ async def test_command_line_client_loads_and_reads_mebibytes(
     async with cluster(servers, leads=leads, tls=offered() if tls else None) as proxy:
         said = await proxy.run(lambda: _command_line(proxy, script, "--ssl" if tls else "--skip-ssl"))
     length, rest = f"{len(value)}\t{zlib.crc32(value.encode())}\n", said
-    for expected in (length, length, f"-1\t{value}\n", lines, "z" * 20_000_000 + "\n"):
+    for expected in (length, length, f"-1\t{value}\n", lines, long_row + "\n"):
         assert rest.startswith(expected)
         rest = rest[len(expected) :]
     assert "Protocol:\t\tCompressed" in rest

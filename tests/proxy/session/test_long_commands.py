@@ -16,15 +16,16 @@ from wolfscale.mysql.constants import MAX_PACKET_PAYLOAD, Capability, Command
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.mysql.framing import pieces
 from wolfscale.mysql.results import parse_error
+from wolfscale.proxy.backend import upload
 from wolfscale.proxy.backend.upload import MAX_COMMAND_BYTES
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.execution.user_variable_reads import UserVariableReads
 from wolfscale.proxy.execution.waits import RECEIVING
 
 pytestmark = pytest.mark.mariadb
-both_roles = pytest.mark.parametrize("leads", [False, True], ids=["follower", "leader"])
 MEBIBYTE = 1 << 20
 ALLOWED_BYTES = 96 * MEBIBYTE
+FULL, LOWERED = "full", "lowered"
 QUERY = bytes((Command.QUERY,))
 FILE_CLIENT = int(MODERN_CLIENT | Capability.LOCAL_FILES)
 
@@ -52,6 +53,15 @@ def allowing(servers: Pair) -> Pair:
     )
     servers.catch_up()
     return servers
+
+
+@pytest.fixture
+def long_bytes(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> int:
+    """Return the length of a command that is streamed; the limit is lowered, but for the case `FULL`."""
+    if getattr(request, "param", LOWERED) == FULL:
+        return 20 * MEBIBYTE
+    monkeypatch.setattr(upload, "STREAMED_BYTES", 2 * MEBIBYTE)
+    return 3 * MEBIBYTE
 
 
 @asynccontextmanager
@@ -92,11 +102,19 @@ async def error_of(client: RawClient, payload: bytes) -> tuple[int, str, str]:
     return error.errno, error.sqlstate, error.message
 
 
-@both_roles
-@pytest.mark.parametrize("capabilities", [OLD_CLIENT, MODERN_CLIENT], ids=["old", "modern"])
-async def test_long_insert_arrives(allowing: Pair, leads: bool, capabilities: int) -> None:
+@pytest.mark.parametrize(
+    ("capabilities", "leads", "long_bytes"),
+    [
+        pytest.param(OLD_CLIENT, False, LOWERED, id="old-follower"),
+        pytest.param(OLD_CLIENT, True, LOWERED, id="old-leader"),
+        pytest.param(MODERN_CLIENT, False, FULL, id="modern-follower"),
+        pytest.param(MODERN_CLIENT, True, LOWERED, id="modern-leader"),
+    ],
+    indirect=["long_bytes"],
+)
+async def test_long_insert_arrives(allowing: Pair, long_bytes: int, leads: bool, capabilities: int) -> None:
     async with client_of(allowing, leads=leads, capabilities=capabilities) as (_, client):
-        payload, value = insert(20 * MEBIBYTE)
+        payload, value = insert(long_bytes)
         await client.command(payload)
         assert client.tracker.error is None
         assert client.tracker.gtid is not None or capabilities == OLD_CLIENT
@@ -133,7 +151,7 @@ async def test_long_data_arrives_in_parts_of_any_length(allowing: Pair, part: in
     async with client_of(allowing) as (_, client):
         statement = await client.prepare("INSERT INTO long_ones (v) VALUES (?)")
         head = bytes((Command.STMT_SEND_LONG_DATA,)) + statement.to_bytes(4, "little") + b"\0\0"
-        value = bytes(range(256)) * (40 * MEBIBYTE // 256)
+        value = bytes(range(256)) * (max(2 * part, 8 * MEBIBYTE) // 256)
         for start in range(0, len(value), part):
             await client.send(head + value[start : start + part])
         await client.execute(statement, [b""])
@@ -195,9 +213,9 @@ async def test_compressed_command_arrives(allowing: Pair) -> None:
         assert await stored(other) == [told(value)]
 
 
-async def test_several_statements_that_begin_early_are_judged_whole(allowing: Pair) -> None:
+async def test_several_statements_that_begin_early_are_judged_whole(allowing: Pair, long_bytes: int) -> None:
     async with client_of(allowing) as (_, client):
-        payload, value = insert(20 * MEBIBYTE)
+        payload, value = insert(long_bytes)
         await client.command(QUERY + b"SET @a = 5; " + payload[1:])
         assert client.tracker.error is None
         assert await stored(client) == [told(value)]
@@ -290,12 +308,12 @@ async def test_statement_from_a_long_expression_is_refused_beyond_a_bound(allowi
         assert "as one literal" in message
 
 
-async def test_long_call_has_an_intent_mark(allowing: Pair) -> None:
+async def test_long_call_has_an_intent_mark(allowing: Pair, long_bytes: int) -> None:
     allowing.primary.execute(
         "CREATE OR REPLACE PROCEDURE demo.keep_long(IN v LONGBLOB) INSERT INTO demo.long_ones (v) VALUES (v)"
     )
     async with client_of(allowing) as (proxy, client):
-        value = b"c" * (30 * MEBIBYTE)
+        value = b"c" * long_bytes
         await client.command(QUERY + b"CALL keep_long('" + value + b"')")
         assert client.tracker.error is None
         assert [what for what, _ in proxy.intents] == ["begin", "end"]
@@ -355,11 +373,11 @@ async def test_execution_whose_long_data_went_with_the_leader_fails(allowing: Pa
         assert await stored(client) == [told(b"again")]
 
 
-async def test_without_a_leader_the_answer_comes_behind_the_command(allowing: Pair) -> None:
+async def test_without_a_leader_the_answer_comes_behind_the_command(allowing: Pair, long_bytes: int) -> None:
     limits = SessionLimits(leader_seconds=0.1, replica_seconds=20)
     async with client_of(allowing, limits=limits) as (proxy, client):
         proxy.change(writable=False)
-        payload, value = insert(20 * MEBIBYTE)
+        payload, value = insert(long_bytes)
         assert (await error_of(client, payload))[0] == 1290
         assert (await client.query("SELECT 5"))[-2] == b"\x015"
         proxy.change(writable=True)
@@ -431,14 +449,18 @@ async def session_id(client: RawClient) -> int:
     return int(row[1:])
 
 
-@pytest.mark.parametrize("how", ["text", "execution", "judged whole"])
+@pytest.mark.parametrize(
+    ("how", "long_bytes"),
+    [("text", FULL), ("execution", LOWERED), ("judged whole", LOWERED)],
+    indirect=["long_bytes"],
+)
 async def test_command_killed_while_it_is_received_is_not_carried_out_and_the_session_goes_on(
-    allowing: Pair, how: str
+    allowing: Pair, long_bytes: int, how: str
 ) -> None:
     async with client_of(allowing) as (proxy, client), raw_client(proxy) as killer:
         id = await session_id(client)
         await client.query("SET @kept = 'this', SESSION group_concat_max_len = 4711")
-        payload, value = insert(40 * MEBIBYTE)
+        payload, value = insert(2 * long_bytes)
         if how == "execution":
             statement = await client.prepare("INSERT INTO long_ones (v) VALUES (?)")
             payload = execution(statement, [value])
@@ -462,13 +484,14 @@ async def test_command_killed_while_it_is_received_is_not_carried_out_and_the_se
 
 async def test_command_killed_in_a_transaction_while_it_is_received_is_interrupted_when_it_runs(
     allowing: Pair,
+    long_bytes: int,
 ) -> None:
     async with client_of(allowing) as (proxy, client), raw_client(proxy) as killer:
         id = await session_id(client)
         await client.query("BEGIN")
         await client.query("INSERT INTO long_ones (v) VALUES ('inside')")
         # It runs long enough to be met.
-        payload = QUERY + b"SELECT SLEEP(50), LENGTH('" + b"x" * (20 * MEBIBYTE) + b"')"
+        payload = QUERY + b"SELECT SLEEP(50), LENGTH('" + b"x" * long_bytes + b"')"
         async with half_sent(client, payload) as rest, trio.open_nursery() as nursery:
             await until_receiving(proxy, id)
             nursery.start_soon(killer.query, f"KILL QUERY {id}")
@@ -483,10 +506,19 @@ async def test_command_killed_in_a_transaction_while_it_is_received_is_interrupt
         assert await stored(client) == [told(b"inside")]
 
 
-@pytest.mark.parametrize("inside", [False, True], ids=["autocommit", "transaction"])
-@pytest.mark.parametrize("how", ["statement", "command"])
+@pytest.mark.parametrize(
+    ("how", "inside", "long_bytes"),
+    [
+        ("statement", False, LOWERED),
+        ("statement", True, FULL),
+        ("command", False, LOWERED),
+        ("command", True, LOWERED),
+    ],
+    indirect=["long_bytes"],
+    ids=["statement-autocommit", "statement-transaction", "command-autocommit", "command-transaction"],
+)
 async def test_session_killed_while_it_sends_a_command_ends_and_nothing_is_carried_out(
-    allowing: Pair, how: str, inside: bool
+    allowing: Pair, long_bytes: int, how: str, inside: bool
 ) -> None:
     async with client_of(allowing) as (proxy, client), raw_client(proxy) as killer:
         id = await session_id(client)
@@ -495,7 +527,7 @@ async def test_session_killed_while_it_sends_a_command_ends_and_nothing_is_carri
             await client.query("BEGIN")
             await client.query("INSERT INTO long_ones (v) VALUES ('inside')")
             [leader_id] = [int(row["Leader_id"]) for row in await proxy.sessions() if row["Id"] == str(id)]
-        payload, _ = insert(40 * MEBIBYTE)
+        payload, _ = insert(2 * long_bytes)
         async with half_sent(client, payload):
             await until_receiving(proxy, id)
             if how == "statement":
@@ -528,12 +560,14 @@ async def leader_id_of(proxy: Cluster, id: int) -> int:
     return int(await until(leader_id))
 
 
-async def test_part_of_a_parameter_that_is_killed_fails_at_the_execution(allowing: Pair) -> None:
+async def test_part_of_a_parameter_that_is_killed_fails_at_the_execution(
+    allowing: Pair, long_bytes: int
+) -> None:
     async with client_of(allowing) as (proxy, client), raw_client(proxy) as killer:
         id = await session_id(client)
         statement = await client.prepare("INSERT INTO long_ones (v) VALUES (?)")
         head = bytes((Command.STMT_SEND_LONG_DATA,)) + statement.to_bytes(4, "little") + b"\0\0"
-        async with half_sent(client, head + b"x" * (40 * MEBIBYTE)) as rest:
+        async with half_sent(client, head + b"x" * (2 * long_bytes)) as rest:
             await until_receiving(proxy, id)
             await killer.query(f"KILL QUERY {id}")
             await client.packets.send_raw(rest)
@@ -561,21 +595,25 @@ async def test_file_of_the_clients_that_is_killed_ends_with_an_error_and_the_ses
         assert row == b"\x010"
 
 
-async def test_kill_of_an_idle_session_does_not_meet_its_next_long_command(allowing: Pair) -> None:
+async def test_kill_of_an_idle_session_does_not_meet_its_next_long_command(
+    allowing: Pair, long_bytes: int
+) -> None:
     async with client_of(allowing) as (proxy, client), raw_client(proxy) as killer:
         await killer.query(f"KILL QUERY {await session_id(client)}")
-        payload, value = insert(20 * MEBIBYTE)
+        payload, value = insert(long_bytes)
         await client.command(payload)
         assert client.tracker.error is None
         assert await stored(client) == [told(value)]
 
 
 @pytest.mark.parametrize("end", ["client", "kill", "second statement"])
-async def test_call_that_is_cut_short_leaves_no_intent_mark(allowing: Pair, end: str) -> None:
+async def test_call_that_is_cut_short_leaves_no_intent_mark(
+    allowing: Pair, long_bytes: int, end: str
+) -> None:
     allowing.primary.execute(
         "CREATE OR REPLACE PROCEDURE demo.keep_long(IN v LONGBLOB) INSERT INTO demo.long_ones (v) VALUES (v)"
     )
-    payload = QUERY + b"CALL keep_long('" + b"c" * (30 * MEBIBYTE) + b"')"
+    payload = QUERY + b"CALL keep_long('" + b"c" * long_bytes + b"')"
     async with client_of(allowing) as (proxy, other):
         async with raw_client(proxy) as client:
             id = await session_id(client)
@@ -595,10 +633,10 @@ async def test_call_that_is_cut_short_leaves_no_intent_mark(allowing: Pair, end:
         assert await stored(other) == []
 
 
-async def test_call_whose_last_byte_was_sent_keeps_its_intent_mark(allowing: Pair) -> None:
+async def test_call_whose_last_byte_was_sent_keeps_its_intent_mark(allowing: Pair, long_bytes: int) -> None:
     allowing.primary.execute("CREATE OR REPLACE PROCEDURE demo.sleep_long(IN v LONGBLOB) DO SLEEP(50)")
     async with client_of(allowing) as (proxy, client):
-        await client.send(QUERY + b"CALL sleep_long('" + b"c" * (20 * MEBIBYTE) + b"')")
+        await client.send(QUERY + b"CALL sleep_long('" + b"c" * long_bytes + b"')")
         running = "SELECT id FROM information_schema.processlist WHERE state = 'User sleep'"
         found = await until(lambda: allowing.primary.execute(running))
         proxy.leader_streams[-1].close()
@@ -609,7 +647,7 @@ async def test_call_whose_last_byte_was_sent_keeps_its_intent_mark(allowing: Pai
 
 
 async def test_leader_that_goes_waits_until_it_was_asked_what_a_long_command_has_set(
-    allowing: Pair, monkeypatch: pytest.MonkeyPatch
+    allowing: Pair, long_bytes: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its end was not looked at, so it may have set variables, which are lost with the leader."""
     async with client_of(allowing) as (proxy, client):
@@ -620,7 +658,7 @@ async def test_leader_that_goes_waits_until_it_was_asked_what_a_long_command_has
             await read(self, may_clear_warnings=may_clear_warnings)
 
         monkeypatch.setattr(UserVariableReads, "_read", reading)
-        await client.command(insert(20 * MEBIBYTE)[0])
+        await client.command(insert(long_bytes)[0])
         # The answer comes before the look has ended.
         with trio.fail_after(60):
             while await proxy.listener.answer("uploads", {}):

@@ -1,6 +1,5 @@
 """These helpers upload through a proxy in a process of its own, and watch its memory."""
 
-import os
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -12,6 +11,7 @@ from tests.support.mariadb import ScratchMariaDB
 from tests.support.paths import ROOT
 from tests.support.proxy.pair import PASSWORD
 from tests.support.proxy.raw_client import MODERN_CLIENT, RawClient
+from tests.support.seeds import CHAOS
 from wolfscale.mysql.buffer import lenenc_int
 from wolfscale.mysql.constants import MAX_PACKET_PAYLOAD, Capability, ColumnType, Command
 from wolfscale.mysql.framing import header
@@ -22,8 +22,10 @@ FILE_CLIENT = int(
 )
 SESSIONS = 1000
 MEBIBYTE = 1 << 20
-LARGE_MEBIBYTES = 2048 if os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos" else 128
-"""A multiple of 64; many times more than what may be in memory."""
+LARGE_MEBIBYTES = 2048 if CHAOS else 128
+"""This is a multiple of 64, and many times more than what may be in memory."""
+SMALL_MEBIBYTES = 128 if CHAOS else 32
+"""This is the least that has commands of several packets, of which a single one is too much for memory."""
 
 
 @pytest.fixture(scope="module")
@@ -82,15 +84,16 @@ class Uploader:
         self.most = max(self.most, self._grown())
 
 
-async def load_data(uploader: Uploader, mebibytes: int = LARGE_MEBIBYTES) -> None:
+async def load_data(uploader: Uploader, mebibytes: int) -> None:
     """So much of a client's file, in packets of several lengths."""
     client = uploader.client
     await client.query("CREATE OR REPLACE TABLE lengths (n INT)")
     await client.send(b"\x03LOAD DATA LOCAL INFILE 'x' INTO TABLE lengths (@line) SET n = LENGTH(@line)")
     assert (await client.packets.read())[:1] == b"\xfb"
     line = b"x" * (MEBIBYTE - 1) + b"\n"
-    for _ in range(mebibytes // 64):
-        for lines, count in ((1, 32), (32, 1)):
+    half = min(mebibytes, 64) // 2
+    for _ in range(mebibytes // (2 * half)):
+        for lines, count in ((1, half), (half, 1)):
             for _ in range(count):
                 await client.packets.write(line * lines)
                 uploader.look()
@@ -100,7 +103,7 @@ async def load_data(uploader: Uploader, mebibytes: int = LARGE_MEBIBYTES) -> Non
     assert row[1:] == str(mebibytes * MEBIBYTE).encode()
 
 
-async def long_data(uploader: Uploader, mebibytes: int = LARGE_MEBIBYTES) -> None:
+async def long_data(uploader: Uploader, mebibytes: int) -> None:
     """So much as parts of parameters, in commands of one packet and of two."""
     client = uploader.client
     statement = await client.prepare("SELECT LENGTH(?)")
@@ -113,9 +116,9 @@ async def long_data(uploader: Uploader, mebibytes: int = LARGE_MEBIBYTES) -> Non
         assert int.from_bytes(packets[-2][2:], "little") == each * MEBIBYTE
 
 
-async def bulk(uploader: Uploader, mebibytes: int = LARGE_MEBIBYTES) -> None:
+async def bulk(uploader: Uploader, mebibytes: int) -> None:
     """So much in executions of many rows each."""
-    client, each = uploader.client, 64
+    client, each = uploader.client, min(mebibytes, 64)
     await client.query("CREATE OR REPLACE TABLE lengths (n INT)")
     statement = await client.prepare("INSERT INTO lengths VALUES (LENGTH(?))")
     head = bytes((Command.STMT_BULK_EXECUTE,)) + statement.to_bytes(4, "little")

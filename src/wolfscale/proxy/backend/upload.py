@@ -27,6 +27,8 @@ from wolfscale.proxy.sql.scanner import LongStatementScanner
 
 HEAD_BYTES = 1 << 20
 """The proxy keeps this much of the beginning of a long command. A shorter command is read whole."""
+STREAMED_BYTES = MAX_PACKET_PAYLOAD
+"""A query or an execution is streamed if its first packet is this long: more packets follow a full one."""
 MAX_COMMAND_BYTES = 64 << 20
 """A command that cannot be classified by its beginning is kept in memory, up to this length."""
 MAX_UPLOAD_BYTES = DEFAULT_MAX_PAYLOAD_BYTES
@@ -77,23 +79,24 @@ class Upload:
 
     Attributes:
         head: the first `HEAD_BYTES` of the command.
-        continued: the command spans several packets, so its length is unknown until the last one arrives.
+        streamable: the command is long enough to be streamed; see `STREAMED_BYTES`.
         cut_short: the server has certainly not received the whole command, and has not executed it.
     """
 
-    __slots__ = ("_announced", "_begun", "_client", "_left", "_more", "continued", "cut_short", "head")
+    __slots__ = ("_announced", "_begun", "_client", "_left", "_more", "cut_short", "head", "streamable")
 
     def __init__(self, client: PacketStream, head: bytes, length: int) -> None:
         self._client = client
         self._left = length - len(head)
         """This many bytes of the current packet are still unread."""
-        self._more = self.continued = length == MAX_PACKET_PAYLOAD
+        self._more = length == MAX_PACKET_PAYLOAD
         """This flag is true if another packet follows the current one."""
         self._announced = length
         self._begun = False
         """This flag is true once sending has begun, since the command can be sent only once."""
         self.cut_short = False
         self.head = head
+        self.streamable = length >= STREAMED_BYTES
 
     @classmethod
     async def begin(cls, client: PacketStream) -> "Upload":

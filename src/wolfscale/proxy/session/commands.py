@@ -153,9 +153,9 @@ class Commands:
                     await self._replay.catch_up()
                     await self._prepared.send_long_data(upload.head, upload)
                     await upload.drain()
-                case Command.STMT_EXECUTE | Command.STMT_BULK_EXECUTE if upload.continued:
+                case Command.STMT_EXECUTE | Command.STMT_BULK_EXECUTE if upload.streamable:
                     await self._prepared.execute(upload.head, upload)
-                case Command.QUERY if upload.continued and await self._queries.long_query(upload):
+                case Command.QUERY if upload.streamable and await self._queries.long_query(upload):
                     pass
                 case _:
                     with waits.interruptible(RECEIVING):
