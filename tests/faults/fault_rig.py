@@ -8,10 +8,8 @@ import contextlib
 import os
 import shutil
 import signal
-import subprocess
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -21,7 +19,7 @@ import trio.testing
 from tests.faults.fault_workload import connect_to
 from tests.support.hold import HeldDatabase, LogView, SharedLog
 from tests.support.single_server import ACCOUNT as NODE_ACCOUNT
-from tests.support.single_server import OPTIONS, scratch
+from tests.support.single_server import OPTIONS, copy_new_data, scratch
 from tests.support.waiting import until
 from wolfscale.changes import Changes
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD, account_statements, database_statement
@@ -37,7 +35,6 @@ from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.damage import INCOMPLETE, UNEXPLAINED
 from wolfscale.replication.members.notice import MemberNotice, Soundness
 from wolfscale.replication.members.steps import DatabaseState
-from wolfscale.replication.recovery.boot import create_data
 from wolfscale.replication.recovery.clone_donor import Donor
 from wolfscale.replication.recovery.clone_frames import Request, decode
 from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
@@ -420,14 +417,8 @@ async def running_rig(members: int = 3) -> AsyncIterator[Rig]:
     directory = scratch("wsf-")
     rig: Rig | None = None
     try:
-        first = directory / "1"
-        first.mkdir(mode=0o711)
-        server = ManagedServer(first, account=NODE_ACCOUNT, options=OPTIONS)
-        await create_data(HeldDatabase(server, SharedLog(), 1), RecordStore.open(first / "record"))
-        for number in range(2, members + 1):
-            await trio.to_thread.run_sync(
-                partial(subprocess.run, ["cp", "-a", str(first), str(directory / str(number))], check=True)
-            )
+        for number in range(1, members + 1):
+            await copy_new_data(directory / str(number))
         async with trio.open_nursery() as nursery:
             rig = Rig(directory, range(1, members + 1), nursery)
             for member in rig.members.values():

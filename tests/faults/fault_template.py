@@ -12,12 +12,12 @@ import trio
 
 from tests.faults.fault_kinds import SETUP
 from tests.faults.fault_rig import FEED_LOGIN, contents
-from tests.support.single_server import MemoryLog, Node, Primary
+from tests.support.single_server import MemoryLog, Node, Primary, copy_new_data
 from tests.support.waiting import until
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection
 from wolfscale.replication.feed.feed import Feed
-from wolfscale.replication.recovery.boot import create_data, settle_recovery, stop_in_order
+from wolfscale.replication.recovery.boot import settle_recovery, stop_in_order
 from wolfscale.replication.recovery.decision import Position
 
 STUCK_SECONDS = 0.3
@@ -37,10 +37,9 @@ class Template:
 
     async def make(self) -> None:
         path = self.directory / "template"
-        path.mkdir(mode=0o711)
+        await copy_new_data(path)
         node = Node(path, self.log)
         try:
-            await create_data(node.database, node.store)
             await node.boot()
             async with node.primary(5) as primary:
                 await primary.execute(*SETUP)

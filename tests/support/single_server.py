@@ -333,16 +333,10 @@ async def fresh_node(directory: Path | None = None) -> AsyncIterator[Node]:
     Args:
         directory: where to put it; None: a new directory.
     """
-    template = await _made_template()
     directory = directory or scratch()
     node: Node | None = None
     try:
-        await trio.to_thread.run_sync(
-            lambda: subprocess.run(
-                ["cp", "-a", "--reflink=auto", f"{template}/.", str(directory)],
-                check=True,
-            )
-        )
+        await copy_new_data(directory)
         node = Node(directory)
         yield node
     finally:
@@ -361,6 +355,12 @@ async def scratch_node(log: MemoryLog) -> AsyncIterator[Node]:
     finally:
         await node.database.kill()
         shutil.rmtree(directory, ignore_errors=True)
+
+
+async def copy_new_data(directory: Path) -> None:
+    """Fill a node's directory with data that was just created; only the first call installs MariaDB."""
+    command = ["cp", "-a", "--reflink=auto", f"{await _made_template()}/.", str(directory)]
+    await trio.to_thread.run_sync(lambda: subprocess.run(command, check=True))
 
 
 async def _made_template() -> Path:
