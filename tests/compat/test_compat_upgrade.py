@@ -1,7 +1,6 @@
 """A cluster of a released version is upgraded node by node while clients write through all of them."""
 
 import shutil
-import subprocess
 import sys
 
 import pytest
@@ -9,8 +8,9 @@ import trio
 
 from tests.support.held_alters import HAS_TWO_PHASES
 from tests.support.mariadb import scratch_directory
-from tests.support.paths import ROOT
+from tests.support.releases import RELEASED, source_of, version_of
 from tests.support.waiting import until
+from wolfscale import __version__
 from wolfscale.api.client import fetch_diagnosis
 from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo.accounts import DATABASE
@@ -22,16 +22,8 @@ from wolfscale.demo.writers import CREATE_TABLE, Writers, connect
 
 pytestmark = pytest.mark.compat
 
-RELEASED = ("7ecdba3", "44db14c", "71020c6f")
-REPOSITORY = ROOT
-
-
-def source_of(commit, directory):
-    archive = subprocess.run(
-        ["git", "archive", commit, "src"], cwd=REPOSITORY, capture_output=True, check=True
-    )
-    subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
-    return directory / "src"
+WITHOUT_TWO_PHASES = ("7ecdba3", "44db14c", "71020c6f", "c7305a32")
+"""While a member runs one of these releases, no ALTER may be logged in two phases."""
 
 
 def write_and_read(port, number):
@@ -64,9 +56,21 @@ def check_diagnostics(port, cluster, commit):
         assert len(servers) == len(cluster.numbers)
 
 
+async def warns_of_versions(cluster, number):
+    diagnosis = await fetch_diagnosis(cluster.node(number).endpoint)
+    return any("different versions of WolfScale" in finding.what for finding in diagnosis.findings)
+
+
+async def wait_warning(cluster, number, is_wanted):
+    async def is_as_wanted():
+        return await warns_of_versions(cluster, number) == is_wanted
+
+    await until(is_as_wanted, f"the warning about versions to {'come' if is_wanted else 'go'}", every=0.1)
+
+
 @pytest.mark.parametrize("leader_first", [True, False], ids=["leader first", "leader last"])
 @pytest.mark.parametrize("commit", RELEASED)
-async def test_rolling_upgrade_loses_nothing_and_copies_nothing(commit, leader_first, tmp_path, monkeypatch):
+async def test_rolling_upgrade_loses_nothing_and_copies_nothing(commit, leader_first, monkeypatch):
     directory = scratch_directory("ws-upgrade-")
     cluster = DemoCluster(ClusterPlan.with_free_ports(directory / "cluster"), access=admin_connection_info)
     steps = iter(range(1, 100))
@@ -78,19 +82,17 @@ async def test_rolling_upgrade_loses_nothing_and_copies_nothing(commit, leader_f
             await trio.to_thread.run_sync(write_and_read, port, next(steps))
         assert await writers.wait_acknowledged(100)
 
-    async def warns_of_versions(number):
-        diagnosis = await fetch_diagnosis(cluster.node(number).endpoint)
-        return any("different versions of WolfScale" in finding.what for finding in diagnosis.findings)
-
     async def logs_two_phases():
         leader = await cluster.wait_writable()
         return await cluster.query(leader, "SELECT @@GLOBAL.binlog_alter_two_phase") == ((1,),)
 
     try:
         with monkeypatch.context() as released:
-            released.setenv("PYTHONPATH", str(source_of(commit, tmp_path)))
+            released.setenv("PYTHONPATH", str(source_of(commit)))
             asked = [sys.executable, "-c", "import wolfscale; print(wolfscale.__file__)"]
-            assert (await trio.run_process(asked, capture_stdout=True)).stdout.startswith(bytes(tmp_path))
+            assert (await trio.run_process(asked, capture_stdout=True)).stdout.startswith(
+                bytes(source_of(commit))
+            )
             await cluster.start()
         await cluster.on_writable(
             [f"USE {DATABASE}", CREATE_TABLE, "CREATE TABLE steps (id INT PRIMARY KEY)"]
@@ -109,13 +111,14 @@ async def test_rolling_upgrade_loses_nothing_and_copies_nothing(commit, leader_f
                 await trio.to_thread.run_sync(
                     check_diagnostics, cluster.node(number).mysql_port, cluster, commit
                 )
-                with trio.fail_after(60):
-                    while await warns_of_versions(number) != (number != order[-1]):
-                        await trio.sleep(0.1)
-                if number != order[-1]:
+                is_mixed = number != order[-1]
+                await wait_warning(cluster, number, is_mixed and version_of(commit) != __version__)
+                if is_mixed and commit in WITHOUT_TWO_PHASES:
                     assert not await logs_two_phases()
                 elif HAS_TWO_PHASES:
                     await until(logs_two_phases)
+                else:
+                    assert not await logs_two_phases()
                 await trio.to_thread.run_sync(alter, cluster.node(number).mysql_port, number)
             writers.stop()
         await cluster.wait_for(level(*cluster.numbers), "all nodes to be level")
@@ -130,11 +133,11 @@ async def test_rolling_upgrade_loses_nothing_and_copies_nothing(commit, leader_f
 
 @pytest.mark.parametrize("old", [1, 2], ids=["released donor", "released recipient"])
 @pytest.mark.parametrize("commit", RELEASED)
-async def test_clone_between_versions_is_complete(commit, old, tmp_path, monkeypatch):
+async def test_clone_between_versions_is_complete(commit, old, monkeypatch):
     directory = scratch_directory("ws-upgrade-")
     plan = ClusterPlan.with_free_ports(directory / "cluster", nodes=2)
     cluster = DemoCluster(plan, access=admin_connection_info)
-    launch, source = cluster.launch, source_of(commit, tmp_path)
+    launch, source = cluster.launch, source_of(commit)
 
     def launch_its_version(number, **options):
         with monkeypatch.context() as released:
@@ -147,8 +150,7 @@ async def test_clone_between_versions_is_complete(commit, old, tmp_path, monkeyp
         await cluster.start()
         await cluster.wait_for(level(*cluster.numbers), "all nodes to be level")
         assert (await compare_servers(cluster, cluster.numbers)).differences == ()
-        diagnosis = await fetch_diagnosis(cluster.node(3 - old).endpoint)
-        assert any("different versions of WolfScale" in finding.what for finding in diagnosis.findings)
+        assert await warns_of_versions(cluster, 3 - old) == (version_of(commit) != __version__)
         assert "a clone for a peer failed" not in cluster.node(1).log_path.read_text()
     finally:
         await cluster.stop()

@@ -1,6 +1,7 @@
 """This module knows the released versions, and gets their sources from the repository's history."""
 
 import fcntl
+import re
 import shutil
 import subprocess
 import sys
@@ -39,6 +40,13 @@ def source_of(commit: str) -> Path:
     return release / "src"
 
 
+def version_of(commit: str) -> str:
+    """Return the version number that a release reports."""
+    return re.findall(
+        r'(?m)^__version__ = "(.*)"', (source_of(commit) / "wolfscale/__init__.py").read_text()
+    )[0]
+
+
 def _archive(commit: str) -> bytes:
     try:
         return subprocess.run(
@@ -52,3 +60,8 @@ def _archive(commit: str) -> bytes:
         f"the release {commit} cannot be read from the history of {ROOT} ({reason}). "
         "Run this test in a clone with the whole history; `git fetch --unshallow` completes a shallow one."
     )
+
+
+if __name__ == "__main__":
+    for each in RELEASED:
+        source_of(each)
