@@ -7,7 +7,6 @@ import json
 import logging
 import os
 import sys
-from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
@@ -21,6 +20,8 @@ from xdist.scheduler import LoadFileScheduling
 from tests.essential import ESSENTIAL
 from tests.support.paths import ROOT
 from tests.support.requirements import why_unmet
+
+pytest_plugins = ("tests.support.durations", "tests.support.no_skips", "tests.support.resuming")
 
 LIMIT_SECONDS = 3000.0 if os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos" else 600.0
 """No test takes longer; one that waits for what never comes must not take the whole run with it."""
@@ -57,8 +58,8 @@ def _ssl_context(connection: object, settings: object) -> Any:
 _connections._create_ssl_ctx = _ssl_context
 
 
-SLOWEST_FIRST = ("faults", "cluster", "browser", "mariadb", "slow")
-"""Kinds of tests by how long their files take."""
+SLOWEST_FIRST = ("faults", "cluster", "browser", "mariadb")
+"""These are the kinds of tests with servers, by how long their files take."""
 
 
 MOUNTING = (
@@ -92,11 +93,6 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> LoadFileS
     return FileScheduling(config, log) if config.getoption("dist") == "loadfile" else None
 
 
-DURATIONS = ROOT / "tests" / "durations.json"
-"""This file has the seconds of each test file that takes two or more. `make durations` renews it."""
-_measured: Counter[str] = Counter()
-
-
 class _WithFields(logging.Formatter):
     """The report of a failed test shows each event's fields, which hold its reason."""
 
@@ -109,49 +105,41 @@ def pytest_sessionstart(session: pytest.Session) -> None:
     report.setFormatter(_WithFields("%(asctime)s %(levelname)s %(name)s: %(message)s"))
 
 
-def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--store-durations", action="store_true", help="update tests/durations.json")
-
-
-def pytest_runtest_logreport(report: pytest.TestReport) -> None:
-    _measured[report.nodeid.partition("::")[0]] += report.duration
-
-
-def pytest_sessionfinish(session: pytest.Session) -> None:
-    if session.config.getoption("store_durations") and not hasattr(session.config, "workerinput"):
-        kept = {file: round(seconds) for file, seconds in _measured.most_common() if seconds >= 2}
-        DURATIONS.write_text(json.dumps(kept, indent=0) + "\n")
-
-
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Mark the essential tests, and order the files so that no long one is begun last.
 
-    The files of a directory stay together, since they share servers.
+    The files of a directory stay together where they may share servers. The others come last, the
+    longest first, so that all processes end together.
     """
-    ranks: dict[object, int] = {}
+    ranks: dict[str, int] = {}
     for item in items:
         if item.nodeid.startswith(ESSENTIAL):
             item.add_marker("essential")
-        rank = next(
-            (rank for rank, mark in enumerate(SLOWEST_FIRST) if item.get_closest_marker(mark)),
-            len(SLOWEST_FIRST),
-        )
-        ranks[item.path] = min(rank, ranks.get(item.path, rank))
-    seconds = {ROOT / file: value for file, value in json.loads(DURATIONS.read_text()).items()}
-    items.sort(
-        key=lambda item: (
-            ranks[item.path],
-            item.path.parts[: len(ROOT.parts) + 2],
-            -seconds.get(item.path, 0),
-        )
-    )
+        marks = {mark.name for mark in item.iter_markers()}
+        if "soak" in marks:
+            item.add_marker(pytest.mark.timeout(_limit_of(item) + LIMIT_SECONDS))
+        rank = next((rank for rank, mark in enumerate(SLOWEST_FIRST) if mark in marks), len(SLOWEST_FIRST))
+        file = item.nodeid.partition("::")[0]
+        ranks[file] = min(rank, ranks.get(file, rank))
+    seconds = json.loads((ROOT / "tests" / "durations.json").read_text())
+    places = {
+        file: (rank, file.split("/")[:2] if rank < len(SLOWEST_FIRST) else [], -seconds.get(file, 0))
+        for file, rank in ranks.items()
+    }
+    items.sort(key=lambda item: places[item.nodeid.partition("::")[0]])
+
+
+def pytest_collection() -> None:
+    """Spare the collection of tests the garbage collector, which would take a second to find little."""
+    gc.disable()
 
 
 def pytest_collection_finish() -> None:
     """Take what thousands of collected tests are made of out of every later garbage collection."""
     gc.collect()
     gc.freeze()
+    gc.enable()
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -173,22 +161,29 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
         clock = trio.testing.MockClock(autojump_threshold=0)
         trio.run(lambda: pyfuncitem.obj(**arguments), clock=clock)
     else:
-        trio.run(_within_limit, lambda: pyfuncitem.obj(**arguments))
+        trio.run(_within_limit, lambda: pyfuncitem.obj(**arguments), _limit_of(pyfuncitem))
     return True
 
 
-async def _within_limit(test: Callable[[], Awaitable[None]]) -> None:
+def _limit_of(item: pytest.Item) -> float:
+    """Return the seconds that a test may take. The checks of a soak run grow with its length."""
+    if item.get_closest_marker("soak"):
+        return LIMIT_SECONDS + 2 * float(os.environ.get("WOLFSCALE_SOAK_SECONDS") or 3600)
+    return LIMIT_SECONDS
+
+
+async def _within_limit(test: Callable[[], Awaitable[None]], seconds: float) -> None:
     """Run a test; one that does not end is told where all its tasks stand, and cancelled."""
     with trio.CancelScope() as scope:
         # A nursery here would wrap what the test raises.
-        trio.lowlevel.spawn_system_task(_cancel_at_limit, scope, trio.lowlevel.current_task())
+        trio.lowlevel.spawn_system_task(_cancel_at_limit, scope, trio.lowlevel.current_task(), seconds)
         await test()
     if scope.cancelled_caught:
-        pytest.fail(f"the test has not ended within {LIMIT_SECONDS:.0f} s")
+        pytest.fail(f"the test has not ended within {seconds:.0f} s")
 
 
-async def _cancel_at_limit(scope: trio.CancelScope, task: trio.lowlevel.Task) -> None:
-    await trio.sleep(LIMIT_SECONDS)
+async def _cancel_at_limit(scope: trio.CancelScope, task: trio.lowlevel.Task, seconds: float) -> None:
+    await trio.sleep(seconds)
     print("where the test's tasks stand:", *_stacks(task), sep="\n", file=sys.stderr)
     scope.cancel()
 
