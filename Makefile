@@ -7,13 +7,19 @@ PYTHON ?= $(firstword $(wildcard /usr/bin/python3) python3)
 # Every node that a test starts would compile all of the source again.
 unexport PYTHONDONTWRITEBYTECODE
 SLOW := slow or mariadb or browser or cluster or faults
-# tests/conftest.py puts the files in their order.
-PYTEST := $(BIN)/pytest -q -n 3 --dist loadfile --no-loadscope-reorder --durations=10 --ignore=tests/compat
+FAST := not ($(SLOW) or image or compat or soak)
+# These have targets of their own.
+APART := --ignore=tests/compat --ignore=tests/kubernetes
+# Three at a time on two cores, since tests wait much. tests/conftest.py puts the files in their order.
+PYTEST := $(BIN)/pytest -q -n 3 --dist loadfile --no-loadscope-reorder $(APART)
+SOAK_SECONDS ?= 3600
+RELEASE = $$($(BIN)/python -c 'from tests.support.releases import RELEASED; print(RELEASED[-1])')
+PARTS = gate test-all compat debian13 mysql-test image-test kubernetes-test
 
-.PHONY: help setup packages browser-packages container-packages test-packages older-mariadb newer-rclone fmt lint types imports check test test-all test-fast durations deb docs image-test kubernetes-test compat chaos chaos-network debian12 debian13 lowest fuzz fuzz-api bench demo tour screenshots reference clean
+.PHONY: help setup packages browser-packages container-packages fault-packages test-packages older-mariadb newer-rclone fmt lint types imports check gate test test-all test-fast upgrade-test soak release-check durations deb docs image-test kubernetes-test compat mysql-test chaos debian12 debian13 lowest fuzz fuzz-api bench demo tour screenshots reference clean
 
 help: ## Show this list
-	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
+	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 17
 
 packages: ## Install what Debian gives: MariaDB server, client and backup tool, Python's venv
 	@docker/install-packages
@@ -23,6 +29,9 @@ browser-packages:
 
 container-packages:
 	@docker/install-packages docker-compose podman buildah runc conmon netavark aardvark-dns iptables nftables debootstrap
+
+fault-packages:
+	@docker/install-packages e2fsprogs nftables
 
 older-mariadb:
 	@docker/older-mariadb
@@ -52,9 +61,15 @@ types: .venv/installed
 imports: .venv/installed
 	@$(BIN)/lint-imports
 
-# Three at a time on two cores, since tests wait much.
-test-fast: .venv/installed
-	@$(BIN)/pytest -q -n 3 --dist loadfile -m "not ($(SLOW) or image or compat or soak)"
+# Without bytecode, pytest's own included, each worker would compile all tests and the source for itself. The run that
+# follows reports a file that cannot be collected.
+build/compiled: .venv/installed
+	@$(BIN)/python -m compileall -qq src || true
+	@$(BIN)/pytest -qq --collect-only $(APART) >/dev/null || true
+	@mkdir -p build && touch $@
+
+test-fast: build/compiled
+	@$(PYTEST) -m "$(FAST)"
 
 newer-rclone:
 	@docker/newer-rclone
@@ -67,32 +82,53 @@ newer-rclone:
 test-packages: older-mariadb newer-rclone .venv/wheels/complete
 	@docker/install-packages chromium docker-compose e2fsprogs haproxy nftables percona-toolkit sysbench systemd
 
+# The import contracts are among the fast tests.
 check: export WOLFSCALE_HYPOTHESIS ?= brief
-check: lint types imports test-fast ## The gate for each commit: format, lint, types, imports, fast tests with fewer examples
+check: .venv/installed ## For each commit: format, lint, types, imports, fast tests with fewer examples
+	@$(MAKE) --no-print-directory -j 2 types lint build/compiled
+	@$(MAKE) --no-print-directory test-fast
 
-test: setup ## The gate with all examples, and each promise on real servers and clusters; under 10 minutes
-	@docker/install-packages e2fsprogs nftables
-	@$(MAKE) --no-print-directory -j 2 types lint imports
-	@$(PYTEST) -m "essential or not ($(SLOW) or image or compat or soak)"
+# apt and pip work side by side, unless pip is among what apt must bring.
+test: ## That with all examples, and each promise on real servers and clusters; 10 minutes (ARGS for pytest)
+	@$(PYTHON) -c 'import ensurepip' 2>/dev/null || $(MAKE) --no-print-directory fault-packages
+	@$(MAKE) --no-print-directory -j 2 fault-packages .venv/installed
+	@$(MAKE) --no-print-directory -j 2 types lint build/compiled
+	@$(PYTEST) --durations=10 -m "essential or $(FAST)" $(ARGS)
 
-test-all: setup test-packages ## The tests that `make test` leaves out: more servers, clusters, disks, a browser
-	@$(PYTEST) -m "($(SLOW)) and not (essential or soak)"
+gate: ## For each merge, as .ci/run: test, docs, upgrade-test and two minutes of soak; 20 minutes
+	@.ci/run
 
-durations: setup test-packages ## Run the tests of both targets, and keep their times in tests/durations.json
-	@$(PYTEST) -m "($(SLOW) or not (image or compat)) and not soak" --store-durations
+test-all: setup test-packages build/compiled ## For each issue: the tests that `make test` leaves out (ARGS; RESUME=1 omits those that have passed)
+	@$(PYTEST) --durations=10 -m "($(SLOW)) and not (essential or soak)" \
+		--record-passed=build/test-all.passed $(if $(filter-out 0,$(RESUME)),--resume) $(ARGS)
+
+release-check: ## For each release: gate, test-all, compat, debian13, mysql-test, image-test, kubernetes-test (or PARTS)
+	@.ci/steps --keep-going $(PARTS)
+
+upgrade-test: setup ## A rolling upgrade under writers from the last release (RELEASE=c7305a32: from another)
+	@$(BIN)/pytest -q --no-skips tests/compat/test_compat_upgrade.py -k "rolling and $(RELEASE) and last"
+
+soak: fault-packages setup ## All workloads under overlapping faults (SOAK_SECONDS=3600; SEED=7 repeats the run that printed it)
+	@WOLFSCALE_SEED=$(SEED) WOLFSCALE_SOAK_SECONDS=$(SOAK_SECONDS) $(BIN)/pytest -q -s -m soak tests/soak
+
+durations: setup test-packages build/compiled ## Run the tests of test and test-all, and merge their times into tests/durations.json (ARGS)
+	@$(PYTEST) --durations=10 -m "($(SLOW) or not (image or compat)) and not soak" --store-durations $(ARGS)
 
 deb: ## Build the package for this machine's Debian, 12 or 13, into dist/ (needs python3-venv)
 	@packaging/build-deb dist
 
 image-test: setup container-packages ## Build the container image and try the compose file (podman, debootstrap; minutes)
-	@$(BIN)/pytest -q -m image tests/containers
+	@$(BIN)/pytest -q --no-skips -m image tests/containers
 
 kubernetes-test: setup container-packages ## Install the Helm chart into a real control plane and disturb it (ARGS="-k drain"; 20 minutes)
 	@docker/install-packages openssl
-	@docker/with-kubernetes $(BIN)/pytest -q -x -m image tests/kubernetes $(ARGS)
+	@docker/with-kubernetes $(BIN)/pytest -q -x --no-skips -m image tests/kubernetes $(ARGS)
 
-compat: setup ## Drivers and other people's test suites, through a proxy and from a server itself, 10 minutes alone
+compat: setup ## Drivers and other people's test suites, through a proxy and without; upgrades from every release
 	@$(BIN)/pytest -q tests/compat -m "cluster or compat"
+
+mysql-test: setup ## An import from MySQL 8.4, which is installed with micromamba
+	@docker/with-mysql $(BIN)/pytest -q --no-skips tests/compat/test_compat_mysql_source.py $(ARGS)
 
 debian12: ## The tour and the tests that need servers on Debian 12 (ARGS="tests/proxy -k kill": only these tests)
 debian13: ## The same on Debian 13
@@ -106,7 +142,7 @@ lowest: setup ## The fast tests and the tour with the lowest versions of depende
 	@sed -nE '/^dependencies/,/^]/s/^ *"([A-Za-z0-9-]+)(\[.*\])?>=([0-9.]+).*/\1==\3/p' pyproject.toml > build/lowest.txt
 	@build/lowest/bin/pip install --quiet --disable-pip-version-check -c build/lowest.txt -e . \
 		$$(grep -iE '^(pytest|hypothesis=|mysql-replication|pyyaml|sqlalchemy|hadolint)' requirements.txt)
-	@build/lowest/bin/pytest -q -n 3 --dist loadfile -W default -m "not ($(SLOW) or image or compat or soak)" \
+	@build/lowest/bin/pytest -q -n 3 --dist loadfile -W default -m "$(FAST)" \
 		--deselect tests/test_imports.py::test_import_contracts_hold \
 		--deselect tests/cli/test_commands.py::test_page_of_the_command_line_is_up_to_date
 	@build/lowest/bin/wolfscale demo --tour
@@ -114,11 +150,6 @@ lowest: setup ## The fast tests and the tour with the lowest versions of depende
 chaos: setup ## Random seeds, longer runs
 	@docker/install-packages nftables
 	@WOLFSCALE_HYPOTHESIS=chaos $(BIN)/pytest -q -m "not (compat or image or soak)"
-
-chaos-network: setup ## Random network faults and kills (CHAOS_SECONDS=600; SEED=7 repeats the round that printed it)
-	@docker/install-packages nftables
-	@WOLFSCALE_HYPOTHESIS=chaos WOLFSCALE_SEED=$(SEED) WOLFSCALE_NETWORK_SECONDS=$${CHAOS_SECONDS:-600} \
-		$(BIN)/pytest -v -s tests/network/test_random_faults.py
 
 # SEED=7 repeats a run; each prints its own.
 FUZZ_SEED = $(or $(filter-out random,$(SEED)),$$RANDOM)
