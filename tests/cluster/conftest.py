@@ -162,3 +162,12 @@ def cluster(cluster_source: ClusterSource, request: pytest.FixtureRequest) -> It
         for number in found.numbers:
             print(f"--- node-{number}, {found.node(number).log_path}\n{found.log_tail(number, 40)}")
         cluster_source.close(keep_files=True)
+
+
+@pytest.fixture
+def nobody_in_doubt(cluster: ClusterUnderTest) -> Iterator[None]:
+    """Check that no member has doubted its data or was cloned during the test."""
+    for number in cluster.numbers:
+        cluster.plant(number)
+    yield
+    assert all(map(cluster.keeps_its_data, cluster.numbers))

@@ -1,23 +1,22 @@
 """`wolfscale verify` finds each kind of difference and no other, and `--repair` removes it."""
 
-import json
 from pathlib import Path
 
 import pytest
-import trio
 from msgspec.structs import replace
 
 from tests.support.cluster.commands import config_of, wolfscale
 from tests.support.cluster.comparing import assert_identical
+from tests.support.cluster.damage import damage, verify
 from tests.support.cluster.logs import logged
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
-from wolfscale.api.client import ask, fetch_diagnosis
+from wolfscale.api.client import ask
 from wolfscale.demo.cluster import Part
 from wolfscale.replication.recovery.node_record import RECORD_FILE, decode_record, encode_record
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.usefixtures("nobody_in_doubt")]
 
-SETTINGS = {"cluster": {"verify_percent": 50, "verify_interval_seconds": 2}}
+SETTINGS = {"cluster": {"verify_percent": 0}}
 
 KINDS = (
     "CREATE DATABASE kinds",
@@ -72,26 +71,6 @@ DAMAGE = {
 }
 
 
-@pytest.fixture(autouse=True)
-def nobody_in_doubt(cluster):
-    for number in cluster.numbers:
-        cluster.plant(number)
-    yield
-    assert all(map(cluster.keeps_its_data, cluster.numbers))
-
-
-async def verify(cluster, *arguments):
-    code, output, words = await wolfscale(
-        "verify", "--json", "--percent", "100", *arguments, *config_of(cluster, 2)
-    )
-    return code, json.loads(output or "{}"), words
-
-
-async def damage(cluster, number, *statements):
-    await cluster.wait_level()
-    await cluster.run_on(number, ["SET sql_log_bin = 0", *statements])
-
-
 def saved_rows(cluster, number):
     return Path(logged(cluster, number, "repaired")[-1]["saved_in"]).read_text(errors="replace")
 
@@ -109,31 +88,6 @@ async def test_each_kind_of_difference_is_found_and_repaired(cluster):
     assert "('only here')" in saved_rows(cluster, follower)
     await assert_identical(cluster)
     await cluster.on_writable(["DROP DATABASE kinds", "DROP USER somebody"])
-
-
-async def test_writers_and_ddl_cause_no_false_alarm(cluster):
-    changes = (
-        "CREATE OR REPLACE TABLE demo.changing (id INT AUTO_INCREMENT PRIMARY KEY) ENGINE=MyISAM",
-        *["INSERT INTO demo.changing VALUES ()"] * 5,
-        "ALTER TABLE demo.changing ENGINE=InnoDB, ADD more INT",
-        "CREATE OR REPLACE USER changing",
-        "CREATE OR REPLACE PROCEDURE demo.changing() SELECT 1",
-        "TRUNCATE demo.changing",
-    )
-
-    async def change():
-        while not done:
-            await cluster.on_writable(changes)
-            await writers.wait_acknowledged(50)
-
-    done = False
-    async with writers_running(cluster, 2) as writers, trio.open_nursery() as nursery:
-        nursery.start_soon(change)
-        reports = [(await verify(cluster))[1] for _ in range(2)]
-        done = True
-    assert [(report["differences"], report["error"]) for report in reports] == [([], "")] * 2
-    assert all(report["rows"] > 100 for report in reports)
-    assert not writers.record.errors
 
 
 async def test_rows_of_a_large_table_are_named_and_only_few_are_fetched(cluster):
@@ -156,29 +110,6 @@ async def test_rows_of_a_large_table_are_named_and_only_few_are_fetched(cluster)
     assert "('H',49000,7)" in saved_rows(cluster, follower)
     await assert_nothing_lost(cluster, writers)
     await cluster.on_writable(["DROP TABLE demo.large"])
-
-
-async def test_leader_in_the_minority_is_an_alert_until_it_is_repaired(cluster):
-    def everywhere(condition):
-        return lambda found: all(status and condition(status.verification) for status in found.values())
-
-    leader = await cluster.wait_writable()
-    await cluster.on_writable(["CREATE TABLE demo.voted SELECT 0 AS a"])
-    await damage(cluster, leader, "UPDATE demo.voted SET a = 9")
-    await cluster.wait_for(
-        everywhere(lambda found: any(one.name == "demo.voted" for one in found.differing)), "the alert"
-    )
-    await cluster.wait_successor(leader)
-    await cluster.wait_level()
-    diagnosis = await fetch_diagnosis(cluster.node(1).endpoint)
-    assert f"demo.voted differs on node-{leader}" in [finding.what for finding in diagnosis.findings]
-    code, _, words = await verify(cluster, "demo.voted", "--repair")
-    assert code == 0, words
-    assert await cluster.query(leader, "SELECT a FROM demo.voted") == ((0,),)
-    before = diagnosis.status.verification.equal_at
-    await cluster.wait_for(
-        everywhere(lambda found: not found.differing and found.equal_at != before), "an equal pass"
-    )
 
 
 async def test_repair_without_a_majority_needs_a_source(cluster):

@@ -1,11 +1,12 @@
 """These helpers damage one member of a cluster, and wait for what the cluster makes of it."""
 
+import json
 from contextlib import suppress
 
 import pymysql
 import trio
 
-from tests.support.cluster.commands import run
+from tests.support.cluster.commands import config_of, run, wolfscale
 from tests.support.cluster.under_test import PATIENCE
 from wolfscale.api.verification import VerifyRequest
 from wolfscale.api.verify_client import VerifyClient
@@ -48,6 +49,14 @@ async def acknowledged(cluster, number, statement):
 async def compare(cluster, table=""):
     client = VerifyClient(cluster.node(await cluster.wait_writable()).endpoint)
     return await client.compare(VerifyRequest(database="demo", table=table, percent=100))
+
+
+async def verify(cluster, *arguments):
+    """Run `wolfscale verify` at full speed, and return its exit code, its report and its messages."""
+    code, output, words = await wolfscale(
+        "verify", "--json", "--percent", "100", *arguments, *config_of(cluster, 2)
+    )
+    return code, json.loads(output or "{}"), words
 
 
 async def wait_graded(cluster, grades):
