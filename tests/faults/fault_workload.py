@@ -4,6 +4,7 @@ Each writer is a thread with PyMySQL, an independent client: what it was told is
 transaction's row in `written` says that it happened; every other table must agree with it.
 """
 
+import math
 import random
 import socket
 import threading
@@ -11,6 +12,8 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 import pymysql
+
+from tests.support.seeds import CHAOS
 
 DATABASE = "demo"
 TABLES = ("written", "keyless", "moved", "parent", "child")
@@ -25,6 +28,10 @@ SCHEMA = (
     *(f"INSERT INTO demo.parent VALUES ({writer * 1000000}, 0)" for writer in range(1, 9)),
 )
 RETRY_SECONDS = 0.02
+PAUSE_SECONDS = 0.05
+"""A writer rests this long between transactions, since writers that never rest starve the servers."""
+BURST = 200
+"""This many transactions follow `Workload.hurry` without a pause."""
 CONNECT_TIMEOUT_SECONDS = 2
 READ_TIMEOUT_SECONDS = 20
 
@@ -69,12 +76,15 @@ class Workload:
         errors: how often each error was seen.
     """
 
-    def __init__(self, servers: Sequence[Connect], *, writers: int = 4, seed: float = 0) -> None:
+    def __init__(
+        self, servers: Sequence[Connect], *, writers: int = 4, seed: float = 0, paced: bool = not CHAOS
+    ) -> None:
         self.acknowledged: set[Key] = set()
         self.unknown: set[Key] = set()
         self.errors: dict[str, int] = {}
         self._servers = list(servers)
         self._seed = seed
+        self._hurried_until = 0 if paced else math.inf
         self._running = threading.Event()
         self._ended = threading.Event()
         self._busy = [threading.Lock() for _ in range(writers)]
@@ -106,6 +116,10 @@ class Workload:
         """Let the writers go on."""
         self._running.set()
 
+    def hurry(self) -> None:
+        """Have the next `BURST` transactions come without a pause, so that a fault meets some under way."""
+        self._hurried_until = max(self._hurried_until, len(self.acknowledged) + BURST)
+
     def _write(self, writer: int) -> None:
         chance = random.Random(f"{self._seed} {writer}")
         number = 0
@@ -125,6 +139,8 @@ class Workload:
                         with self._busy[writer - 1]:
                             if not self._transaction(cursor, writer, number, chance):
                                 break
+                        if len(self.acknowledged) >= self._hurried_until:
+                            self._ended.wait(PAUSE_SECONDS)
             finally:
                 connection._force_close()  # type: ignore[attr-defined]
             self._ended.wait(RETRY_SECONDS)

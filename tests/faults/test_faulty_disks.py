@@ -29,7 +29,8 @@ def needs_disks(tmp_path: Path) -> None:
 async def test_full_and_dying_disks_cost_the_cluster_nothing_but_the_node() -> None:
     async with disk_cluster() as disks:
         await disks.cluster.on_writable(SCHEMA)
-        with Workload([disks.client_of(n) for n in disks.cluster.numbers]) as workload:
+        # A node notices a full disk only when its writes have used up what its files have in reserve.
+        with Workload([disks.client_of(n) for n in disks.cluster.numbers], paced=False) as workload:
             await _fill(disks, workload, await _follower(disks))
             await _fill(disks, workload, await disks.cluster.wait_writable())
             await _let_die(disks, workload, await _follower(disks))

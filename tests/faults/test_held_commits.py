@@ -40,6 +40,7 @@ async def test_primary_killed_with_commits_held_at_each_stage_rejoins_equal() ->
 
 async def _cycle(rig: Rig, workload: Workload, stage: Stage, chance: random.Random) -> None:
     before = len(workload.acknowledged)
+    workload.hurry()
     await rig.until(lambda: len(workload.acknowledged) >= before + WRITES)
     await trio.sleep(chance.uniform(0, 0.3))
     old = await rig.writable()

@@ -11,7 +11,8 @@ import trio
 
 from tests.faults import fault_backlog
 from tests.faults.fault_cluster import DiskCluster, disk_cluster
-from tests.faults.fault_workload import SCHEMA, Workload
+from tests.faults.fault_rig import LIMIT_SECONDS
+from tests.faults.fault_workload import BURST, SCHEMA, Workload
 from tests.support import held_alters
 from tests.support.loop_disk import why_unavailable
 from tests.support.mariadb import ScratchMariaDB
@@ -107,6 +108,7 @@ async def test_power_cuts_of_everybody_during_ddl_need_no_hand() -> None:
         with Workload([disks.client_of(n) for n in disks.cluster.numbers], seed=chance.random()) as workload:
             for turn in range(2 if CHAOS else 1):
                 leader = await disks.cluster.wait_writable()
+                workload.hurry()
                 began, cut = threading.Event(), threading.Event()
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(trio.to_thread.run_sync, _run_ddl, disks, leader, turn, began, cut)
@@ -212,6 +214,8 @@ async def _while_applied_in_parallel(disks: DiskCluster, follower: int, chance: 
 
 async def _while_written(workload: Workload, chance: random.Random) -> None:
     """Come to a moment in the middle of the writers' work."""
-    before = len(workload.acknowledged)
-    await until(lambda: len(workload.acknowledged) >= before + WRITES)
+    # The servers flush and settle once a second, and the cut is to meet any phase of that.
     await trio.sleep(chance.uniform(0, 1.5))
+    wanted = len(workload.acknowledged) + WRITES + chance.randrange(BURST // 4)
+    workload.hurry()
+    await until(lambda: len(workload.acknowledged) >= wanted, seconds=LIMIT_SECONDS)

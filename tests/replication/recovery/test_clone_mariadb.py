@@ -19,6 +19,7 @@ from tests.support.replication.clones import (
     socket_stream,
     still_boots,
 )
+from tests.support.seeds import CHAOS
 from tests.support.single_server import MemoryLog, Node, Primary, fresh_node, scratch_node
 from tests.support.waiting import until
 from wolfscale.mysql.binlog.gtid import parse_gtid
@@ -36,6 +37,8 @@ from wolfscale.replication.server_errors import CloneFailed
 
 pytestmark = pytest.mark.mariadb
 
+PAUSE_SECONDS = 0 if CHAOS else 0.01
+
 
 async def _write(primary: Primary, first: int, stop: trio.Event) -> None:
     async with await primary.client() as client:
@@ -43,6 +46,7 @@ async def _write(primary: Primary, first: int, stop: trio.Event) -> None:
         while not stop.is_set():
             await client.query(f"INSERT INTO app.t VALUES ({number}, REPEAT('x', 2000))")
             number += 1
+            await trio.sleep(PAUSE_SECONDS)
 
 
 async def _change_schema(primary: Primary, stop: trio.Event) -> None:
