@@ -18,6 +18,7 @@ import trio.testing
 
 from tests.faults.fault_workload import connect_to
 from tests.support.hold import HeldDatabase, LogView, SharedLog
+from tests.support.replication.groups import until_settled
 from tests.support.single_server import ACCOUNT as NODE_ACCOUNT
 from tests.support.single_server import OPTIONS, copy_new_data, scratch
 from tests.support.waiting import until
@@ -328,6 +329,11 @@ class Rig:
     async def level(self) -> None:
         """Wait until all members serve, one takes writes, and all have applied everything."""
         await self.until(self._is_level)
+
+    async def settled(self, *members: Member, sequence: int | None = None) -> None:
+        """Wait until these members, or all, have applied and settled a group; by default the newest."""
+        records = [member.records for member in members or self.members.values()]
+        await until_settled(self.leader.log, records, sequence, what=self.describe, seconds=LIMIT_SECONDS)
 
     async def sound(self) -> None:
         """Wait until all members are level, and nothing is known against the data of any."""

@@ -12,7 +12,7 @@ import trio
 
 from tests.faults.fault_kinds import SETUP
 from tests.faults.fault_rig import FEED_LOGIN, contents
-from tests.support.single_server import MemoryLog, Node, Primary, copy_new_data
+from tests.support.single_server import CannotApply, MemoryLog, Node, Primary, copy_new_data
 from tests.support.waiting import until
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection
@@ -22,10 +22,6 @@ from wolfscale.replication.recovery.decision import Position
 
 STUCK_SECONDS = 0.3
 """How long a statement that stands in a queue is given to get further than it should."""
-
-
-class CannotApply(WolfScaleError):
-    """A replica stopped; the node would clone it."""
 
 
 class Template:
@@ -99,15 +95,7 @@ async def replay(node: Node) -> None:
         await nursery.start(feed.run)
         host, port = await feed.wait_listening()
         await node.database.attach(host, port, FEED_LOGIN)
-        newest = node.log.newest()
-
-        async def is_level() -> bool:
-            status = await node.database.replica.status()
-            if status.sql_errno or status.io_errno:
-                raise CannotApply(status.sql_error or status.io_error)
-            return await node.database.position() == newest
-
-        await until(is_level)
+        await node.catch_up()
         await node.database.applier.detach()
         nursery.cancel_scope.cancel()
 

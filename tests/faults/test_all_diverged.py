@@ -27,12 +27,12 @@ async def _acknowledged(rig: Rig) -> list[str | None]:
 async def test_members_that_all_hold_what_the_log_does_not_come_back_identical() -> None:
     async with running_rig() as rig:
         await rig.on_leader(*SETUP)
-        tables = rig.log.commit_index
+        tables = rig.log.newest_sequence()
         await rig.on_leader("INSERT INTO app.numbers VALUES (1, 1), (2, 2)")
         await rig.level()
         leader = await rig.writable()
         # A primary that dies before it has settled its DDL is in doubt for that reason.
-        await rig.until(lambda: leader.records.current.settled.index >= tables)
+        await rig.settled(leader, sequence=tables)
         for follower in rig.alive:
             if follower is not leader:
                 # An administrator, past the proxy and past read_only.

@@ -39,7 +39,7 @@ async def test_replica_that_keeps_crashing_on_the_same_group_is_cloned():
     async with running_rig(members=2) as rig:
         follower = rig.members[2]
         statistics = follower.lifecycle.statistics
-        await rig.until(lambda: follower.records.current.unsettled is None)
+        await rig.settled(follower)
         with follower.feed.gate.holds.hold():
             await rig.on_leader("CREATE TABLE demo.fatal SELECT 1 AS id")
             while not follower.clone_reasons:

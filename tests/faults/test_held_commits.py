@@ -24,11 +24,8 @@ async def test_primary_killed_with_commits_held_at_each_stage_rejoins_equal() ->
     stages = [*Stage] * CYCLES
     async with running_rig() as rig:
         await rig.on_leader(*SCHEMA)
-        defined = rig.log.commit_index
         # A primary that dies within moments of DDL is cloned, which is not what is tried here.
-        await rig.until(
-            lambda: all(member.lifecycle.notice().settled_index >= defined for member in rig.members.values())
-        )
+        await rig.settled()
         servers = [member.client for member in rig.members.values()]
         with Workload(servers, writers=6, seed=chance.random()) as workload:
             for stage in stages[:CYCLES]:

@@ -22,11 +22,6 @@ async def _break_follower(rig, damage, statement, engine="InnoDB"):
     return follower
 
 
-async def _wait_settled(rig, member):
-    await rig.level()
-    await rig.until(lambda: member.records.current.unsettled is None)
-
-
 async def test_member_killed_while_it_replaces_a_table_repairs_it_at_its_next_start(monkeypatch):
     reached = trio.Event()
 
@@ -90,11 +85,14 @@ async def test_torn_myisam_table_takes_the_log_and_is_repaired(monkeypatch, evid
     async with running_rig(members=2 if evidence == "crash" else 3) as rig:
         follower = rig.members[2]
         await rig.on_leader("CREATE TABLE demo.t (seq INT, hash TEXT, KEY (seq)) ENGINE=MyISAM")
-        await _wait_settled(rig, follower)
+        await rig.level()
+        await rig.settled(follower)
         if evidence == "crash":
             follower.hook(before_settling=lambda _: trio.Event().wait())
         await rig.on_leader("INSERT INTO demo.t SELECT seq, MD5(seq) FROM demo.seq_1_to_999")
-        await (rig.level() if evidence == "crash" else _wait_settled(rig, follower))
+        await rig.level()
+        if evidence == "majority":
+            await rig.settled(follower)
         follower.hook()
         follower.kill()
         await follower.wait_dead()

@@ -21,6 +21,7 @@ from tests.support.held_alters import (
     is_switched,
 )
 from tests.support.hold import Stage
+from tests.support.replication.groups import client_groups
 from tests.support.seeds import CHAOS, chance_from
 from tests.support.waiting import until
 from wolfscale.mysql.error_numbers import Errno
@@ -405,8 +406,9 @@ async def test_one_member_without_the_key_switches_it_off_for_all():
         follower.two_phase_alter = False
         follower.start()
         await until(lambda: is_switched(rig.leader, "0"))
-        [[file, offset, *_]] = (await rig.leader.database.query("SHOW MASTER STATUS")).rows
+        before = rig.log.newest_sequence()
         await rig.on_leader("USE shop", COPY)
-        events = await rig.leader.database.query(f"SHOW BINLOG EVENTS IN '{file}' FROM {offset}")
-        assert [info for *_, info in events.rows if "ALTER" in info] == [f"use `shop`; {COPY}"]
+        [group] = client_groups(rig.leader.log, after=before)
+        assert group.alter is None
+        assert COPY.encode() in b"".join(group.bodies)
         await assert_equal(rig)

@@ -72,9 +72,7 @@ async def test_replica_killed_while_its_position_is_set_is_in_doubt() -> None:
         await rig.on_leader(*SETUP)
         await rig.level()
         replica = rig.members[2]
-        newest = rig.log.find_sequence(rig.log.newest_sequence())
-        await rig.until(lambda: replica.records.current.settled.index == newest)
-        await rig.until(lambda: replica.records.current.unsettled is None)
+        await rig.settled(replica)
         # What the table holds between its being emptied and its being filled again.
         await replica.database.query("DELETE FROM mysql.gtid_slave_pos")
         replica.kill()

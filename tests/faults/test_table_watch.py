@@ -5,6 +5,7 @@ import pytest
 
 from tests.faults.fault_rig import running_rig
 from tests.support.held_alters import is_switched
+from tests.support.replication.groups import client_groups
 from tests.support.waiting import until
 from wolfscale.app.proxies import table_watch
 from wolfscale.app.proxies.table_watch import TableWatch
@@ -86,7 +87,9 @@ async def test_table_is_unchanged_unless_a_commit_reaches_it(monkeypatch):
         assert await unchanged("ALTER TABLE app.aria ENGINE=InnoDB", "DELETE FROM app.aria") == set()
         assert await unchanged() == INNODB | {"aria"}
         altered = statements.newest()
-        assert altered == before + 1 + member.database.two_phase_alter
+        *phases, _deletion = client_groups(member.log, after=before)
+        assert len(phases) == 1 + member.database.two_phase_alter
+        assert altered == phases[-1].gtid.sequence
         assert statements.named_after(before) == {TableName("app", "aria")}
         assert statements.named_after(altered) == set()
 

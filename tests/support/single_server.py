@@ -118,6 +118,10 @@ class MemoryLog:
         return decode_fragment(self.entries[-1].data).gtid
 
 
+class CannotApply(WolfScaleError):
+    """A replica stopped; the node would clone it."""
+
+
 class Node:
     """A node's directory, server, record and log."""
 
@@ -158,6 +162,22 @@ class Node:
         await self.database.kill()
         self.reopen()
         return await self.boot()
+
+    async def catch_up(self) -> None:
+        """Wait until the server, as a replica, has applied the newest group.
+
+        Raises:
+            CannotApply: it has stopped before.
+        """
+        newest = self.log.newest()
+
+        async def is_level() -> bool:
+            status = await self.database.replica.status()
+            if status.sql_errno or status.io_errno:
+                raise CannotApply(status.sql_error or status.io_error)
+            return await self.database.position() == newest
+
+        await until(is_level)
 
     async def crash(self) -> Recovery:
         """Kill the server like a dying machine, and recover as a new process."""
@@ -221,6 +241,10 @@ class Primary:
             index=group.index,
             binlog=BinlogPosition(file=group.file, offset=group.end_position),
         )
+
+    async def settle(self) -> None:
+        """Settle the newest group at once, as soon as the server has committed it."""
+        await self.settler.settle_now(self.node.log.newest().sequence)
 
     async def execute(self, *statements: str) -> None:
         """Run statements of a client to their end, and its session's: a prepared XA is its own until then."""

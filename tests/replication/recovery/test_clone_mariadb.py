@@ -10,7 +10,6 @@ import trio
 
 from tests.support.mariadb import give_to_server_user
 from tests.support.replication.clones import (
-    catch_up,
     checksums,
     clone,
     replicating,
@@ -82,7 +81,7 @@ async def test_fact_15_clone_of_a_primary_under_writers_and_ddl_goes_on_where_it
             position = await recipient.boot()
             assert position.gtid == copied
             async with replicating(recipient):
-                await catch_up(recipient)
+                await recipient.catch_up()
                 assert await checksums(recipient) == await checksums(donor)
                 # A replica's own position stands in its data: clone it in its turn.
                 await clone(recipient, third, lambda: None)
@@ -115,7 +114,7 @@ async def test_fact_21_clone_keeps_a_prepared_xa_transaction() -> None:
             assert [row[3] for row in (await recipient.database.query("XA RECOVER")).rows] == ["transfer"]
             await primary.execute("XA COMMIT 'transfer'")
             async with replicating(recipient):
-                await catch_up(recipient)
+                await recipient.catch_up()
                 assert await checksums(recipient) == await checksums(donor)
 
 

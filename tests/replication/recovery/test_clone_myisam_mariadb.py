@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from tests.support.replication.clones import catch_up, clone, replicating
+from tests.support.replication.clones import clone, replicating
 from tests.support.single_server import Primary, fresh_node, scratch_node
 
 pytestmark = pytest.mark.mariadb
@@ -41,7 +41,7 @@ async def test_clone_of_a_primary_has_all_rows_of_a_myisam_table() -> None:
                     stop.set()
                 await recipient.boot()
                 async with replicating(recipient):
-                    await catch_up(recipient)
+                    await recipient.catch_up()
                     for table in ("app.plain", "app.old"):
                         question = f"SELECT * FROM {table} ORDER BY writer, number"
                         copied = (await recipient.database.query(question)).rows

@@ -31,7 +31,7 @@ async def _ids(node: Node, table: str = "t") -> list[int]:
 
 async def _set_up(primary: Primary) -> None:
     await primary.execute(*SETUP)
-    await primary.settler.settle_now(primary.node.log.newest().sequence)
+    await primary.settle()
 
 
 def _reason(outcome: object) -> CloneReason | None:
@@ -121,7 +121,7 @@ async def test_fact_12_acknowledged_xa_prepare_survives_recovery() -> None:
                 "XA END 'transfer'",
                 "XA PREPARE 'transfer'",
             )
-            await primary.settler.settle_now(node.log.newest().sequence)
+            await primary.settle()
             settled = node.log.newest()
             recovery = await node.crash()
         outcome = node.decide(recovery)
@@ -266,7 +266,7 @@ async def test_facts_17_and_18_waiting_group_that_is_not_plain_asks_for_a_clone(
                     "XA END 'prepared'",
                     "XA PREPARE 'prepared'",
                 )
-                await primary.settler.settle_now(node.log.newest().sequence)
+                await primary.settle()
             *before, waiting = WAITING[kind]
             node.log.held = True
             await primary.leave_waiting(waiting, *before)
@@ -379,7 +379,7 @@ async def test_fact_22_statement_of_an_administrator_on_a_replica_is_divergence_
         async with node.primary(5) as primary:
             await _set_up(primary)
             await primary.execute("CREATE TABLE app.volatile (id INT) ENGINE=MEMORY")
-            await primary.settler.settle_now(node.log.newest().sequence)
+            await primary.settle()
         await node.boot_after_crash()
         await node.database.query(statement)
         own = await node.database.binlog_position()
@@ -445,7 +445,7 @@ async def test_intent_mark_is_lifted_by_the_settled_record_that_covers_it() -> N
             await node.intent_mark.begin("DDL of a client")
             await primary.execute("CREATE TABLE app.fresh (id INT)")
             node.intent_mark.end()
-            await primary.settler.settle_now(node.log.newest().sequence)
+            await primary.settle()
             assert node.store.current.intent == ""
             recovery = await node.crash()
         outcome = node.decide(recovery)

@@ -8,7 +8,6 @@ from contextlib import asynccontextmanager, suppress
 import trio
 
 from tests.support.single_server import Node, Primary, fresh_node
-from tests.support.waiting import until
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.mariadb.process import Account
 from wolfscale.replication.recovery.clone import CloneState, receive_clone
@@ -69,17 +68,6 @@ async def replicating(node: Node) -> AsyncIterator[None]:
         yield
         await node.database.applier.detach()
         nursery.cancel_scope.cancel()
-
-
-async def catch_up(node: Node) -> None:
-    newest = node.log.newest()
-
-    async def is_level() -> bool:
-        status = await node.database.replica.status()
-        assert status.sql_errno == 0, status.sql_error
-        return await node.database.position() == newest
-
-    await until(is_level)
 
 
 async def checksums(node: Node) -> list[tuple[str | None, ...]]:
