@@ -1,6 +1,7 @@
 """An administrator tunes the servers and creates monitoring accounts, and gains nothing beyond that."""
 
 from collections.abc import Iterator
+from functools import partial
 from typing import Any
 
 import pymysql
@@ -8,7 +9,8 @@ import pytest
 import trio
 from pymysql.constants import CLIENT
 
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.expecting import until_equal
 from wolfscale.demo.accounts import ACCOUNT, PASSWORD
 from wolfscale.proxy.rules.delegated_variables import DELEGATED
 from wolfscale.replication.lifecycle.first_database import (
@@ -75,10 +77,8 @@ async def _clean_up(cluster: ClusterUnderTest, found: Follower) -> None:
 
 
 async def _wait_everywhere(cluster: ClusterUnderTest, query: str, row: tuple[Any, ...]) -> None:
-    with trio.fail_after(PATIENCE):
-        for number in cluster.numbers:
-            while await cluster.query(number, query) != (row,):
-                await trio.sleep(POLL_SECONDS)
+    for number in cluster.numbers:
+        await until_equal(partial(cluster.query, number, query), (row,))
 
 
 async def test_settings_of_an_administrator_reach_all_servers_and_outlast_the_leader(

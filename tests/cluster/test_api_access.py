@@ -12,7 +12,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -21,8 +21,9 @@ import pytest
 import trio
 
 from tests.support.cluster.comparing import assert_identical
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.paths import ROOT
+from tests.support.waiting import until
 from wolfscale.api.serving.scopes import Scope
 from wolfscale.api.tokens import FILE_NAME, read_tokens
 from wolfscale.config import advertised_address, parse_address
@@ -199,11 +200,9 @@ async def test_node_with_tls_is_known_by_the_clusters_authority(opened: OpenClus
     opened.launch(number)
     try:
         authority = node.data_dir / AUTHORITY_FILE
-        with trio.fail_after(60):
-            while not authority.exists():
-                await trio.sleep(0.02)
-            context = ssl.create_default_context(cafile=authority)
-            answer = await until_answered(opened, number, context)
+        await until(authority.exists)
+        context = ssl.create_default_context(cafile=authority)
+        answer = await until_answered(opened, number, context)
         assert (answer.status, answer.body["name"]) == (200, node.name)
         with pytest.raises(ssl.SSLCertVerificationError):
             await ask(opened, number, "GET", "/status", host=LOOPBACK, tls=ssl.create_default_context())
@@ -215,22 +214,28 @@ async def test_node_with_tls_is_known_by_the_clusters_authority(opened: OpenClus
 
 
 async def until_answered(opened: OpenCluster, number: int, context: ssl.SSLContext) -> Answer:
-    while True:
-        try:
+    async def answer() -> Answer | None:
+        with suppress(ConnectionError):
             return await ask(opened, number, "GET", "/status", host=LOOPBACK, tls=context)
-        except ConnectionError:
-            await trio.sleep(0.05)
+        return None
+
+    return await until(answer, f"node-{number} to answer over TLS")
 
 
 async def compare(opened: OpenCluster) -> None:
     """All servers hold the same; on a busy machine an election may end a server while it is asked."""
-    with trio.fail_after(PATIENCE):
-        while True:
-            try:
-                await opened.wait_level()
-                return await assert_identical(opened)
-            except* pymysql.err.OperationalError:
-                await trio.sleep(POLL_SECONDS)
+
+    async def is_compared() -> bool:
+        try:
+            await opened.wait_level()
+            await assert_identical(opened)
+        except* pymysql.err.OperationalError:
+            pass
+        else:
+            return True
+        return False
+
+    await until(is_compared)
 
 
 def fuzz(url: str, seconds: int, selection: str, *headers: str) -> subprocess.CompletedProcess[str]:

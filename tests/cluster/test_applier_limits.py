@@ -9,7 +9,8 @@ import pytest
 import trio
 
 from tests.support.cluster.comparing import assert_identical
-from tests.support.cluster.under_test import PATIENCE, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.waiting import PATIENCE
 from wolfscale.api.client import switch_over
 from wolfscale.replication.lifecycle.row_searches import INDEX
 from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA

@@ -15,9 +15,10 @@ import trio
 
 from tests.cluster.test_metrics import scrape
 from tests.support.cluster.commands import config_of, run, wolfscale
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.object_store import ENVIRONMENT, TARGET, ObjectStore
 from tests.support.requirements import Requirement
+from tests.support.waiting import PATIENCE, POLL_SECONDS, until
 from wolfscale.api.models import BackupStatus
 from wolfscale.backup.store.catalog import shown_time
 from wolfscale.cli.exits import Exit
@@ -56,11 +57,14 @@ async def wait_backup(
     cluster: ClusterUnderTest, number: int, holds: Callable[[BackupStatus], object]
 ) -> BackupStatus:
     backup = None
-    with trio.move_on_after(2 * PATIENCE):
-        while (backup := (await cluster.status_of(number)).backup) is None or not holds(backup):
-            await trio.sleep(5 * POLL_SECONDS)
-        return backup
-    raise AssertionError(f"the backups did not get there: {backup!r}")
+
+    async def got_there() -> bool:
+        nonlocal backup
+        backup = (await cluster.status_of(number)).backup
+        return backup is not None and bool(holds(backup))
+
+    await until(got_there, lambda: f"the backups are {backup!r}", seconds=2 * PATIENCE, every=0.1)
+    return backup
 
 
 async def wait_uploaded(cluster: ClusterUnderTest, number: int) -> BackupStatus:
@@ -92,9 +96,7 @@ class Writer:
 
     async def wait_more(self, count: int) -> None:
         wanted = len(self.acknowledged) + count
-        with trio.fail_after(PATIENCE):
-            while len(self.acknowledged) < wanted:
-                await trio.sleep(POLL_SECONDS)
+        await until(lambda: len(self.acknowledged) >= wanted, f"{count} more rows")
 
 
 def keeper_processes(cluster: ClusterUnderTest, number: int) -> list[int]:

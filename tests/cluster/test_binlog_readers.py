@@ -10,8 +10,9 @@ import trio
 from pymysqlreplication import BinLogStreamReader
 from pymysqlreplication.row_event import WriteRowsEvent
 
-from tests.support.cluster.under_test import PATIENCE, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.mariadb import ScratchMariaDB
+from tests.support.waiting import PATIENCE
 from wolfscale.api.client import switch_over
 from wolfscale.demo.cluster import Part
 from wolfscale.mysql.binlog.dump import DumpDecoder

@@ -4,8 +4,8 @@ import pytest
 import trio
 
 from tests.support.cluster.proxy import standalone_proxy
-from tests.support.cluster.under_test import PATIENCE
 from tests.support.proxy.raw_client import RawClient
+from tests.support.waiting import PATIENCE
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.mysql.client import Connection

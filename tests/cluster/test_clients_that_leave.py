@@ -4,12 +4,12 @@ import socket
 
 import pymysql
 import pytest
-import trio
 from pymysql.constants.COMMAND import COM_QUERY
 
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import standalone_proxy
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.waiting import until
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.replication.recovery.node_record import RECORD_FILE, decode_record
 
@@ -38,9 +38,7 @@ async def test_cancelled_ddl_is_not_executed_and_leaves_no_intent_mark(cluster: 
         for client in clients:
             client._force_close()
         await cluster.wait_row_count(leader, WAITING, 0)
-    with trio.fail_after(PATIENCE):
-        while decode_record(record.read_bytes()).intent:
-            await trio.sleep(POLL_SECONDS)
+    await until(lambda: not decode_record(record.read_bytes()).intent, "the intent mark to go")
     assert await cluster.query(leader, READ) == ((1, 1),)
 
 

@@ -16,7 +16,8 @@ from pymysql.constants import CLIENT
 from tests.support.cluster.clients import Client, Clients
 from tests.support.cluster.http import Http
 from tests.support.cluster.proxy import rows, standalone_proxy
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.waiting import PATIENCE, until
 from wolfscale.app.importing.target import ClusterTarget, open_target
 from wolfscale.app.node.identity import find_secret, peer_dialer
 from wolfscale.config import load
@@ -77,13 +78,15 @@ def follows_source(pid: int) -> bool:
 
 async def followers_of_source(cluster: ClusterUnderTest, count: int, *, but: int = 0) -> list[int]:
     """Wait until so many processes of the nodes follow the source, and return their ids."""
-    with trio.fail_after(PATIENCE):
-        while True:
-            pids = (pid for number in cluster.numbers for pid in cluster.process_ids(number))
-            found = [pid for pid in pids if pid != but and follows_source(pid)]
-            if len(found) == count:
-                return found
-            await trio.sleep(POLL_SECONDS)
+    found: list[int] = []
+
+    def are_so_many() -> bool:
+        pids = (pid for number in cluster.numbers for pid in cluster.process_ids(number))
+        found[:] = [pid for pid in pids if pid != but and follows_source(pid)]
+        return len(found) == count
+
+    await until(are_so_many, lambda: f"{found} follow the source, not {count} processes")
+    return found
 
 
 async def test_import_closes_its_databases_everywhere_until_it_is_finished(cluster: ClusterUnderTest) -> None:
@@ -157,7 +160,9 @@ async def _close_and_open(cluster: ClusterUnderTest, target: ClusterTarget) -> N
 
 
 async def _connected(cluster: ClusterUnderTest, number: int) -> Client:
-    while True:
+    def connect() -> Client | None:
         with suppress(pymysql.OperationalError):
-            return await trio.to_thread.run_sync(partial(Clients(cluster).connect, number, **SUPERUSER))
-        await trio.sleep(POLL_SECONDS)
+            return Clients(cluster).connect(number, **SUPERUSER)
+        return None
+
+    return await until(lambda: trio.to_thread.run_sync(connect), f"a login at node-{number}")

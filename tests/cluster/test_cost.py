@@ -10,7 +10,8 @@ import trio
 
 from tests.support.cluster.clients import Client
 from tests.support.cluster.comparing import assert_identical
-from tests.support.cluster.under_test import POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.waiting import POLL_SECONDS
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.processes import processor_seconds, resident_bytes
 

@@ -12,7 +12,6 @@ from tests.support.cluster.commands import config_of, wolfscale
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.under_test import ClusterUnderTest
 from wolfscale.cli.exits import Exit
-from wolfscale.demo.conditions import Statuses
 
 pytestmark = pytest.mark.cluster
 
@@ -428,7 +427,7 @@ async def test_events_run_on_the_primary_alone_and_again_after_failover(cluster:
     old = await cluster.wait_writable()
     term = (await cluster.status_of(old)).term
     await wait_ticks(cluster, old, term)
-    await wait_settled(cluster, old)
+    await cluster.wait_settled(old, (await cluster.status_of(old)).log.commit_index)
     # MariaDB does not log that it has run an event for the last time.
     await cluster.wait_row_count(old, "SELECT 1 FROM wolfscale.enabled_event WHERE event_name = 'once'", 0)
     cluster.kill(old)
@@ -450,17 +449,6 @@ async def test_events_run_on_the_primary_alone_and_again_after_failover(cluster:
     assert await cluster.query(new, "SELECT COUNT(*) FROM demo.ticks WHERE server_id = -1") == ((1,),)
     ids = await cluster.query(new, "SELECT DISTINCT server_id FROM demo.ticks WHERE server_id > 0 ORDER BY 1")
     assert ids == ((term,), (later,)), "each event ran on a primary, under its term"
-
-
-async def wait_settled(cluster: ClusterUnderTest, number: int) -> None:
-    """Wait until a node's data needs no copy if it dies: all DDL until now is beyond doubt there."""
-    index = (await cluster.status_of(number)).log.commit_index
-
-    def has_settled(statuses: Statuses) -> bool:
-        status = statuses[number]
-        return status is not None and status.applied.settled_index >= index
-
-    await cluster.wait_for(has_settled, f"node-{number} to have settled what it has")
 
 
 async def wait_ticks(cluster: ClusterUnderTest, number: int, term: int) -> None:

@@ -11,6 +11,7 @@ from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.slowing import stop_for
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.seeds import CHAOS
+from tests.support.waiting import PATIENCE, until
 from wolfscale.demo.cluster import Part
 from wolfscale.replication.lifecycle.ddl_throttle import MAX_WAITING
 
@@ -43,8 +44,7 @@ class Definitions:
 
     async def wait_more(self, count: int) -> None:
         wanted = self.done + count
-        while self.done < wanted:
-            await trio.sleep(0.01)
+        await until(lambda: self.done >= wanted, lambda: f"more DDL; {self.errors}", seconds=3 * PATIENCE)
 
 
 async def slow_down(cluster, number, stop):

@@ -9,9 +9,9 @@ import pytest
 import trio
 
 from tests.cluster.test_outside_replicas import ACCOUNT, PASSWORD
-from tests.support.cluster.under_test import PATIENCE, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.mariadb import ScratchMariaDB
-from tests.support.single_server import until_true
+from tests.support.waiting import PATIENCE
 from wolfscale.mysql.binlog.header import HEADER_BYTES, EventType, parse_header
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.commands import BinlogDump
@@ -129,7 +129,7 @@ async def run_replica(replica: Connection, primary: Primary, until: str) -> tupl
         status.update((await replica.query("SHOW SLAVE STATUS")).mappings()[0])
         return status["Slave_SQL_Running"] == "No" or status["Last_IO_Errno"] != "0"
 
-    await until_true(has_stopped)
+    await until(has_stopped)
     rows = (await replica.query("SELECT * FROM demo.invoices")).rows
     return status["Last_IO_Error"] or status["Last_SQL_Error"], *(name for (name,) in rows)
 

@@ -10,8 +10,9 @@ import trio
 from tests.support.cluster.clients import Client
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.logs import CANARY, logged
-from tests.support.cluster.under_test import POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
+from tests.support.waiting import POLL_SECONDS
 from wolfscale.api.models import RaftRole
 from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo.cluster import Part

@@ -1,6 +1,7 @@
 """SET GLOBAL through a follower: on every server, after the leader's death, on the node that comes back."""
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 import pymysql
@@ -8,7 +9,8 @@ import pytest
 import trio
 
 from tests.support.cluster.clients import Client
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.expecting import until_equal
 
 pytestmark = pytest.mark.cluster
 
@@ -48,11 +50,7 @@ async def _values(cluster: ClusterUnderTest, node: int, names: Sequence[str]) ->
 
 
 async def _wait_values(cluster: ClusterUnderTest, node: int, expected: dict[str, str]) -> None:
-    found: dict[str, str] = {}
-    with trio.move_on_after(PATIENCE):
-        while (found := await _values(cluster, node, tuple(expected))) != expected:
-            await trio.sleep(POLL_SECONDS)
-    assert found == expected
+    await until_equal(partial(_values, cluster, node, tuple(expected)), expected)
 
 
 async def _make_accounts(cluster: ClusterUnderTest) -> None:

@@ -13,7 +13,8 @@ from tests.support.cluster.clients import Client
 from tests.support.cluster.commands import run, wolfscale
 from tests.support.cluster.http import Http
 from tests.support.cluster.proxy import rows, standalone_proxy
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.expecting import until_equal
 from wolfscale.cli.exits import Exit
 
 pytestmark = pytest.mark.cluster
@@ -62,12 +63,11 @@ async def test_every_proxy_follows_the_servers_rules_for_tls(cluster: ClusterUnd
             assert await login_error(connect, ssl=tls_up_to(ssl.TLSVersion.TLSv1_3)) == 0
             assert await login_error(connect, ssl_disabled=True) == 3159
             assert await login_error(connect, ssl=tls_up_to(ssl.TLSVersion.TLSv1_2)) == 2003
-        with proxy.connect(user="chief", password="chief") as chief, trio.fail_after(PATIENCE):
+        with proxy.connect(user="chief", password="chief") as chief:
             for value, errno in (("OFF", 0), ("DEFAULT", 3159)):
                 rows(chief, f"SET GLOBAL require_secure_transport = {value}")
                 for connect in proxies:
-                    while await login_error(connect, ssl_disabled=True) != errno:
-                        await trio.sleep(POLL_SECONDS)
+                    await until_equal(functools.partial(login_error, connect, ssl_disabled=True), errno)
 
 
 async def test_data_stays_equal_and_status_names_the_options(cluster: ClusterUnderTest) -> None:

@@ -1,10 +1,14 @@
 """The leader drops the helper columns of an ALTER TABLE whose session or leader has died."""
 
+from functools import partial
+
 import pymysql
 import pytest
 import trio
 
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.expecting import until_equal
+from tests.support.waiting import PATIENCE, until
 from wolfscale.demo import Part
 
 pytestmark = pytest.mark.cluster
@@ -27,8 +31,7 @@ async def test_interrupted_alter_leaves_no_helper_column(cluster: ClusterUnderTe
     with trio.fail_after(PATIENCE):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(trio.to_thread.run_sync, alter)
-            while not (waiting := await cluster.query(leader, WAITING)):
-                await trio.sleep(POLL_SECONDS)
+            waiting = await until(lambda: cluster.query(leader, WAITING), "the ALTER to wait")
             if victim == "session":
                 await cluster.query(leader, f"KILL {waiting[0][0]}")
             else:
@@ -36,7 +39,5 @@ async def test_interrupted_alter_leaves_no_helper_column(cluster: ClusterUnderTe
     if victim == "leader":
         cluster.launch(leader)
     await cluster.wait_level()
-    with trio.fail_after(PATIENCE):
-        for number in cluster.numbers:
-            while await cluster.query(number, COLUMNS) != (("i",),):
-                await trio.sleep(POLL_SECONDS)
+    for number in cluster.numbers:
+        await until_equal(partial(cluster.query, number, COLUMNS), (("i",),))

@@ -10,7 +10,8 @@ import trio
 
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.http import Http, Reply
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.waiting import POLL_SECONDS, until
 from wolfscale.app.http.api_account import USER
 from wolfscale.demo.cluster import Part
 
@@ -578,9 +579,7 @@ async def test_writes_with_keys_across_killed_leaders_are_there_exactly_once(
 
     async def progress(more: int) -> None:
         wanted = len(answered) + more
-        with trio.fail_after(PATIENCE):
-            while len(answered) < wanted:
-                await trio.sleep(POLL_SECONDS)
+        await until(lambda: len(answered) >= wanted, f"{more} more writes")
 
     async with trio.open_nursery() as nursery:
         for client in range(4):
@@ -637,9 +636,7 @@ async def test_planned_change_of_leader_fails_no_request(
 
     async def progress(more: int) -> None:
         wanted = len(replies) + more
-        with trio.fail_after(PATIENCE):
-            while len(replies) < wanted:
-                await trio.sleep(POLL_SECONDS)
+        await until(lambda: len(replies) >= wanted, f"{more} more replies")
 
     async with trio.open_nursery() as nursery:
         for number in others * 2:

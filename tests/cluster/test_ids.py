@@ -10,7 +10,8 @@ import pymysql
 import pytest
 import trio
 
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.waiting import PATIENCE, POLL_SECONDS, until
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.ids import NODE_NUMBERS, parse_id
@@ -52,12 +53,8 @@ class Taker:
                 await cluster.spare_starting_nodes()
 
 
-async def _until(condition: Callable[[], bool], takers: list[Taker]) -> None:
-    with trio.move_on_after(PATIENCE) as scope:
-        while not condition():
-            await trio.sleep(POLL_SECONDS)
-    counts = [(taker.name, taker.count, taker.failures[-1:]) for taker in takers]
-    assert not scope.cancelled_caught, f"clients do not get on: {counts}"
+async def _wait_takers(condition: Callable[[], bool], takers: list[Taker]) -> None:
+    await until(condition, lambda: [(taker.name, taker.count, taker.failures[-1:]) for taker in takers])
 
 
 def _takers(cluster: ClusterUnderTest) -> list[Taker]:
@@ -117,11 +114,11 @@ async def test_ids_stay_distinct_and_ascending_while_a_node_is_killed(
     async with trio.open_nursery() as nursery:
         for taker in takers:
             nursery.start_soon(taker.run, cluster)
-        await _until(lambda: all(taker.count >= EACH for taker in takers), takers)
+        await _wait_takers(lambda: all(taker.count >= EACH for taker in takers), takers)
         failures = {taker.name: len(taker.failures) for taker in takers}
         cluster.kill(killed, Part.BOTH)
         # What it answered just before may not have been noted yet.
-        await _until(
+        await _wait_takers(
             lambda: all(
                 killed not in taker.nodes or len(taker.failures) > failures[taker.name] for taker in takers
             ),
@@ -131,7 +128,7 @@ async def test_ids_stay_distinct_and_ascending_while_a_node_is_killed(
         cluster.launch(killed)
         await cluster.wait_serving()
         counts = {taker.name: taker.count for taker in takers}
-        await _until(
+        await _wait_takers(
             lambda: all(
                 taker.count >= counts[taker.name] + EACH
                 and (killed not in taker.nodes or len(taker.taken[killed]) > before[taker.name])

@@ -17,10 +17,10 @@ from tests.support.cluster.moving import (
     take_way_back,
     wait_ready,
 )
-from tests.support.cluster.under_test import PATIENCE
 from tests.support.followed import contents
 from tests.support.importing import PASSWORD, USER, as_source, source_server
 from tests.support.mariadb import give_to_server_user
+from tests.support.waiting import until
 from wolfscale.security.certificates import ServerCertificate
 
 pytestmark = pytest.mark.cluster
@@ -48,12 +48,6 @@ def source(tmp_path):
         as_source(server)
         server.execute(f"ALTER USER {USER} REQUIRE SSL", *SHOP)
         yield server, (f"{USER}@127.0.0.1:{server.port}", "shop", *files)
-
-
-async def until(condition):
-    with trio.fail_after(PATIENCE):
-        while not await condition():
-            await trio.sleep(0.05)
 
 
 async def test_move_under_writers_and_lost_leaders_leaves_equal_rows_and_a_way_back(

@@ -9,7 +9,8 @@ import pytest
 import trio
 
 from tests.support.cluster.clients import Client
-from tests.support.cluster.under_test import PATIENCE, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.waiting import PATIENCE
 
 pytestmark = pytest.mark.cluster
 

@@ -42,13 +42,6 @@ async def _wait_restarted(cluster: ClusterUnderTest, number: int, state: Databas
     )
 
 
-async def _wait_settled(cluster: ClusterUnderTest, number: int, index: int) -> None:
-    await cluster.wait_for(
-        lambda statuses: (status := statuses[number]) is not None and status.applied.settled_index >= index,
-        f"node-{number} to settle its data",
-    )
-
-
 async def test_leader_that_loses_its_majority_under_writers_serves_what_was_committed(
     cluster: ClusterUnderTest,
 ) -> None:
@@ -58,7 +51,7 @@ async def test_leader_that_loses_its_majority_under_writers_serves_what_was_comm
         await cluster.wait_serving()
         # A crash before the tables' definitions are settled would need a clone.
         for number in cluster.numbers:
-            await _wait_settled(cluster, number, (await cluster.status_of(leader)).applied.index)
+            await cluster.wait_settled(number, (await cluster.status_of(leader)).applied.index)
             cluster.plant(number)
         primary = (await cluster.status_of(leader)).database.process_id
         admin = await cluster.admin(leader)
@@ -72,7 +65,7 @@ async def test_leader_that_loses_its_majority_under_writers_serves_what_was_comm
         assert UNSTORED not in shown
 
         status = await cluster.status_of(leader)
-        await _wait_settled(cluster, leader, status.applied.index)
+        await cluster.wait_settled(leader, status.applied.index)
         cluster.kill(leader)
         cluster.launch(leader)
         await _wait_restarted(cluster, leader, DatabaseState.RECOVERING, status.database.process_id)

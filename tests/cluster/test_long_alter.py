@@ -6,7 +6,6 @@ import pytest
 import trio
 
 from tests.support.cluster.commands import config_of, run, wolfscale
-from tests.support.cluster.under_test import PATIENCE
 from tests.support.held_alters import (
     COPY,
     INDEX,
@@ -16,7 +15,7 @@ from tests.support.held_alters import (
     assert_like_plain,
 )
 from tests.support.mariadb import ScratchMariaDB
-from tests.support.single_server import until_true
+from tests.support.waiting import PATIENCE, until
 from wolfscale.api.client import switch_over
 from wolfscale.cli.exits import Exit
 from wolfscale.demo.accounts import ACCOUNT
@@ -103,7 +102,7 @@ async def test_outside_readers_and_archives_get_one_plain_alter(cluster, plain, 
         async def is_archived():
             return (await wolfscale("archive", "find", str(tmp_path), "by_a"))[0] == Exit.OK
 
-        await until_true(is_archived)
+        await until(is_archived)
         nursery.cancel_scope.cancel()
     for source in (remote, sorted(map(str, tmp_path.glob("archive.*")))):
         done = await trio.run_process(["mariadb-binlog", "--no-defaults", *source], capture_stdout=True)
@@ -134,7 +133,7 @@ async def test_set_global_of_the_variable_is_accepted_and_changes_nothing(cluste
     async def is_on():
         return await cluster.query(leader, value) == ((1,),)
 
-    await until_true(is_on)
+    await until(is_on)
     with cluster.clients.connect(leader, user="mighty", password="x") as client, client.cursor() as cursor:
         cursor.execute("SET GLOBAL binlog_alter_two_phase = OFF")
     assert await is_on()

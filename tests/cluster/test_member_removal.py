@@ -8,8 +8,9 @@ import trio
 from tests.support.cluster.commands import config_of, wolfscale
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.http import Http
-from tests.support.cluster.under_test import PATIENCE, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
+from tests.support.waiting import PATIENCE
 from wolfscale.backup.reader import BackupReader
 from wolfscale.cli.exits import Exit
 from wolfscale.demo.processes import wait_ended

@@ -2,6 +2,7 @@
 
 import urllib.request
 from collections.abc import Mapping
+from functools import partial
 
 import pytest
 import trio
@@ -9,8 +10,9 @@ from prometheus_client.openmetrics import parser as openmetrics
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.support.cluster.clients import Client
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import writers_running
+from tests.support.waiting import PATIENCE, until
 from wolfscale.api.client import ask
 from wolfscale.api.dashboard_models import DashboardData
 from wolfscale.app.observation.metrics import backups, imports
@@ -58,12 +60,12 @@ def _first_name(metric: Metric) -> str:
 
 async def wait_scrape(cluster: ClusterUnderTest, number: int, name: str, least: float) -> Scrape:
     """Scrape until a value is reached."""
-    with trio.fail_after(PATIENCE):
-        while True:
-            found = await scrape(cluster, number)
-            if found.get(name, 0.0) >= least:
-                return found
-            await trio.sleep(POLL_SECONDS)
+
+    async def reached() -> Scrape | None:
+        found = await scrape(cluster, number)
+        return found if found.get(name, 0.0) >= least else None
+
+    return await until(reached, f"{name} of node-{number} to reach {least}")
 
 
 async def dashboard(cluster: ClusterUnderTest, number: int) -> DashboardData:
@@ -176,16 +178,16 @@ async def test_killed_leader_shows_in_counters_events_and_findings(cluster: Clus
 async def test_history_shows_commits_and_their_latency_on_every_node(cluster: ClusterUnderTest) -> None:
     async with writers_running(cluster, count=len(cluster.numbers)):
         for number in cluster.numbers:
-            with trio.fail_after(PATIENCE):
-                while not _shows_commits(data := await dashboard(cluster, number)):
-                    await trio.sleep(POLL_SECONDS)
+            data = await until(partial(_dashboard_with_commits, cluster, number))
             lengths = {len(values) for _, values in data.history.series}
             assert len(lengths) == 1
             assert data.node == f"node-{number}"
 
 
-def _shows_commits(data: DashboardData) -> bool:
+async def _dashboard_with_commits(cluster: ClusterUnderTest, number: int) -> DashboardData | None:
+    data = await dashboard(cluster, number)
     series = data.history.series
     # A node that has just come back shows the others' commits before its proxy has reported.
     has_statements = data.statements.leader + data.statements.local > 0
-    return has_statements and any(series.commits_per_second[-3:]) and any(series.commit_p99_ms[-3:])
+    has_commits = any(series.commits_per_second[-3:]) and any(series.commit_p99_ms[-3:])
+    return data if has_statements and has_commits else None

@@ -13,9 +13,10 @@ from pymysqlreplication import BinLogStreamReader
 from pymysqlreplication.event import MariadbGtidEvent, XidEvent
 from pymysqlreplication.row_event import WriteRowsEvent
 
-from tests.support.cluster.under_test import PATIENCE, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import writers_running
 from tests.support.mariadb import ScratchMariaDB
+from tests.support.waiting import PATIENCE
 from wolfscale.demo.accounts import PASSWORD as APP_PASSWORD
 from wolfscale.demo.cluster import Part
 from wolfscale.mysql.client import Connection

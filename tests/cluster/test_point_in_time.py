@@ -15,8 +15,9 @@ import pytest
 import trio
 
 from tests.support.cluster.commands import cluster_from, config_of, run, wolfscale
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.external_service import Service, external_service
+from tests.support.waiting import PATIENCE, until
 from wolfscale.backup.archive import archive_files
 from wolfscale.cli.exits import Exit
 from wolfscale.demo.cluster import Part
@@ -65,12 +66,12 @@ async def archiving(cluster: ClusterUnderTest, number: int, archive: Path) -> As
 
 async def find(archive: Path, text: str) -> list[str]:
     """Times and GTIDs of statements, as soon as the archive has one."""
-    with trio.fail_after(PATIENCE):
-        while True:
-            code, told, _ = await wolfscale("archive", "find", str(archive), text)
-            if code == Exit.OK:
-                return told.decode().splitlines()
-            await trio.sleep(POLL_SECONDS)
+
+    async def found() -> list[str]:
+        code, told, _ = await wolfscale("archive", "find", str(archive), text)
+        return told.decode().splitlines() if code == Exit.OK else []
+
+    return await until(found, f"the archive to have {text!r}", every=0.2)
 
 
 @asynccontextmanager
@@ -79,10 +80,8 @@ async def running_service() -> AsyncIterator[Service]:
     async with external_service(used=False) as service:
         service.data.chmod(0o750)
         await trio.run_process(service.server.commands.start)
-        with trio.fail_after(PATIENCE):
-            # It is stopped by its process's number, which it writes when it is ready.
-            while not (service.directory / "pid").exists():
-                await trio.sleep(POLL_SECONDS)
+        # It is stopped by its process's number, which it writes when it is ready.
+        await until((service.directory / "pid").exists)
         yield service
 
 

@@ -9,9 +9,9 @@ import pytest
 import trio
 
 from tests.support.cluster.comparing import assert_identical
-from tests.support.cluster.under_test import PATIENCE
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
 from tests.support.seeds import CHAOS, chance_from
+from tests.support.waiting import PATIENCE
 
 pytestmark = pytest.mark.cluster
 
@@ -90,18 +90,11 @@ async def repeating(cluster, number, statements, first=20):
             over.set()
 
 
-async def wait_settled(cluster, number):
-    index = (await cluster.status_of(number)).applied.index
-    await cluster.wait_for(
-        lambda found: bool(found[number]) and found[number].applied.settled_index > index, "a checkpoint"
-    )
-
-
 async def test_leader_killed_while_a_procedure_changes_innodb_rows_is_not_in_doubt(cluster):
     leader = await cluster.wait_writable()
     async with repeating(cluster, cluster.followers(leader)[0], ["CALL put()"]):
         for _ in range(2):  # the first checkpoint may be as old as the DDL before it
-            await wait_settled(cluster, leader)
+            await cluster.wait_settled(leader, (await cluster.status_of(leader)).applied.index + 1)
         cluster.kill(leader)
     cluster.launch(leader)
     await assert_identical(cluster)

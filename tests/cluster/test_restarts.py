@@ -11,7 +11,7 @@ from tests.support.cluster.commands import config_of, wolfscale
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
-from tests.support.single_server import until_true
+from tests.support.waiting import until
 from wolfscale.api.models import RaftRole
 
 pytestmark = pytest.mark.cluster
@@ -155,7 +155,7 @@ async def test_node_stops_and_keeps_its_rows_if_the_others_were_put_back_to_snap
         code, _, _ = await wolfscale("backup", str(tmp_path / "backup"), *config_of(cluster, kept))
         return code == 0
 
-    await until_true(is_backed_up)
+    await until(is_backed_up)
     assert list(await cluster.query(kept, "SELECT id FROM demo.payments")) == [(1,)]
     await cluster.terminate(kept)
     cluster.wipe(kept)

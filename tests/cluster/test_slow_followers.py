@@ -10,8 +10,9 @@ import trio
 
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.slowing import stop_for
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
+from tests.support.waiting import until
 from wolfscale.api.client import fetch_diagnosis
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.conditions import Statuses
@@ -61,12 +62,14 @@ async def churning(cluster: ClusterUnderTest, leader: int) -> AsyncIterator[None
 
 
 async def wait_finding(cluster: ClusterUnderTest, number: int, text: str) -> None:
-    with trio.fail_after(PATIENCE):
-        while True:
-            diagnosis = await fetch_diagnosis(cluster.node(number).endpoint)
-            if any(text in finding.what for finding in diagnosis.findings):
-                return
-            await trio.sleep(10 * POLL_SECONDS)
+    found: list[str] = []
+
+    async def is_found() -> bool:
+        diagnosis = await fetch_diagnosis(cluster.node(number).endpoint)
+        found[:] = [finding.what for finding in diagnosis.findings]
+        return any(text in what for what in found)
+
+    await until(is_found, lambda: f"node-{number} does not say {text!r}, only {found}", every=0.2)
 
 
 async def test_leader_slows_down_until_the_lag_falls_and_its_death_loses_nothing(

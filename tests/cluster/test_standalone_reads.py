@@ -5,6 +5,7 @@ import threading
 from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import TypeVar
 
 import pymysql
@@ -13,7 +14,9 @@ import trio
 
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import StandaloneProxy, reads_at, rows, standalone_proxy, status
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.expecting import until_equal
+from tests.support.waiting import until
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.plan import LOOPBACK
@@ -60,21 +63,17 @@ async def _places(clients: list[Client]) -> Counter[str]:
 
 async def _until_used(proxy: StandaloneProxy, name: str) -> None:
     """Until a new session chooses a node."""
-    with trio.fail_after(PATIENCE):
-        while True:
-            client = await _run(proxy.connect)
-            place = await _run(reads_at, client)
-            client.close()
-            if place == name:
-                return
-            await trio.sleep(POLL_SECONDS)
+
+    def place_of_a_new_session() -> str:
+        with proxy.connect() as client:
+            return reads_at(client)
+
+    await until_equal(partial(_run, place_of_a_new_session), name)
 
 
 async def _until_spread(clients: list[Client], places: dict[str, int]) -> None:
     """Until these sessions, which go on, read where they shall."""
-    with trio.fail_after(PATIENCE):
-        while await _places(clients) != places:
-            await trio.sleep(POLL_SECONDS)
+    await until_equal(partial(_places, clients), places)
 
 
 class Readers:
@@ -104,10 +103,12 @@ class Readers:
     async def go_on(self, reads: int = 50) -> None:
         """Until each session has made so many reads more."""
         wanted = [count + reads for count in self.counts]
-        with trio.fail_after(PATIENCE):
-            while any(count < least for count, least in zip(self.counts, wanted, strict=True)):
-                assert self.errors == []
-                await trio.sleep(POLL_SECONDS)
+
+        def have_read() -> bool:
+            assert self.errors == []
+            return all(count >= least for count, least in zip(self.counts, wanted, strict=True))
+
+        await until(have_read)
 
     async def stop(self) -> None:
         self._stop.set()
@@ -256,9 +257,11 @@ async def test_sessions_move_to_a_follower_that_comes_back_without_a_pause_and_w
             cluster.launch(victim)
             await cluster.wait_serving()
             before = await _selects(cluster)
-            with trio.fail_after(PATIENCE):
-                while (await _selects(cluster))[victim] - before[victim] < 500:
-                    await trio.sleep(POLL_SECONDS)
+
+            async def has_served_reads() -> bool:
+                return (await _selects(cluster))[victim] - before[victim] >= 500
+
+            await until(has_served_reads)
             await readers.go_on()
         await _until_spread(clients, dict.fromkeys(names, 4))
         for client in (*idle, *busy):
@@ -393,9 +396,7 @@ async def test_reads_go_on_at_the_last_follower_while_no_majority_is_there(clust
         await _run(rows, clients[0], "UPDATE spread SET number = 7 WHERE id = 1")
         await cluster.wait_level()
         cluster.kill_together([leader, follower])
-        with trio.fail_after(PATIENCE):
-            while await _places(clients) != {cluster.node(last).name: 4}:
-                await trio.sleep(POLL_SECONDS)
+        await _until_spread(clients, {cluster.node(last).name: 4})
         for client in clients:
             assert await _run(rows, client, "SELECT number FROM spread WHERE id = 1") == [(7,)]
         for number in (leader, follower):
@@ -415,9 +416,11 @@ async def test_read_that_waits_for_a_leader_goes_to_the_follower_that_comes_back
         await _run(rows, client, "SET SESSION wolfscale_consistency = 'eventual'")
         cluster.kill_together([leader, follower])
         cluster.kill(last, Part.MARIADB)
-        with trio.fail_after(PATIENCE):
-            while await _run(status, client, "database_ready") == "ON":
-                await trio.sleep(POLL_SECONDS)
+
+        async def is_not_ready() -> bool:
+            return await _run(status, client, "database_ready") != "ON"
+
+        await until(is_not_ready)
         assert await _run(status, client, "writable") == "OFF"
         # There is no majority, so there will be no leader before the others are launched.
         assert await _run(rows, client, "SELECT number FROM spread WHERE id = 1") == [(1,)]
@@ -461,9 +464,7 @@ async def test_follower_that_falls_behind_loses_its_sessions(cluster: ClusterUnd
                 await _run(rows, client, "UPDATE spread SET number = number + 1 WHERE id = 1")
                 [(number,)] = await _run(rows, client, "SELECT number FROM spread WHERE id = 1")
                 assert number >= 2
-            with trio.fail_after(PATIENCE):
-                while await _places(clients) != {cluster.node(other).name: 4}:
-                    await trio.sleep(POLL_SECONDS)
+            await _until_spread(clients, {cluster.node(other).name: 4})
         finally:
             lock.close()
         for client in clients:

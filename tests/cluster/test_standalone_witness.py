@@ -2,13 +2,16 @@
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from functools import partial
 
 import pytest
 import trio
 
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import reads_at, rows, standalone_proxy, status
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.expecting import until_equal
+from tests.support.waiting import until
 from wolfscale.demo.conditions import has_writable, level, serving
 from wolfscale.demo.plan import Settings
 
@@ -41,10 +44,8 @@ async def two_servers_and_a_witness(settings: Settings | None = None) -> AsyncIt
 
 
 async def until_all_read_at(clients: list[Client], name: str) -> None:
-    with trio.fail_after(PATIENCE):
-        for client in clients:
-            while await trio.to_thread.run_sync(reads_at, client) != name:
-                await trio.sleep(POLL_SECONDS)
+    for client in clients:
+        await until_equal(partial(trio.to_thread.run_sync, reads_at, client), name)
 
 
 async def run(client: Client, sql: str) -> list[tuple[object, ...]]:
@@ -63,9 +64,7 @@ async def test_witness_is_not_read_at_and_the_leader_of_its_vote_is_followed() -
         for number, client in enumerate(clients):
             await run(client, f"INSERT INTO witnessed VALUES ({number})")
             assert await run(client, "SELECT COUNT(*) FROM witnessed") == [(number + 1,)]
-        with trio.fail_after(PATIENCE):
-            while "a node takes no proxies" not in proxy.log:
-                await trio.sleep(POLL_SECONDS)
+        await until(lambda: "a node takes no proxies" in proxy.log, lambda: proxy.log)
         cluster.kill(1)
         assert await cluster.wait_successor(1) == 2
         # The witness has voted for it, and no other server is left.

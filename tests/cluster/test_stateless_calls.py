@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from tests.support.cluster.comparing import assert_identical
-from tests.support.cluster.under_test import PATIENCE
+from tests.support.waiting import PATIENCE
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.mysql.client import Connection

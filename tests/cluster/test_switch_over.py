@@ -13,7 +13,8 @@ from tests.support.cluster.clients import Client
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.http import Http, Reply
 from tests.support.cluster.logs import logged
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.waiting import until
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.mysql.client import Connection
@@ -190,6 +191,13 @@ async def _prepared(cluster: ClusterUnderTest, client: Load, stop: threading.Eve
         await connection.aclose()
 
 
+async def _wait_operations(clients: list[Load], wanted: list[int]) -> None:
+    await until(
+        lambda: all(c.operations >= least or c.errors for c, least in zip(clients, wanted, strict=True)),
+        "all clients to go on",
+    )
+
+
 async def test_switch_overs_under_load_are_no_error_for_any_client(cluster: ClusterUnderTest) -> None:
     await cluster.on_writable([TABLE, PROCEDURE])
     await cluster.wait_level()
@@ -226,11 +234,7 @@ async def test_switch_overs_under_load_are_no_error_for_any_client(cluster: Clus
                 drained = logged(cluster, old, "MariaDB is primary no longer, as planned")[-1]["seconds"]
                 promoted = logged(cluster, heir, "MariaDB is primary")[-1]["seconds"]
                 print(f"switch-over {turn + 1}: {answer}, drained {drained} s, promoted {promoted} s")
-                with trio.fail_after(PATIENCE):
-                    while any(
-                        c.operations < b + 5 and not c.errors for c, b in zip(clients, before, strict=True)
-                    ):
-                        await trio.sleep(POLL_SECONDS)
+                await _wait_operations(clients, [count + 5 for count in before])
                 await cluster.wait_serving()
         finally:
             stop.set()

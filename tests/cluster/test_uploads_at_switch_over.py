@@ -7,7 +7,8 @@ import trio
 
 from tests.support.cluster.http import Http
 from tests.support.cluster.proxy import standalone_proxy
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.waiting import PATIENCE, until
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.mysql.client import Connection
@@ -36,9 +37,10 @@ async def connected(port: int) -> Connection:
 
 
 async def until_it_drains(cluster: ClusterUnderTest, number: int) -> None:
-    with trio.fail_after(PATIENCE):
-        while (await cluster.status_of(number)).writable:
-            await trio.sleep(POLL_SECONDS)
+    async def drains() -> bool:
+        return not (await cluster.status_of(number)).writable
+
+    await until(drains)
 
 
 @pytest.mark.parametrize("way", ["leader", "follower", "standalone"])

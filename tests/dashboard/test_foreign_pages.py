@@ -8,6 +8,7 @@ import trio
 
 from tests.dashboard.dashboard_values import healthy_node
 from tests.support.browser.chromium import Chromium, Page
+from tests.support.waiting import until
 from wolfscale.api.access import AccessPolicy
 from wolfscale.api.models import NodeStatus
 from wolfscale.api.server import ServerOptions, bind_http, serve_http
@@ -51,9 +52,7 @@ class Node:
 
     async def statuses(self) -> set[int]:
         """Of all answers so far, of which there is at least one; it is counted a moment after it was sent."""
-        with trio.fail_after(60):
-            while not self.services.requests.answers:
-                await trio.sleep(0.01)
+        await until(lambda: self.services.requests.answers, "an answer")
         return {status for _, _, status in self.services.requests.answers}
 
     async def serve(

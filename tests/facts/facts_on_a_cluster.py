@@ -3,7 +3,7 @@
 import shutil
 import tempfile
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +20,6 @@ from wolfscale.demo.conditions import level, writable_node
 from wolfscale.demo.plan import LOOPBACK, ClusterPlan
 
 TIMEOUT_SECONDS = 60
-POLL_SECONDS = 0.02
 Client = Any
 """A PyMySQL connection."""
 
@@ -185,11 +184,3 @@ def error_of(connection: Client, sql: str) -> tuple[int, str]:
 def run_all(connection: Client, statements: Sequence[str]) -> None:
     for statement in statements:
         rows(connection, statement)
-
-
-def until(condition: Callable[[], bool], what: str) -> None:
-    """Poll; fails after a minute."""
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not condition():
-        assert time.monotonic() < deadline, f"in vain for {what}"
-        time.sleep(POLL_SECONDS)

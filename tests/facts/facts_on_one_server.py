@@ -5,7 +5,8 @@ from contextlib import asynccontextmanager
 
 import trio
 
-from tests.support.single_server import Node, Primary, fresh_node, until_true
+from tests.support.single_server import Node, Primary, fresh_node
+from tests.support.waiting import until
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.client import DEFAULT_CAPABILITIES, Connection
@@ -15,7 +16,6 @@ from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.process import Account
 
-TIMEOUT_SECONDS = 60
 PASSWORD = "secret"
 ACCOUNTS = (
     "CREATE DATABASE app",
@@ -67,12 +67,16 @@ async def following(
 
 async def applied(database: Database, gtid: Gtid) -> None:
     """Wait until the replica threads have applied a group; fails on an error of theirs."""
-    with trio.fail_after(TIMEOUT_SECONDS):
-        while await database.position() != gtid:
-            status = await database.replica.status()
-            assert not status.io_errno, status
-            assert not status.sql_errno, status
-            await trio.sleep(0.01)
+
+    async def is_applied() -> bool:
+        if await database.position() == gtid:
+            return True
+        status = await database.replica.status()
+        assert not status.io_errno, status
+        assert not status.sql_errno, status
+        return False
+
+    await until(is_applied, f"{gtid} to be applied")
 
 
 class Attempt:
@@ -101,7 +105,7 @@ class Attempt:
 
     async def wait(self) -> str:
         """Its outcome, within a minute."""
-        await until_true(self._ended)
+        await until(self._ended)
         assert self.outcome is not None
         return self.outcome
 

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.facts.facts_on_one_server import applied, capturing_primary, column, following, table_contents
+from tests.support.waiting import until
 from wolfscale.replication.recovery.boot import settle_recovery
 from wolfscale.replication.recovery.decision import Position
 
@@ -70,7 +71,8 @@ async def test_fact_11_group_that_is_there_already_stops_the_replica_instead_of_
         await node.boot_after_crash()
         await node.database.set_position(before)
         async with following(node):
-            status = await node.database.replica.status()
-            while not status.sql_errno:
-                status = await node.database.replica.status()
-            assert status.sql_errno == 1062
+
+            async def sql_errno() -> int:
+                return (await node.database.replica.status()).sql_errno
+
+            assert await until(sql_errno) == 1062

@@ -4,7 +4,8 @@ import pytest
 import trio
 
 from tests.facts.facts_on_one_server import Attempt, capturing_primary, column, session, state_of
-from tests.support.single_server import Node, until_true
+from tests.support.single_server import Node
+from tests.support.waiting import until
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, Position
 
 pytestmark = pytest.mark.mariadb
@@ -24,7 +25,7 @@ async def test_fact_07_session_that_waits_is_not_killed_with_the_open_transactio
         async def waits() -> bool:
             return "semi-sync" in await state_of(node.database, client)
 
-        await until_true(waits)
+        await until(waits)
         await node.database.sessions.kill_with_open_transactions()
         assert [s.committing for s in await node.database.sessions.present()] == [True]
         assert await column(node.database, "SELECT id FROM app.t") == []
@@ -87,6 +88,4 @@ async def test_fact_09_login_that_waited_for_an_account_statement_goes_on_after_
         assert found == []
         node.log.held = False
         node.log.commit()
-        with trio.fail_after(BOUND_SECONDS):
-            while not found:
-                await trio.sleep(0.01)
+        await until(lambda: found, seconds=BOUND_SECONDS)

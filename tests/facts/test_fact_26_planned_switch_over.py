@@ -8,7 +8,8 @@ import pytest
 import trio
 
 from tests.facts.facts_on_one_server import Attempt, capturing_primary, column, session, state_of
-from tests.support.single_server import Node, Primary, until_true
+from tests.support.single_server import Node, Primary
+from tests.support.waiting import until
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.results import parse_error
@@ -155,7 +156,7 @@ async def test_fact_26_interrupted_load_reads_its_file_to_the_end_before_its_cli
             await client.packets.read()
             await client.packets.write(b"1,first\n")
             nursery.start_soon(drain_it)
-            await until_true(is_waited_for)
+            await until(is_waited_for)
             await client.packets.write(b"2,last\n")
             await client.packets.write(b"")
             assert parse_error(await client.packets.read()).errno == Errno.QUERY_INTERRUPTED
@@ -185,7 +186,7 @@ async def test_fact_26_held_back_statement_of_an_open_transaction_is_no_deadlock
         async def updates() -> bool:
             return await state_of(node.database, second) == "Updating"
 
-        await until_true(updates)
+        await until(updates)
 
         async def drain_it() -> None:
             await drained(node, primary)
@@ -212,7 +213,7 @@ async def test_fact_27_flush_tables_with_read_lock_holds_no_switch_over_up() -> 
         async def waits() -> bool:
             return "lock" in await state_of(node.database, writer)
 
-        await until_true(waits)
+        await until(waits)
         await drained(node, primary)
         assert await commit.wait() != ""
         assert await column(node.database, "SELECT id FROM app.t") == []
@@ -232,7 +233,7 @@ async def test_fact_27_dump_that_reads_under_its_read_lock_holds_no_switch_over_
         async def waits() -> bool:
             return "lock" in await state_of(node.database, writer)
 
-        await until_true(waits)
+        await until(waits)
         await drained(node, primary)
         assert await reading.wait() != ""
         # Written before the drain ended, or refused by read_only: never in between.
@@ -252,7 +253,7 @@ async def test_fact_26_commits_in_flight_are_acknowledged_by_the_log_before_the_
         async def waits() -> bool:
             return "semi-sync" in await state_of(node.database, client)
 
-        await until_true(waits)
+        await until(waits)
         await primary.captured_everything()
         done = trio.Event()
 
@@ -283,7 +284,7 @@ async def test_fact_26_write_that_comes_after_the_drain_is_noticed_before_the_te
         node.log.held = True
         async with await session(node.database, "mighty") as late, trio.open_nursery() as nursery:
             insert = Attempt(nursery, late, "INSERT INTO app.t VALUES (1, 'late')")
-            await until_true(lambda: _differs(node, position))
+            await until(lambda: _differs(node, position))
             await primary.captured_everything()
             with pytest.raises(Diverged):
                 await role.end(position)

@@ -5,7 +5,8 @@ import time
 
 import pytest
 
-from tests.facts.facts_on_a_cluster import TIMEOUT_SECONDS, FactCluster, rows, until
+from tests.facts.facts_on_a_cluster import TIMEOUT_SECONDS, FactCluster, rows
+from tests.support.waiting import until_blocking
 
 pytestmark = pytest.mark.cluster
 
@@ -30,14 +31,14 @@ def test_fact_27_writers_wait_for_a_backup_on_the_leader_and_nobody_else_notices
     rows(backup, "FLUSH TABLES WITH READ LOCK")
     write = threading.Thread(target=rows, args=(writer, "INSERT INTO t27 VALUES (1)"))
     write.start()
-    until(lambda: holder_of(cluster, leader) == "app", "the leader to name the backup's account")
+    until_blocking(lambda: holder_of(cluster, leader) == "app", "the leader to name the backup's account")
     # A server that could not commit would be killed by now.
     time.sleep(4)
     assert write.is_alive()
     assert rows(backup, "SELECT COUNT(*) FROM t27") == [(0,)]
     rows(backup, "UNLOCK TABLES")
     write.join(TIMEOUT_SECONDS)
-    until(lambda: holder_of(cluster, leader) is None, "the leader to name nobody")
+    until_blocking(lambda: holder_of(cluster, leader) is None, "the leader to name nobody")
     assert rows(backup, "SELECT COUNT(*) FROM t27") == [(1,)]
     assert (server_of(cluster, leader), cluster.status(leader).term) == (server, term)
     rows(writer, "DROP TABLE t27")
@@ -52,7 +53,9 @@ def test_fact_27_follower_goes_on_from_where_a_backup_kept_it(cluster: FactClust
     with cluster.session_on_server(follower) as backup:
         rows(backup, "FLUSH TABLES WITH READ LOCK")
         rows(writer, "INSERT INTO u27 VALUES (1)")
-        until(lambda: holder_of(cluster, follower) is not None, "the follower to say what it waits for")
+        until_blocking(
+            lambda: holder_of(cluster, follower) is not None, "the follower to say what it waits for"
+        )
         assert rows(backup, "SELECT COUNT(*) FROM demo.u27") == [(0,)]
     assert cluster.same_everywhere("SELECT id FROM demo.u27") == ((1,),)
     assert server_of(cluster, follower) == server

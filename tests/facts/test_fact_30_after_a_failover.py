@@ -7,7 +7,8 @@ from typing import Any
 import pymysql
 import pytest
 
-from tests.facts.facts_on_a_cluster import FactCluster, error_of, rows, run_all, until
+from tests.facts.facts_on_a_cluster import FactCluster, error_of, rows, run_all
+from tests.support.waiting import until_blocking
 
 pytestmark = pytest.mark.cluster
 
@@ -37,7 +38,9 @@ def test_fact_21_and_30_prepared_transaction_and_sequence_survive_a_killed_leade
         ),
     )
     given = [rows(cluster.client(witness), "SELECT NEXTVAL(s30)")[0][0] for _ in range(5)]
-    until(lambda: _written_down(cluster, witness, "unlogged30") == 31, "the sequence's value on a follower")
+    until_blocking(
+        lambda: _written_down(cluster, witness, "unlogged30") == 31, "the sequence's value on a follower"
+    )
     rows(cluster.client(witness), "DROP SEQUENCE dropped30")
     assert _written_down(cluster, witness, "dropped30") is not None
     cluster.kill(old)
@@ -144,9 +147,5 @@ def test_fact_07_leader_stopped_with_waiting_commits_acknowledges_none(cluster: 
 
 
 def _until_waiting(cluster: FactCluster, number: int) -> None:
-    deadline = time.monotonic() + 60
-    while (
-        cluster.on_server(number, "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_master_wait_sessions'")[0][1] == "0"
-    ):
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
+    waiting = "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_master_wait_sessions'"
+    until_blocking(lambda: cluster.on_server(number, waiting)[0][1] != "0", "a commit to wait")

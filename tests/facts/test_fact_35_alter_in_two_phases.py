@@ -4,8 +4,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.facts.facts_on_a_cluster import error_of, rows, run_all, until
+from tests.facts.facts_on_a_cluster import error_of, rows, run_all
 from tests.support.mariadb import ScratchMariaDB
+from tests.support.waiting import until_blocking
 
 TABLE = ("CREATE OR REPLACE TABLE t35 (id INT PRIMARY KEY)", "INSERT INTO t35 VALUES (1)")
 HOLD = ("BEGIN", "SELECT * FROM t35 LOCK IN SHARE MODE")
@@ -34,9 +35,11 @@ def test_fact_35_start_alter_of_a_dead_primary_holds_its_table_until_the_replica
         with primary.pymysql(database="app") as holder:
             run_all(holder, HOLD)
             threads.submit(primary.execute, "USE app", "SET binlog_alter_two_phase = ON", ALTER)
-            until(lambda: bool(primary.execute(WAITING)), "the ALTER to wait")
+            until_blocking(lambda: bool(primary.execute(WAITING)), "the ALTER to wait")
             start = primary.execute("SELECT @@gtid_binlog_pos")
-            until(lambda: replica.execute("SELECT @@gtid_slave_pos") == start, "START ALTER to be applied")
+            until_blocking(
+                lambda: replica.execute("SELECT @@gtid_slave_pos") == start, "START ALTER to be applied"
+            )
             primary.kill9()
         with replica.pymysql(database="app") as writer:
             rows(writer, "SET lock_wait_timeout = 0")

@@ -2,8 +2,9 @@
 
 import pytest
 
-from tests.facts.facts_on_a_cluster import run_all, until
+from tests.facts.facts_on_a_cluster import run_all
 from tests.support.mariadb import ScratchMariaDB
+from tests.support.waiting import until_blocking
 
 pytestmark = pytest.mark.mariadb
 
@@ -32,6 +33,8 @@ def test_fact_37_unchecked_child_row_escapes_a_cascade_only_on_the_primary() -> 
             primary.execute("SET foreign_key_checks = 0", "INSERT INTO app.child VALUES (1)")
             deleter.commit()
         written = primary.execute("SELECT @@gtid_binlog_pos")
-        until(lambda: replica.execute("SELECT @@gtid_slave_pos") == written, "the DELETE to be applied")
+        until_blocking(
+            lambda: replica.execute("SELECT @@gtid_slave_pos") == written, "the DELETE to be applied"
+        )
         assert primary.execute("SELECT * FROM app.child") == ((1,),)
         assert replica.execute("SELECT * FROM app.child") == ()

@@ -7,7 +7,7 @@ import trio
 
 from tests.facts.facts_on_one_server import Attempt, capturing_primary, session
 from tests.support.seeds import CHAOS
-from tests.support.single_server import until_true
+from tests.support.waiting import until
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.comparison.reader import rows_of
 from wolfscale.replication.log.file_names import file_number
@@ -47,7 +47,7 @@ async def test_fact_39_1_rotation_overtakes_a_waiting_commit():
             )
             return old.file not in files
 
-        await until_true(has_rotated)
+        await until(has_rotated)
         shown = await node.database.engine_position()
         assert await node.database.value("SELECT COUNT(*) FROM app.t") == "0"
 
@@ -59,7 +59,7 @@ async def test_fact_39_1_rotation_overtakes_a_waiting_commit():
         assert GroupEnds(node.log).sequence_at(FilePosition(file_number(shown.file), shown.offset)) is None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(assert_exact, reader, first)
-            await until_true(reader_waits)
+            await until(reader_waits)
             node.log.held = False
             node.log.commit()
         assert await flush.wait() == ""

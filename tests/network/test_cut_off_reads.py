@@ -9,7 +9,7 @@ from tests.support.cluster.clients import Client
 from tests.support.cluster.health import get, wait_health, wait_left_out
 from tests.support.cluster.http import Http
 from tests.support.cluster.proxy import reads_at, rows
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS
+from tests.support.waiting import until
 
 pytestmark = MARKS
 
@@ -23,9 +23,10 @@ async def _count(client: Client) -> int:
 
 
 async def _wait_local_reads(client: Client) -> None:
-    with trio.fail_after(PATIENCE):
-        while await trio.to_thread.run_sync(reads_at, client) == "leader":
-            await trio.sleep(POLL_SECONDS)
+    async def reads_locally() -> bool:
+        return await trio.to_thread.run_sync(reads_at, client) != "leader"
+
+    await until(reads_locally)
 
 
 async def test_follower_that_cannot_dial_out_is_left_out_and_bounds_its_reads() -> None:

@@ -1,11 +1,10 @@
 """Every node names two members that cannot reach each other, but never a member that has stopped."""
 
 import pytest
-import trio
 
 from tests.network.network_cluster import MARKS, NetworkCluster, network_cluster
-from tests.support.cluster.under_test import PATIENCE
 from tests.support.seeds import CHAOS
+from tests.support.waiting import until
 from wolfscale.api.client import fetch_diagnosis
 from wolfscale.demo.conditions import Statuses
 
@@ -14,14 +13,13 @@ pytestmark = MARKS
 
 async def wait_finding(cluster: NetworkCluster, number: int, beginning: str) -> None:
     found: list[str] = []
-    with trio.move_on_after(PATIENCE):
-        while not any(what.startswith(beginning) for what in found):
-            await trio.sleep(0.2)
-            found = [
-                finding.what for finding in (await fetch_diagnosis(cluster.node(number).endpoint)).findings
-            ]
-        return
-    pytest.fail(f"node-{number} does not say {beginning!r}, only {found}")
+
+    async def is_found() -> bool:
+        diagnosis = await fetch_diagnosis(cluster.node(number).endpoint)
+        found[:] = [finding.what for finding in diagnosis.findings]
+        return any(what.startswith(beginning) for what in found)
+
+    await until(is_found, lambda: f"node-{number} does not say {beginning!r}, only {found}", every=0.2)
 
 
 def names_no_pair(statuses: Statuses) -> bool:

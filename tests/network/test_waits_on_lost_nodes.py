@@ -11,7 +11,8 @@ from tests.network.network_cluster import MARKS, NetworkCluster, network_cluster
 from tests.support.cluster.clients import Client
 from tests.support.cluster.http import Http
 from tests.support.cluster.proxy import rows
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS
+from tests.support.expecting import until_equal
+from tests.support.waiting import PATIENCE
 from wolfscale.demo.plan import Settings
 from wolfscale.mysql.literals import literal
 
@@ -106,11 +107,9 @@ async def test_node_that_is_cut_off_refuses_writes_without_waiting_until_it_hear
         await _expect(writer, NUMBERS, [(1,), (0,)])
 
         cluster.network.heal()
-        with trio.fail_after(PATIENCE):
-            while await _outcome(writer, "SHOW WOLFSCALE STATUS LIKE '%writable'") != [
-                ("Wolfscale_writable", "ON")
-            ]:
-                await trio.sleep(POLL_SECONDS)
+        await until_equal(
+            lambda: _outcome(writer, "SHOW WOLFSCALE STATUS LIKE '%writable'"), [("Wolfscale_writable", "ON")]
+        )
         for client in (in_flight, writer):
             await _expect(client, COUNT.format(2), [])
         await http.done(lost, "/write/insert", insert)

@@ -7,7 +7,7 @@ import pymysql
 import trio
 
 from tests.support.cluster.commands import config_of, run, wolfscale
-from tests.support.cluster.under_test import PATIENCE
+from tests.support.waiting import PATIENCE, until
 from wolfscale.api.verification import VerifyRequest
 from wolfscale.api.verify_client import VerifyClient
 from wolfscale.demo.conditions import level
@@ -81,12 +81,19 @@ async def wait_sound(cluster):
 async def wait_result(cluster, number, sql, wanted):
     """Wait until a member's own server gives a result."""
     found = None
-    with trio.move_on_after(2 * PATIENCE):
-        while found != wanted:
-            with suppress(pymysql.MySQLError, OSError):
-                found = await cluster.query(number, sql, "demo")
-            await trio.sleep(0 if found == wanted else _RETRY_SECONDS)
-    assert found == wanted, f"node-{number}: {sql}: {sorted(set(found or ()) ^ set(wanted), key=repr)[:6]}"
+
+    async def is_wanted():
+        nonlocal found
+        with suppress(pymysql.MySQLError, OSError):
+            found = await cluster.query(number, sql, "demo")
+        return found == wanted
+
+    await until(
+        is_wanted,
+        lambda: f"node-{number}: {sql}: {sorted(set(found or ()) ^ set(wanted), key=repr)[:6]}",
+        seconds=2 * PATIENCE,
+        every=_RETRY_SECONDS,
+    )
 
 
 def saved_rows(cluster, number):

@@ -6,7 +6,9 @@ from typing import Any
 
 import trio
 
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.expecting import until_equal
+from tests.support.waiting import PATIENCE, until
 from wolfscale.demo.plan import LOOPBACK
 
 
@@ -27,18 +29,20 @@ async def get(cluster: ClusterUnderTest, number: int, path: str) -> tuple[int, A
 
 async def wait_health(cluster: ClusterUnderTest, number: int, status: int) -> str:
     """Wait until `/health` of a node has this status; returns the reason."""
-    with trio.fail_after(PATIENCE):
-        while (response := await get(cluster, number, "/health"))[0] != status:
-            await trio.sleep(5 * POLL_SECONDS)
-    return str(response[1]["reason"])
+
+    async def with_status():
+        response = await get(cluster, number, "/health")
+        return response if response[0] == status else None
+
+    _, body = await until(with_status, f"/health of node-{number} to give {status}", every=0.1)
+    return str(body["reason"])
 
 
 async def wait_left_out(cluster: ClusterUnderTest, asked: int, numbers: set[int]) -> None:
     """Wait until `/cluster/nodes` of a node shows just these as not healthy."""
-    names = {f"node-{number}" for number in numbers}
-    with trio.fail_after(PATIENCE):
-        while True:
-            _, body = await get(cluster, asked, "/cluster/nodes")
-            if {node["name"] for node in body["nodes"] if not node["healthy"]} == names:
-                return
-            await trio.sleep(5 * POLL_SECONDS)
+
+    async def left_out() -> set[str]:
+        _, body = await get(cluster, asked, "/cluster/nodes")
+        return {node["name"] for node in body["nodes"] if not node["healthy"]}
+
+    await until_equal(left_out, {f"node-{number}" for number in numbers}, every=0.1)

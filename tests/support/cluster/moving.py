@@ -7,10 +7,9 @@ import time
 from contextlib import suppress
 
 import pymysql
-import trio
 
 from tests.support.cluster.commands import config_of, wolfscale
-from tests.support.cluster.under_test import PATIENCE
+from tests.support.waiting import PATIENCE, until
 
 SHOP = (
     "CREATE DATABASE shop",
@@ -73,16 +72,17 @@ async def run_import(cluster, number, *arguments):
 async def wait_ready(cluster, number, seconds=PATIENCE):
     """Wait until `status` exits with 0; the command costs more than HTTP, which is asked first."""
     said = ""
-    with trio.move_on_after(seconds):
-        while True:
-            said = shown = (await cluster.status_of(number)).importing
-            if shown is None or shown.compared_seconds_ago is None or shown.lag_seconds > 3:
-                await trio.sleep(0.1)
-                continue
-            code, said = await run_import(cluster, number, "status")
-            if code == 0:
-                return said
-    raise AssertionError(said)
+
+    async def is_ready():
+        nonlocal said
+        said = shown = (await cluster.status_of(number)).importing
+        if shown is None or shown.compared_seconds_ago is None or shown.lag_seconds > 3:
+            return False
+        code, said = await run_import(cluster, number, "status")
+        return code == 0
+
+    await until(is_ready, lambda: said, seconds=seconds, every=0.1)
+    return said
 
 
 async def replace_leader(cluster):

@@ -9,8 +9,9 @@ import pymysql
 import trio
 
 from tests.support.cluster.clients import Client
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.forked_nodes import ForkedCommand
+from tests.support.waiting import PATIENCE, until
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK, free_ports
 from wolfscale.demo.processes import wait_ended
@@ -79,11 +80,13 @@ async def standalone_proxy(
     log.write_bytes(b"")  # an earlier one may have had the same port
     process = ForkedCommand(["proxy", "--config", str(config)], log)
     proxy = StandaloneProxy(port, log)
+
+    def follows_all() -> bool:
+        assert process.poll() is None, proxy.log
+        return proxy.log.count("following a node") >= (servers or len(cluster.numbers))
+
     try:
-        with trio.fail_after(PATIENCE):
-            while proxy.log.count("following a node") < (servers or len(cluster.numbers)):
-                assert process.poll() is None, proxy.log
-                await trio.sleep(POLL_SECONDS)
+        await until(follows_all, "the proxy to follow the nodes")
         yield proxy
     except BaseException:
         print(proxy.log)

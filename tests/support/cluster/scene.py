@@ -8,7 +8,7 @@ import pymysql
 import trio
 
 from tests.support.cluster.proxy import rows, status
-from tests.support.cluster.under_test import PATIENCE
+from tests.support.waiting import PATIENCE
 
 SCHEMA = (
     *(f"CREATE OR REPLACE TABLE {name} (id INT PRIMARY KEY, n INT) SELECT 1 id, 0 n" for name in "abC"),

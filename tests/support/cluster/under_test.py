@@ -16,8 +16,10 @@ import trio
 from tests.support.cluster.clients import Clients
 from tests.support.cluster.logs import DOUBTS, logged
 from tests.support.cluster.pace import REST_SECONDS, Pace
+from tests.support.expecting import until_equal
 from tests.support.forked_nodes import ForkedCluster
 from tests.support.places import roomy_place
+from tests.support.waiting import PATIENCE, POLL_SECONDS, until  # noqa: F401
 from wolfscale.api.models import NodeStatus
 from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo.cluster import STOP_WAIT_SECONDS, Part
@@ -25,13 +27,9 @@ from wolfscale.demo.conditions import level, serving, writable_node
 from wolfscale.demo.plan import ClusterPlan, NodePlan, Settings, free_ports
 from wolfscale.demo.processes import send_signal
 
-PATIENCE = 60.0
-"""Seconds that any event may take; a machine that stalls is no failure, one that never comes is."""
-
 WORKERS = int(os.environ.get("WOLFSCALE_TEST_WORKERS", "2"))
 """A node has this many proxy workers where a history is checked, so that sessions meet across processes."""
 
-POLL_SECONDS = 0.02
 _PLANTED = "planted-by-a-test"
 
 
@@ -150,13 +148,16 @@ class ClusterUnderTest(ForkedCluster):
         assert number is not None
         return number
 
+    async def wait_settled(self, number: int, index: int) -> None:
+        """Wait until a node has applied and settled the log up to an index; a crash then needs no clone."""
+        await self.wait_for(
+            lambda found: (status := found[number]) is not None and status.applied.settled_index >= index,
+            f"node-{number} to settle its data up to index {index}",
+        )
+
     async def status_of(self, number: int) -> NodeStatus:
         """A node's status, as soon as it answers."""
-        with trio.fail_after(PATIENCE):
-            while True:
-                if (status := await self.status(number)) is not None:
-                    return status
-                await trio.sleep(POLL_SECONDS)
+        return await until(lambda: self.status(number), f"node-{number} to answer")
 
     async def proxy_counters(self, number: int) -> Counter[str]:
         """Return a node's counters, summed over its workers as they last reported them."""
@@ -206,9 +207,11 @@ class ClusterUnderTest(ForkedCluster):
 
     async def wait_row_count(self, number: int, sql: str, count: int) -> None:
         """Ask a node's own MariaDB until a query returns so many rows."""
-        with trio.fail_after(PATIENCE):
-            while len(await self.query(number, sql)) != count:
-                await trio.sleep(POLL_SECONDS)
+
+        async def row_count() -> int:
+            return len(await self.query(number, sql))
+
+        await until_equal(row_count, count)
 
     # Nodes that shall not come up
 
@@ -231,9 +234,7 @@ class ClusterUnderTest(ForkedCluster):
         """Start a stranger that is expected to end by itself; returns its exit code and what it said."""
         process = self.start_process(node, bootstrap=bootstrap)
         try:
-            with trio.fail_after(PATIENCE):
-                while process.poll() is None:
-                    await trio.sleep(POLL_SECONDS)
+            await until(lambda: process.poll() is not None, f"{node.name} to end")
         finally:
             if process.poll() is None:
                 process.kill()

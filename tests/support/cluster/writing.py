@@ -11,8 +11,8 @@ import pymysql
 import trio
 
 from tests.support.cluster.clients import Client
-from tests.support.cluster.under_test import POLL_SECONDS, ClusterUnderTest
-from tests.support.waiting import until
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.waiting import POLL_SECONDS, until
 
 WriteKey = tuple[int, int]
 """A write's writer and its number, both part of each row that it makes."""

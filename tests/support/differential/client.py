@@ -6,8 +6,8 @@ from dataclasses import dataclass, field, replace
 
 import trio
 
-from tests.support.cluster.under_test import PATIENCE
 from tests.support.proxy.raw_client import RawClient
+from tests.support.waiting import PATIENCE
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.constants import Capability, Command, Status
 from wolfscale.mysql.errors import ConnectionLost, ServerError

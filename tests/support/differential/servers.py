@@ -7,12 +7,13 @@ from contextlib import asynccontextmanager
 import trio
 
 from tests.support.cluster.http import Http
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, WORKERS, ClusterUnderTest
+from tests.support.cluster.under_test import WORKERS, ClusterUnderTest
 from tests.support.differential import schema
 from tests.support.differential.allowances import FINAL_ROWS
 from tests.support.differential.program import Loss
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.proxy.raw_client import MODERN_CLIENT
+from tests.support.waiting import PATIENCE, until
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD, account_statements, database_statement
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.mysql.client import Connection, Row
@@ -118,15 +119,15 @@ class Servers:
         await self._query(leader, "UPDATE owed SET n = n + 1")
         held = "SELECT 1 FROM information_schema.metadata_lock_info WHERE table_name = 'owed'"
         before = await self._counts_of_own_worker(number)
-        with trio.fail_after(PATIENCE):
-            while True:
-                for sql in ("BEGIN", "SELECT n FROM probe", "SELECT n FROM owed"):
-                    await self._query(number, sql)
-                is_locked = await self._query(leader, held)
-                await self._query(number, "COMMIT")
-                if not is_locked:
-                    break
-                await trio.sleep(POLL_SECONDS)
+
+        async def owes_its_locks() -> bool:
+            for sql in ("BEGIN", "SELECT n FROM probe", "SELECT n FROM owed"):
+                await self._query(number, sql)
+            is_locked = await self._query(leader, held)
+            await self._query(number, "COMMIT")
+            return not is_locked
+
+        await until(owes_its_locks)
         self._calm[number] = position
         self._of_probes += await self._counts_of_own_worker(number) - before
 
