@@ -5,7 +5,7 @@ import os
 import signal
 import threading
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
@@ -13,12 +13,13 @@ import pymysql
 import pytest
 import trio
 
-from tests.cluster.test_metrics import scrape
+from tests.support.cluster.backups import backing_up, wait_backup, wait_uploaded
 from tests.support.cluster.commands import config_of, run, wolfscale
+from tests.support.cluster.scraping import scrape
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.object_store import ENVIRONMENT, TARGET, ObjectStore
 from tests.support.requirements import Requirement
-from tests.support.waiting import PATIENCE, POLL_SECONDS, until
+from tests.support.waiting import POLL_SECONDS, until
 from wolfscale.api.models import BackupStatus
 from wolfscale.backup.store.catalog import shown_time
 from wolfscale.cli.exits import Exit
@@ -29,12 +30,6 @@ pytestmark = pytest.mark.cluster
 NOTES = "CREATE TABLE demo.notes (id INT PRIMARY KEY, text LONGBLOB)"
 IDS = "SELECT id FROM demo.notes"
 MARKER = "a-row-in-clear"
-
-
-def backing_up(target: str, **more: object) -> Settings:
-    # The schedule's time is hours away, so that only the test's events lead to a backup.
-    at_utc = time.strftime("%H:%M", time.gmtime(time.time() + 12 * 3600))
-    return {"backup": {"target": target, "archive_every_seconds": 1, "at_utc": at_utc, **more}}
 
 
 @asynccontextmanager
@@ -51,28 +46,6 @@ async def planned(nodes: int, settings: Settings) -> AsyncIterator[ClusterUnderT
         with trio.CancelScope(shield=True):
             await cluster.stop()
         cluster.remove_files()
-
-
-async def wait_backup(
-    cluster: ClusterUnderTest, number: int, holds: Callable[[BackupStatus], object]
-) -> BackupStatus:
-    backup = None
-
-    async def got_there() -> bool:
-        nonlocal backup
-        backup = (await cluster.status_of(number)).backup
-        return backup is not None and bool(holds(backup))
-
-    await until(got_there, lambda: f"the backups are {backup!r}", seconds=2 * PATIENCE, every=0.1)
-    return backup
-
-
-async def wait_uploaded(cluster: ClusterUnderTest, number: int) -> BackupStatus:
-    """Wait until the store has all that was committed before the call."""
-    now = time.time()
-    return await wait_backup(
-        cluster, number, lambda seen: (seen.restorable_to or 0) > now and not seen.problem
-    )
 
 
 class Writer:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import trio
 
-from tests.cluster.test_outside_replicas import ACCOUNT, PASSWORD
+from tests.support.cluster.outside import ACCOUNT, PASSWORD
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.waiting import PATIENCE

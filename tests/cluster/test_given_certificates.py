@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from tests.cluster.test_automatic_backups import backing_up, wait_uploaded
+from tests.support.cluster.backups import backing_up, wait_uploaded
 from tests.support.cluster.under_test import ClusterUnderTest
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK, Settings

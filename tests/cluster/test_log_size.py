@@ -3,8 +3,8 @@
 import pytest
 import trio
 
-from tests.cluster.test_members import insert_bulk
-from tests.cluster.test_standalone_witness import two_servers_and_a_witness
+from tests.support.cluster.bulk import insert_bulk
+from tests.support.cluster.witness import two_servers_and_a_witness
 
 pytestmark = pytest.mark.cluster
 

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.faults.test_exact_repairs import BODY, TABLES
 from tests.support.cluster.commands import config_of, run, wolfscale
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.damage import damage, wait_sound
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
+from tests.support.exact_repairs import BODY, TABLES
 from tests.support.waiting import PATIENCE
 from wolfscale.api.client import fetch_diagnosis, switch_over
 from wolfscale.api.models import NodeStatus

@@ -1,11 +1,11 @@
 """Nodes that come, that come back with nothing or with something else, and that must stay outside."""
 
-import random
 from pathlib import Path
 
 import pytest
 import trio
 
+from tests.support.cluster.bulk import insert_bulk
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
@@ -17,9 +17,7 @@ pytestmark = pytest.mark.cluster
 SETTINGS = {"wal": {"segment_size_mb": 1, "retention_hours": 0}}
 """As little log as possible: what has gone from it must be made up for by clones."""
 
-MEBIBYTE = 1 << 20
 BULK_MEBIBYTES = 100
-MEBIBYTES_A_TRANSACTION = 4
 HORIZON_MEBIBYTES = 8
 
 
@@ -171,15 +169,6 @@ async def test_table_with_nothing_but_a_spatial_index_heals_by_repairs(cluster: 
     assert [number for number in cluster.numbers if cluster.keeps_its_data(number)] == [leader]
     assert not any(map(cluster.was_cloned, cluster.numbers))
     await cluster.on_writable(["DROP TABLE IF EXISTS demo.placed"])
-
-
-def insert_bulk(cluster: ClusterUnderTest, number: int, mebibytes: int) -> None:
-    """Insert rows of one MiB each that cannot be compressed, through a node's proxy."""
-    source = random.Random(1)
-    with cluster.clients.connect(number) as connection, connection.cursor() as cursor:
-        for first in range(0, mebibytes, MEBIBYTES_A_TRANSACTION):
-            rows = [(first + row, source.randbytes(MEBIBYTE)) for row in range(MEBIBYTES_A_TRANSACTION)]
-            cursor.executemany("INSERT INTO bulk VALUES (%s, _binary %s)", rows)
 
 
 async def test_follower_behind_the_log_horizon_is_cloned(cluster: ClusterUnderTest) -> None:

@@ -1,15 +1,13 @@
 """What the nodes of a cluster show of themselves while writers run and the leader is killed."""
 
-import urllib.request
-from collections.abc import Mapping
 from functools import partial
 
 import pytest
 import trio
 from prometheus_client.openmetrics import parser as openmetrics
-from prometheus_client.parser import text_string_to_metric_families
 
 from tests.support.cluster.clients import Client
+from tests.support.cluster.scraping import metrics_text, scrape, wait_scrape
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import writers_running
 from tests.support.waiting import PATIENCE, until
@@ -28,44 +26,10 @@ SHOWN = tuple(each for each in METRICS if each not in (CERTIFICATE_END, *backups
 OPENMETRICS = "application/openmetrics-text; version=1.0.0"
 READS = 50
 
-Scrape = dict[str, float]
-"""Values by the sample's name, with the labels in braces where there are any."""
-
-
-async def metrics_text(cluster: ClusterUnderTest, number: int, accept: str = "text/plain") -> str:
-    request = urllib.request.Request(f"{cluster.node(number).endpoint}/metrics", headers={"Accept": accept})
-
-    def get() -> str:
-        with urllib.request.urlopen(request, timeout=PATIENCE) as answer:
-            assert answer.headers["Content-Type"].startswith(accept.partition(";")[0])
-            return str(answer.read(), "utf-8")
-
-    return await trio.to_thread.run_sync(get)
-
-
-async def scrape(cluster: ClusterUnderTest, number: int) -> Scrape:
-    families = text_string_to_metric_families(await metrics_text(cluster, number))
-    return {_key(s.name, s.labels): s.value for family in families for s in family.samples}
-
-
-def _key(name: str, labels: Mapping[str, str]) -> str:
-    shown = ",".join(f"{key}={value}" for key, value in sorted(labels.items()))
-    return name.removeprefix("wolfscale_") + (f"{{{shown}}}" if shown else "")
-
 
 def _first_name(metric: Metric) -> str:
     suffix = "_count" if metric.kind is Kind.HISTOGRAM else ""
     return (metric.shown_name + suffix).removeprefix("wolfscale_")
-
-
-async def wait_scrape(cluster: ClusterUnderTest, number: int, name: str, least: float) -> Scrape:
-    """Scrape until a value is reached."""
-
-    async def reached() -> Scrape | None:
-        found = await scrape(cluster, number)
-        return found if found.get(name, 0.0) >= least else None
-
-    return await until(reached, f"{name} of node-{number} to reach {least}")
 
 
 async def dashboard(cluster: ClusterUnderTest, number: int) -> DashboardData:

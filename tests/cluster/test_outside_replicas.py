@@ -13,6 +13,7 @@ from pymysqlreplication import BinLogStreamReader
 from pymysqlreplication.event import MariadbGtidEvent, XidEvent
 from pymysqlreplication.row_event import WriteRowsEvent
 
+from tests.support.cluster.outside import ACCOUNT, PASSWORD, copy
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import writers_running
 from tests.support.mariadb import ScratchMariaDB
@@ -22,47 +23,14 @@ from wolfscale.demo.cluster import Part
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.commands import BinlogDump
 from wolfscale.mysql.results import parse_error
-from wolfscale.replication.lifecycle.first_database import password_hash, replica_statement
 
 pytestmark = pytest.mark.cluster
-
-PASSWORD = "secret"
-ACCOUNT = (replica_statement("outside", password_hash(PASSWORD)),)
-"""As `wolfscale account create outside --replica` makes it."""
 
 
 @pytest.fixture
 def replica() -> Iterator[ScratchMariaDB]:
     with ScratchMariaDB(arguments=("--server-id=1000001", "--read-only=1")) as server:
         yield server
-
-
-def copy(cluster: ClusterUnderTest, number: int, replica: ScratchMariaDB) -> None:
-    """As documented: the accounts, to whom views belong, a dump that names its GTID position, the events.
-
-    Rights on tables that are not there yet are errors at first. The second dump has them too.
-    """
-    client = ["mariadb", "--no-defaults", f"-S{replica.socket_path}", "-uroot"]
-    dump = ["mariadb-dump", "--no-defaults", "--skip-ssl", "-h127.0.0.1", "-uoutside"]
-    dump.append(f"-P{cluster.node(number).mysql_port}")
-    everything = ["--all-databases", "--single-transaction", "--skip-add-locks", "--gtid", "--master-data=1"]
-    with cluster.clients.connect(number) as connection, connection.cursor() as cursor:
-        cursor.execute("SELECT event_schema FROM information_schema.events UNION SELECT 'demo'")
-        schemas = [schema for (schema,) in cursor.fetchall()]
-    events = [
-        "-uapp",
-        "--events",
-        "--no-data",
-        "--no-create-info",
-        "--skip-triggers",
-        "--databases",
-        *schemas,
-    ]
-    for what, force in ((["--system=users", "--insert-ignore"], ["--force"]), (everything, []), (events, [])):
-        environment = os.environ | {"MYSQL_PWD": APP_PASSWORD if what is events else PASSWORD}
-        with subprocess.Popen([*dump, *what], stdout=subprocess.PIPE, env=environment) as dumping:
-            subprocess.run([*client, *force], stdin=dumping.stdout, check=not force)
-        assert dumping.returncode == 0
 
 
 def follow(cluster: ClusterUnderTest, number: int, replica: ScratchMariaDB) -> None:

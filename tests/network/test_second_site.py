@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.test_automatic_backups import backing_up, wait_uploaded
 from tests.network.network_cluster import MARKS, NetworkCluster, network_cluster
+from tests.support.cluster.backups import backing_up, wait_uploaded
 from tests.support.cluster.commands import config_of, run
 from tests.support.cluster.writing import assert_nothing_lost, writers_running, written_wholly
 from tests.support.forked_nodes import run_command
