@@ -17,8 +17,10 @@ import trio
 import trio.testing
 
 from tests.faults.fault_workload import connect_to
+from tests.support.contents import Contents, differences
 from tests.support.hold import HeldDatabase, LogView, SharedLog
 from tests.support.replication.groups import until_settled
+from tests.support.replication.servers import contents_of
 from tests.support.single_server import ACCOUNT as NODE_ACCOUNT
 from tests.support.single_server import OPTIONS, copy_new_data, scratch
 from tests.support.waiting import until
@@ -48,6 +50,8 @@ PROBE_SECONDS = 30.0
 LEARN_SECONDS = 0.02
 FEED_LOGIN = Account(user="feeder", password="s3cret")
 SERVING = frozenset({DatabaseState.REPLICA, DatabaseState.PRIMARY})
+SEQUENCE_MARKS = "checksum of `wolfscale`.`sequence_value`"
+"""The leader's node writes this table some time after its clients have used a sequence."""
 
 Hook = Callable[["Member"], Awaitable[None]]
 
@@ -372,49 +376,20 @@ class Rig:
         """Compare everything that the servers hold, and see that all can be read; they must be level."""
         while True:
             newest = self.log.newest_sequence()
-            found = {m.name: await contents(m.database) for m in self.members.values()}
+            found = {m.name: await contents_of(m.database) for m in self.members.values()}
             if self.log.newest_sequence() == newest:
                 break
             # The primary has committed a marker row between the servers' answers.
             await self.level()
-        keys = {key for held in found.values() for key in held}
-        unreadable = {key for held in found.values() for key, value in held.items() if value == "None"}
-        return [f"{key} cannot be read" for key in sorted(unreadable)] + [
-            f"{key}: " + ", ".join(f"{name} {held.get(key, 'nothing')}" for name, held in found.items())
-            for key in sorted(keys)
-            if len({held.get(key) for held in found.values()}) > 1
-        ]
+        return described_differences(found)
 
 
-TABLES = (
-    "SELECT table_schema, table_name FROM information_schema.tables WHERE table_type IN ('BASE TABLE', "
-    "'SEQUENCE') AND table_schema NOT IN ('mysql', 'information_schema', 'performance_schema', 'sys') "
-    "AND table_name <> 'sequence_value'"  # which the leader's node writes some time after others have
-)
-SYSTEM = {
-    "columns": "SELECT table_schema, table_name, column_name, column_type FROM information_schema.columns "
-    "WHERE table_schema NOT IN ('mysql', 'information_schema', 'performance_schema', 'sys')",
-    "accounts": "SELECT user, host, priv FROM mysql.global_priv",
-    "grants": "SELECT * FROM mysql.db",
-    "table grants": "SELECT user, host, db, table_name, table_priv FROM mysql.tables_priv",
-    "routines": "SELECT db, name, type, body FROM mysql.proc WHERE db NOT IN ('mysql', 'sys')",
-    "views": "SELECT table_schema, table_name, view_definition FROM information_schema.views "
-    "WHERE table_schema NOT IN ('mysql', 'sys')",
-    "prepared": "XA RECOVER",
-}
-
-
-async def contents(database: Any) -> dict[str, str]:
-    """Everything that a server holds, as texts by what it is."""
-    held = {}
-    async with await database.connect() as connection:
-        for schema, table in (await connection.query(TABLES)).rows:
-            name = f"`{schema}`.`{table}`"
-            checksum = (await connection.query(f"CHECKSUM TABLE {name} EXTENDED")).rows[0][1]
-            held[name] = str(checksum)
-        for what, question in SYSTEM.items():
-            held[what] = str(sorted((await connection.query(question)).rows, key=str))
-    return held
+def described_differences(found: dict[str, Contents]) -> list[str]:
+    """Return a line for each difference between servers, with what each of them holds."""
+    return [
+        f"{label}: " + ", ".join(f"{name} {held.get(label, 'nothing')}" for name, held in found.items())
+        for label in sorted(differences(found) - {SEQUENCE_MARKS})
+    ]
 
 
 @asynccontextmanager

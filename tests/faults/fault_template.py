@@ -11,7 +11,8 @@ from pathlib import Path
 import trio
 
 from tests.faults.fault_kinds import SETUP
-from tests.faults.fault_rig import FEED_LOGIN, contents
+from tests.faults.fault_rig import FEED_LOGIN, described_differences
+from tests.support.replication.servers import contents_of
 from tests.support.single_server import CannotApply, MemoryLog, Node, Primary, copy_new_data
 from tests.support.waiting import until
 from wolfscale.errors import WolfScaleError
@@ -113,9 +114,8 @@ async def differences(template: Template, node: Node, position: Position) -> lis
     async with template.node("reference", node.log) as reference:
         await reference.boot()
         await replay(reference)
-        found, wanted = await contents(node.database), await contents(reference.database)
-    return [
-        f"{what}: {found.get(what, 'nothing')} instead of {wanted.get(what, 'nothing')}"
-        for what in sorted({*found, *wanted})
-        if found.get(what) != wanted.get(what)
-    ]
+        found = {
+            "recovered": await contents_of(node.database),
+            "reference": await contents_of(reference.database),
+        }
+    return described_differences(found)

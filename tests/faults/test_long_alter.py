@@ -124,8 +124,7 @@ def copies(member):
 
 async def assert_equal(rig, *, repaired=()):
     await rig.level()
-    # CHECKSUM TABLE varies on a single server if the table has a generated column.
-    assert [each for each in await rig.differences() if not each.startswith("`shop`.`t`:")] == []
+    assert await rig.differences() == []
     for query in ("SHOW CREATE TABLE shop.t", "SELECT * FROM shop.t ORDER BY id"):
         first, *others = [(await one.database.query(query)).rows for one in rig.alive]
         assert all(other == first for other in others)

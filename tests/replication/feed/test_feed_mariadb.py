@@ -14,7 +14,7 @@ from tests.support.replication.servers import (
     USER,
     applied,
     capturing,
-    checksums,
+    contents_of,
     feeding,
     follow,
     replica_arguments,
@@ -138,7 +138,7 @@ async def assert_equal(primary: ScratchMariaDB, replica: ScratchMariaDB, log: Me
     last = newest(log)
     assert last is not None
     await applied(replica, last.sequence)
-    assert await checksums(replica, "t") == await checksums(primary, "t")
+    assert await contents_of(replica, "t") == await contents_of(primary, "t")
 
 
 async def test_rows_of_every_kind_and_definitions_reach_the_replica(

@@ -17,7 +17,7 @@ from tests.support.replication.servers import (
     TERM,
     applied,
     capturing,
-    checksums,
+    contents_of,
     feeding,
     follow,
     replica_arguments,
@@ -175,7 +175,7 @@ async def test_replica_has_the_same_data_after_fewer_transactions_unless_told_ot
                     with nullcontext() if joins or awaited else feed.one_by_one():
                         await follow(replica, feed)
                         await applied(replica, last)
-                assert await checksums(replica, "t") == await checksums(primary, "t")
+                assert await contents_of(replica, "t") == await contents_of(primary, "t")
                 for query in UNSEEN_BY_CHECKSUMS:
                     assert await run(replica, query, database="t") == await run(primary, query, database="t")
                 async with await replica.connect() as admin:

@@ -10,7 +10,7 @@ import trio
 
 from tests.support.mariadb import give_to_server_user
 from tests.support.replication.clones import (
-    checksums,
+    application_of,
     clone,
     replicating,
     serve_clone,
@@ -82,12 +82,12 @@ async def test_fact_15_clone_of_a_primary_under_writers_and_ddl_goes_on_where_it
             assert position.gtid == copied
             async with replicating(recipient):
                 await recipient.catch_up()
-                assert await checksums(recipient) == await checksums(donor)
+                assert await application_of(recipient) == await application_of(donor)
                 # A replica's own position stands in its data: clone it in its turn.
                 await clone(recipient, third, lambda: None)
             assert third.store.current.settled.gtid == ""
             assert (await third.boot()).gtid == donor.log.newest()
-            assert await checksums(third) == await checksums(donor)
+            assert await application_of(third) == await application_of(donor)
             # Neither copying nor serving left a transaction of the replica's own.
             assert await recipient.database.binlog_position() is None
             accounts = "SELECT User, Host, Priv FROM mysql.global_priv ORDER BY User"
@@ -115,7 +115,7 @@ async def test_fact_21_clone_keeps_a_prepared_xa_transaction() -> None:
             await primary.execute("XA COMMIT 'transfer'")
             async with replicating(recipient):
                 await recipient.catch_up()
-                assert await checksums(recipient) == await checksums(donor)
+                assert await application_of(recipient) == await application_of(donor)
 
 
 async def test_clone_replaces_everything_that_was_there() -> None:
@@ -176,7 +176,7 @@ async def test_copy_during_which_an_aria_table_is_renamed_fails_and_the_next_is_
                 await send_files(server, rename)
             await clone(donor, recipient, lambda: 5)
             await recipient.boot()
-            assert await checksums(recipient) == await checksums(donor)
+            assert await application_of(recipient) == await application_of(donor)
 
 
 async def test_clone_of_encrypted_tables_can_be_read() -> None:
@@ -202,7 +202,7 @@ async def test_clone_of_encrypted_tables_can_be_read() -> None:
             await primary.execute("INSERT INTO app.t VALUES (1, 'x')", "INSERT INTO app.keyless VALUES (1)")
             await clone(donor, recipient, lambda: 5)
             await recipient.boot()
-            assert await checksums(recipient) == await checksums(donor)
+            assert await application_of(recipient) == await application_of(donor)
         await recipient.database.kill()
         # As a restore does.
         await recipient.server.edit_data(recipient.database.data_directory, ["DELETE FROM app.t;"])
@@ -297,12 +297,12 @@ async def test_clone_killed_when_its_copy_was_whole_needs_no_donor_any_more(
                 # As a move that was broken off leaves it.
                 data = recipient.server.data_directory
                 (data / CLONE_DIRECTORY / "ibdata1").rename(data / "ibdata1")
-            expected = await checksums(donor)
+            expected = await application_of(donor)
             await donor.database.kill()
         recipient.reopen()
         await recipient.boot()
         assert CLONE_DIRECTORY not in os.listdir(recipient.server.data_directory)
-        assert await checksums(recipient) == expected
+        assert await application_of(recipient) == expected
 
 
 @pytest.mark.parametrize("stage", ["receiving", "preparing", "finishing"])
@@ -328,7 +328,7 @@ async def test_clone_killed_at_any_stage_is_done_again(stage: str, monkeypatch: 
             await clone(donor, recipient, lambda: 5)
             await recipient.boot()
             assert CLONE_DIRECTORY not in os.listdir(recipient.server.data_directory)
-            assert await checksums(recipient) == await checksums(donor)
+            assert await application_of(recipient) == await application_of(donor)
 
 
 class _KilledError(Exception):

@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from tests.support.replication.clones import (
-    checksums,
+    application_of,
     serving,
     still_boots,
 )
@@ -38,7 +38,7 @@ async def test_clone_over_each_kind_of_stream_is_complete(resumable: bool) -> No
         assert (len(source.streams) > 3) == (sent < state.received_bytes / 2) == resumable
         assert state.total_bytes == pytest.approx(state.received_bytes, rel=0.5)
         await recipient.boot()
-        assert await checksums(recipient) == await checksums(source.node)
+        assert await application_of(recipient) == await application_of(source.node)
 
 
 async def test_recipient_that_stalls_under_the_backups_locks_does_not_block_writes(

@@ -7,6 +7,8 @@ from contextlib import asynccontextmanager, suppress
 
 import trio
 
+from tests.support.contents import Contents
+from tests.support.replication.servers import contents_of
 from tests.support.single_server import Node, Primary, fresh_node
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.mariadb.process import Account
@@ -20,7 +22,6 @@ from wolfscale.replication.recovery.settler import Settler, replica_position
 from wolfscale.replication.server_errors import CloneFailed
 
 TERM = 5
-TABLES = ("app.t", "app.keyless", "app.later")
 
 
 async def clone(
@@ -70,8 +71,11 @@ async def replicating(node: Node) -> AsyncIterator[None]:
         nursery.cancel_scope.cancel()
 
 
-async def checksums(node: Node) -> list[tuple[str | None, ...]]:
-    return (await node.database.query(f"CHECKSUM TABLE {', '.join(TABLES)}")).rows
+async def application_of(node: Node) -> Contents:
+    """Return the definitions and checksums of what `set_up` and the test have made."""
+    found = await contents_of(node.database, "app")
+    assert found
+    return found
 
 
 async def set_up(primary: Primary) -> None:

@@ -6,11 +6,14 @@ from typing import Any
 
 import trio
 
+from tests.support.contents import Contents, contents
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.replication.memory_log import MemoryLog
 from wolfscale.mysql.client import Connection
+from wolfscale.mysql.literals import identifier
 from wolfscale.replication.capture.capture import Capture
 from wolfscale.replication.feed.feed import Feed
+from wolfscale.replication.mariadb.database import Database
 
 TERM = 7
 LIMIT_SECONDS = 60.0
@@ -123,14 +126,14 @@ async def run(server: ScratchMariaDB, *statements: str, database: str | None = N
         return value
 
 
-async def checksums(server: ScratchMariaDB, schema: str) -> dict[str, str | None]:
-    """The checksum of each table of a schema."""
-    async with await server.connect() as admin:
-        tables = await admin.query(
-            f"SELECT table_name FROM information_schema.tables WHERE table_schema='{schema}' "
-            "AND table_type='BASE TABLE' ORDER BY 1"
-        )
-        return {
-            str(name): (await admin.query(f"CHECKSUM TABLE `{schema}`.`{name}` EXTENDED")).rows[0][1]
-            for (name,) in tables.rows
-        }
+async def contents_of(server: ScratchMariaDB | Database, schema: str | None = None) -> Contents:
+    """Return what `contents` finds on a server; with a schema, only about the objects of that."""
+    async with await server.connect() as connection:
+
+        async def rows_of_each(statements: list[str]) -> list[list[tuple[Any, ...]]]:
+            return [(await connection.query(statement)).rows for statement in statements]
+
+        found = await contents(rows_of_each)
+    if schema is None:
+        return found
+    return {label: value for label, value in found.items() if f" of {identifier(schema)}." in label}
