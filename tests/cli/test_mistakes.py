@@ -12,7 +12,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+import trio
 
+from tests.support.forked_nodes import run_command
 from tests.support.requirements import Requirement
 from wolfscale.cli.exits import Exit
 from wolfscale.demo.plan import free_ports
@@ -42,15 +44,25 @@ def write_config(directory: Path, *, data_dir: Path, more: str = "") -> tuple[Pa
     return path, {"node": peers, "proxy": clients, "api": http}
 
 
-def start(config: Path, *arguments: str, as_nobody: bool = False, secret: str | None = None) -> str:
-    """Start a node that cannot run; its words."""
-    command = ["start", "--config", str(config), *arguments]
+def run(*arguments: str) -> tuple[int, str]:
+    """Run a command as a forked process, and return its exit code and standard error."""
+
+    async def bounded() -> tuple[int, bytes, str]:
+        with trio.fail_after(60):
+            return await run_command(*arguments)
+
+    code, _, said = trio.run(bounded)
+    return code, said
+
+
+def run_afresh(*arguments: str, as_nobody: bool, secret: str | None) -> tuple[int, str]:
+    """Do as `run` does in a new interpreter, which can have another user and a secret in its environment."""
     code = f"import sys, wolfscale.cli as cli{BECOME_NOBODY if as_nobody else '; '}cli.main(sys.argv[1:])"
     environment = {name: value for name, value in os.environ.items() if name != "WOLFSCALE_SECRET"}
     if secret is not None:
         environment["WOLFSCALE_SECRET"] = secret
     done = subprocess.run(
-        [sys.executable, "-c", code, *command],
+        [sys.executable, "-c", code, *arguments],
         env=environment,
         stdin=subprocess.DEVNULL,
         capture_output=True,
@@ -58,11 +70,21 @@ def start(config: Path, *arguments: str, as_nobody: bool = False, secret: str | 
         timeout=60,
         check=False,
     )
-    assert done.returncode in {Exit.FAILED, Exit.USAGE}, done.stderr
-    assert "Traceback" not in done.stderr
-    message = next(line for line in done.stderr.splitlines() if line.startswith("wolfscale: "))
+    return done.returncode, done.stderr
+
+
+def start(config: Path, *arguments: str, as_nobody: bool = False, secret: str | None = None) -> str:
+    """Start a node that cannot run, and return its words."""
+    command = ["start", "--config", str(config), *arguments]
+    if as_nobody or secret is not None:
+        code, said = run_afresh(*command, as_nobody=as_nobody, secret=secret)
+    else:
+        code, said = run(*command)
+    assert code in {Exit.FAILED, Exit.USAGE}, said
+    assert "Traceback" not in said
+    message = next(line for line in said.splitlines() if line.startswith("wolfscale: "))
     assert len(message) > len("wolfscale: ")
-    return done.stderr
+    return said
 
 
 @contextmanager
@@ -231,9 +253,8 @@ def test_second_node_on_the_same_directory_is_refused(tmp_path: Path) -> None:
         (["--bootstarp"], "--bootstrap"),
     ],
 )
-def test_wrong_option_names_the_right_ones(arguments: list[str], words: str) -> None:
-    done = subprocess.run(
-        [sys.executable, "-m", "wolfscale", "start", *arguments], capture_output=True, text=True, check=False
-    )
-    assert done.returncode == Exit.USAGE
-    assert words in done.stderr
+def test_wrong_option_names_the_right_ones(tmp_path: Path, arguments: list[str], words: str) -> None:
+    config, _ = write_config(tmp_path, data_dir=tmp_path / "data")
+    code, said = run("start", "--config", str(config), *arguments)
+    assert code == Exit.USAGE
+    assert words in said
