@@ -1,5 +1,7 @@
 """Who may import whom, as a test: the contracts stand in pyproject.toml."""
 
+import ast
+import re
 import subprocess
 import sys
 
@@ -9,6 +11,8 @@ from tests.support.paths import ROOT
 
 LIGHT_MODULES = ("wolfscale.config", "wolfscale.logs", "wolfscale.api.client", "wolfscale.cli")
 HEAVY = ("fastapi", "hypercorn", "sqlglot", "rich")
+SUSPECT = re.compile(r"^\s*(?:from|import)\s(?:[^(\n]*\([^)]*?|.*)\btest_", re.MULTILINE)
+"""Only a file that matches is parsed, since parsing all takes seconds."""
 
 
 def test_import_contracts_hold() -> None:
@@ -17,6 +21,43 @@ def test_import_contracts_hold() -> None:
     command = [sys.executable, "-c", program, "--no-cache"]
     answer = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert answer.returncode == 0, answer.stdout + answer.stderr
+
+
+def imported_test_modules(source: str) -> list[str]:
+    """Return the names that a module imports from or as a `test_*` module."""
+    names = []
+    for node in ast.walk(ast.parse(source)) if SUSPECT.search(source) else ():
+        if isinstance(node, ast.Import):
+            names += [alias.name for alias in node.names]
+        elif isinstance(node, ast.ImportFrom):
+            names += [f"{node.module or ''}.{alias.name}" for alias in node.names]
+    return [name for name in names if ".test_" in f".{name}"]
+
+
+def test_no_file_imports_a_test_module() -> None:
+    """What tests share belongs in a module without tests, so that each test file can change alone."""
+    sources = {path: path.read_text() for top in ("tests", "bench") for path in (ROOT / top).rglob("*.py")}
+    found = [
+        f"{path.relative_to(ROOT)} imports {name}"
+        for path, source in sources.items()
+        for name in imported_test_modules(source)
+    ]
+    assert not found, "\n".join(found)
+
+
+@pytest.mark.parametrize(
+    ("source", "is_found"),
+    [
+        ("from tests.api.test_findings import ROWS", True),
+        ("from tests.api import (\n    situations,\n    test_findings,\n)", True),
+        ("import tests.api.test_findings as findings", True),
+        ("def f():\n    from .test_findings import ROWS", True),
+        ("from tests.support.cluster.under_test import latest_leader", False),
+        ("import pytest\n\n\ndef test_it(): ...", False),
+    ],
+)
+def test_import_of_a_test_module_is_found_in_each_form(source: str, is_found: bool) -> None:
+    assert bool(imported_test_modules(source)) is is_found
 
 
 @pytest.mark.parametrize("module", LIGHT_MODULES)
