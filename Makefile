@@ -95,7 +95,7 @@ test: ## That with all examples, and each promise on real servers and clusters; 
 	@$(MAKE) --no-print-directory -j 2 types lint build/compiled
 	@$(PYTEST) --durations=10 -m "essential or $(FAST)" $(ARGS)
 
-gate: ## For each merge, as .ci/run: test, docs, upgrade-test and two minutes of soak; 20 minutes
+gate: ## For each push, as .ci/run: test, docs, upgrade-test and two minutes of soak; 20 minutes
 	@.ci/run
 
 test-all: setup test-packages build/compiled ## For each issue: the tests that `make test` leaves out (ARGS; RESUME=1 omits those that have passed)
