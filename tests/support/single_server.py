@@ -4,7 +4,7 @@ import atexit
 import shutil
 import subprocess
 import tempfile
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -326,14 +326,6 @@ async def run_until_killed(client: Connection, statement: str) -> None:
         pass
     finally:
         await client.packets.aclose_forcefully()
-
-
-async def until_true(condition: Callable[[], Awaitable[object]]) -> object:
-    """Poll a question to the server, and return the first true result; fails after a minute."""
-    with trio.fail_after(TIMEOUT_SECONDS):
-        while not (result := await condition()):
-            await trio.sleep(0.005)
-    return result
 
 
 _STUCK_STATES = frozenset(
