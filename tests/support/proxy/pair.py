@@ -451,12 +451,18 @@ class Cluster:
             _Position(self.pair.primary, "gtid_binlog_pos") as primary,
             _Position(self.pair.replica, "gtid_slave_pos") as replica,
         ):
+            replicated = None
             while True:
-                committed, applied = await primary.read(), await replica.read()
+                committed = await primary.read()
+                # A replica that is level cannot move, and this loop runs a thousand times a second.
+                if replicated != committed and not self.leads:
+                    replicated = await replica.read()
                 view = self.views.current
                 if self.hold_commits:
                     committed = view.committed_sequence
-                applied = view.applied_sequence if self.hold_applied else committed if self.leads else applied
+                applied = (
+                    view.applied_sequence if self.hold_applied else committed if self.leads else replicated
+                )
                 fresh = msgspec.structs.replace(view, committed_sequence=committed, applied_sequence=applied)
                 if fresh != view:
                     self.views.update(fresh)
