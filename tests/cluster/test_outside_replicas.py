@@ -14,8 +14,10 @@ from pymysqlreplication.event import MariadbGtidEvent, XidEvent
 from pymysqlreplication.row_event import WriteRowsEvent
 
 from tests.support.cluster.outside import ACCOUNT, PASSWORD, copy
+from tests.support.cluster.proxy import rows
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import writers_running
+from tests.support.contents import contents, differences
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.waiting import PATIENCE
 from wolfscale.demo.accounts import PASSWORD as APP_PASSWORD
@@ -84,8 +86,13 @@ async def test_replica_follows_through_failovers(cluster: ClusterUnderTest, repl
         cluster.launch(first)
     await cluster.wait_serving()
     await catch_up(cluster, replica)
-    tables = "CHECKSUM TABLE demo.written, demo.keyless, demo.parents, demo.children, demo.totals"
-    assert list(replica.execute(tables)) == list((await cluster.on_writable([tables]))[0])
+
+    async def on_replica(statements: list[str]) -> list[list[tuple[object, ...]]]:
+        with replica.pymysql() as connection:
+            return [rows(connection, statement) for statement in statements]
+
+    found = {"replica": await contents(on_replica), "leader": await contents(cluster.on_writable)}
+    assert [label for label in differences(found) if " of `demo`." in label] == []
     await cluster.on_writable(["DROP EVENT demo.yearly"])
 
 

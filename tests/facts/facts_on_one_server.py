@@ -1,6 +1,6 @@
 """What the tests of facts do with one node's server: an application's account, its sessions, its replay."""
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import trio
@@ -122,8 +122,3 @@ async def state_of(database: Database, connection: Connection) -> str:
 async def column(database: Database, sql: str) -> list[str | None]:
     """The first column of a query."""
     return [row[0] for row in (await database.query(sql)).rows]
-
-
-async def table_contents(database: Database, tables: Sequence[str]) -> dict[str, str | None]:
-    """A checksum of each table."""
-    return {name: (await database.query(f"CHECKSUM TABLE {name} EXTENDED")).rows[0][1] for name in tables}

@@ -2,14 +2,14 @@
 
 import pytest
 
-from tests.facts.facts_on_one_server import applied, capturing_primary, column, following, table_contents
+from tests.facts.facts_on_one_server import applied, capturing_primary, column, following
+from tests.support.replication.servers import contents_of
 from tests.support.waiting import until
 from wolfscale.replication.recovery.boot import settle_recovery
 from wolfscale.replication.recovery.decision import Position
 
 pytestmark = pytest.mark.mariadb
 
-TABLES = ("app.keyless", "app.moved", "app.parent", "app.child")
 SETUP = (
     "CREATE TABLE app.keyless (id INT, note VARCHAR(30))",
     "CREATE TABLE app.moved (id INT PRIMARY KEY, value INT UNIQUE)",
@@ -56,12 +56,12 @@ async def test_fact_01_old_primary_is_given_its_own_undone_groups_again() -> Non
 async def test_fact_11_replay_after_recovery_is_strict_and_equal() -> None:
     async with capturing_primary(*SETUP) as (node, primary):
         await primary.execute(*CHANGES)
-        expected = await table_contents(node.database, TABLES)
+        expected = await contents_of(node.database, "app")
         await node.boot_after_crash()
         assert await node.database.value("SELECT @@GLOBAL.slave_exec_mode") == "STRICT"
         async with following(node):
             assert await node.database.position() == node.log.newest()
-            assert await table_contents(node.database, TABLES) == expected
+            assert await contents_of(node.database, "app") == expected
 
 
 async def test_fact_11_group_that_is_there_already_stops_the_replica_instead_of_being_merged() -> None:
