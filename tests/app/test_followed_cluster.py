@@ -16,11 +16,13 @@ from wolfscale.app.standalone_proxy.followed_cluster import FollowedCluster
 from wolfscale.app.standalone_proxy.session_backends import SessionBackends, session_backends
 from wolfscale.node.errors import StreamRefused, Unreachable
 from wolfscale.node.membership.takeover import TERM_GAP
+from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.control_stream import Caller, serve_control
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.reader_choice import Limits
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
+from wolfscale.proxy.login.login_server import open_server
 
 BOUND = 60.0
 
@@ -369,3 +371,17 @@ async def test_commit_that_any_node_of_the_term_knows_is_known() -> None:
         network["c"].change(term=2, leader="b", committed_sequence=30)
         await until(cluster, lambda: session.views.current.term == 2)
         assert not session.views.progress.is_committed(13, 1)
+
+
+@pytest.mark.autojump
+@pytest.mark.parametrize(("acknowledged", "is_on_leader"), [(10, False), (11, True)])
+async def test_login_goes_to_the_leader_if_the_follower_lacks_an_acknowledged_write(
+    acknowledged: int, is_on_leader: bool
+) -> None:
+    async with followed() as (cluster, network):
+        # The followers have applied 10, and know of no later commit, which may have changed a password.
+        Acknowledged(cluster.numbers).note(acknowledged)
+        with session_backends(cluster) as session:
+            _, leader, _ = await open_server(session, b"")
+        assert leader is is_on_leader
+        assert (network.opened[-1][0] == "a:7400") is is_on_leader

@@ -37,6 +37,7 @@ from wolfscale.proxy.cluster.reader_choice import (
     reader_view,
     readers,
 )
+from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
 
@@ -111,10 +112,11 @@ class FollowedNode:
         lost: the event that is set when the control stream has ended.
     """
 
-    def __init__(self, address: str, control: ControlClient) -> None:
+    def __init__(self, address: str, control: ControlClient, numbers: SharedNumbers) -> None:
         self.address = address
         self.control = control
         self.views = Views()
+        self.views.progress.read_acknowledged_from(numbers)
         self.delay = Delay()
         self.sessions: set[Reading] = set()
         self.moves = 0
@@ -153,6 +155,8 @@ class FollowedCluster:
     ) -> None:
         self.views = Views()
         """These views show the leader according to the best-informed node."""
+        self.numbers = SharedNumbers()
+        """The proxy notes here what it has acknowledged, which a follower may not know to be committed."""
         self.handler: Handler | None = None
         """This handler responds to a node's requests; without one, the follower has no sessions."""
         self.dialer = dialer
@@ -216,7 +220,7 @@ class FollowedCluster:
         """
         stream = await self.dialer.open_stream(address, "watch")
         control = FollowedControl(stream, self.views, lambda: self.control)
-        node = FollowedNode(address, control)
+        node = FollowedNode(address, control, self.numbers)
         control.handler = functools.partial(self._answer, node)
         async with stream, trio.open_nursery() as nursery:
             with trio.move_on_after(RESPONSE_SECONDS) as scope:

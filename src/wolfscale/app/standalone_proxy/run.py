@@ -18,6 +18,7 @@ from wolfscale.app.proxies.workers import bind_clients
 from wolfscale.app.standalone_proxy.followed_cluster import FollowedCluster
 from wolfscale.app.standalone_proxy.session_backends import SessionBackends, session_backends
 from wolfscale.config import Config, find_secret
+from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.limits import DRAIN_SECONDS, SessionLimits
 from wolfscale.proxy.cluster.reader_choice import DELAY_SECONDS, Limits
@@ -75,6 +76,7 @@ async def _run(config: Config, listen: str, peers: tuple[str, ...]) -> int:
         reuse_connections=config.proxy.reuse_connections,
         tls=client_tls(tls, secret),
         proxy_protocol_networks=config.proxy.proxy_protocol_networks,
+        acknowledged=Acknowledged(cluster.numbers),
         of_session=functools.partial(session_backends, cluster),
     )
     cluster.handler = proxy.answer

@@ -73,6 +73,10 @@ class Progress:
         """
         return max(self._committed[0], *self._acknowledged)
 
+    def read_acknowledged_from(self, numbers: SharedNumbers) -> None:
+        """Take the acknowledged sequence from other memory: a standalone proxy has one for all its nodes."""
+        self._acknowledged = numbers.acknowledged
+
     @property
     def definitions_version(self) -> int:
         """Return a number that grows before a changed definition on this node's primary can be used.

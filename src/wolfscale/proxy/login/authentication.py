@@ -112,7 +112,7 @@ class KeptChallenge:
         """
         if asked == self.challenge or not proof.answer:
             return proof.answer
-        committed = self.backends.views.progress.committed_sequence
+        committed = self.backends.views.progress.known_sequence
         found = proven(await find_accounts(self.backends, self.user), proof)
         if found is None:
             # The leader's MariaDB may have a newer account or password than the one beside the node.
@@ -328,7 +328,7 @@ async def prove(
         BackendUnavailable: the accounts cannot be read now.
         ProxyError, ServerError, ConnectionLost: as `verify`.
     """
-    committed = backends.views.progress.committed_sequence
+    committed = backends.views.progress.known_sequence
     try:
         return await verify(connection, accounts or await find_accounts(backends, user), user, proof)
     except ProxyError:
