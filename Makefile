@@ -109,7 +109,7 @@ upgrade-test: setup ## A rolling upgrade under writers from the last release (RE
 	@$(BIN)/pytest -q --no-skips tests/compat/test_compat_upgrade.py -k "rolling and $(RELEASE) and last"
 
 soak: fault-packages setup ## All workloads under overlapping faults (SOAK_SECONDS=3600; SEED=7 repeats the run that printed it)
-	@WOLFSCALE_SEED=$(SEED) WOLFSCALE_SOAK_SECONDS=$(SOAK_SECONDS) $(BIN)/pytest -q -s -m soak tests/soak
+	@WOLFSCALE_SEED=$(SEED) WOLFSCALE_SOAK_SECONDS=$(SOAK_SECONDS) $(BIN)/pytest -q -s --tb=short --no-skips -m soak tests/soak
 
 durations: setup test-packages build/compiled ## Run the tests of test and test-all, and merge their times into tests/durations.json (ARGS)
 	@$(PYTEST) --durations=10 -m "($(SLOW) or not (image or compat)) and not soak" --store-durations $(ARGS)

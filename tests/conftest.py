@@ -117,8 +117,6 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         if item.nodeid.startswith(ESSENTIAL):
             item.add_marker("essential")
         marks = {mark.name for mark in item.iter_markers()}
-        if "soak" in marks:
-            item.add_marker(pytest.mark.timeout(_limit_of(item) + LIMIT_SECONDS))
         rank = next((rank for rank, mark in enumerate(SLOWEST_FIRST) if mark in marks), len(SLOWEST_FIRST))
         file = item.nodeid.partition("::")[0]
         ranks[file] = min(rank, ranks.get(file, rank))
@@ -161,29 +159,22 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
         clock = trio.testing.MockClock(autojump_threshold=0)
         trio.run(lambda: pyfuncitem.obj(**arguments), clock=clock)
     else:
-        trio.run(_within_limit, lambda: pyfuncitem.obj(**arguments), _limit_of(pyfuncitem))
+        trio.run(_within_limit, lambda: pyfuncitem.obj(**arguments))
     return True
 
 
-def _limit_of(item: pytest.Item) -> float:
-    """Return the seconds that a test may take. The checks of a soak run grow with its length."""
-    if item.get_closest_marker("soak"):
-        return LIMIT_SECONDS + 2 * float(os.environ.get("WOLFSCALE_SOAK_SECONDS") or 3600)
-    return LIMIT_SECONDS
-
-
-async def _within_limit(test: Callable[[], Awaitable[None]], seconds: float) -> None:
+async def _within_limit(test: Callable[[], Awaitable[None]]) -> None:
     """Run a test; one that does not end is told where all its tasks stand, and cancelled."""
     with trio.CancelScope() as scope:
         # A nursery here would wrap what the test raises.
-        trio.lowlevel.spawn_system_task(_cancel_at_limit, scope, trio.lowlevel.current_task(), seconds)
+        trio.lowlevel.spawn_system_task(_cancel_at_limit, scope, trio.lowlevel.current_task())
         await test()
     if scope.cancelled_caught:
-        pytest.fail(f"the test has not ended within {seconds:.0f} s")
+        pytest.fail(f"the test has not ended within {LIMIT_SECONDS:.0f} s")
 
 
-async def _cancel_at_limit(scope: trio.CancelScope, task: trio.lowlevel.Task, seconds: float) -> None:
-    await trio.sleep(seconds)
+async def _cancel_at_limit(scope: trio.CancelScope, task: trio.lowlevel.Task) -> None:
+    await trio.sleep(LIMIT_SECONDS)
     print("where the test's tasks stand:", *_stacks(task), sep="\n", file=sys.stderr)
     scope.cancel()
 

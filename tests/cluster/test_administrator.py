@@ -10,7 +10,7 @@ import trio
 from pymysql.constants import CLIENT
 
 from tests.support.cluster.under_test import ClusterUnderTest
-from tests.support.expecting import until_equal
+from tests.support.waiting import until_equal
 from wolfscale.demo.accounts import ACCOUNT, PASSWORD
 from wolfscale.proxy.rules.delegated_variables import DELEGATED
 from wolfscale.replication.lifecycle.first_database import (

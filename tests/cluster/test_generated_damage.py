@@ -14,9 +14,9 @@ import pytest
 import trio
 
 from tests.support.cluster.damage import acknowledged, compare, corrupt, damage, wait_result, wait_sound
-from tests.support.cluster.under_test import PATIENCE
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.seeds import CHAOS, chance_from
+from tests.support.waiting import PATIENCE
 from wolfscale.api.client import switch_over
 from wolfscale.api.errors import ApiError
 from wolfscale.api.verify_client import VerifyClient, repair_plan

@@ -10,7 +10,7 @@ import trio
 
 from tests.support.cluster.clients import Client
 from tests.support.cluster.under_test import ClusterUnderTest
-from tests.support.expecting import until_equal
+from tests.support.waiting import until_equal
 
 pytestmark = pytest.mark.cluster
 

@@ -7,8 +7,7 @@ import pytest
 import trio
 
 from tests.support.cluster.under_test import ClusterUnderTest
-from tests.support.expecting import until_equal
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import PATIENCE, until, until_equal
 from wolfscale.demo import Part
 
 pytestmark = pytest.mark.cluster

@@ -16,8 +16,9 @@ import trio
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.orm_ledger import Payer, Payment, create_tables
 from tests.support.cluster.proxy import standalone_proxy
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.seeds import CHAOS, chance_from
+from tests.support.waiting import PATIENCE, until
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.mariadb_versions import parse_version
@@ -34,9 +35,7 @@ SMALLEST_SAMPLE = 100
 
 async def wait_payments(payers: Sequence[Payer], more: int) -> None:
     wanted = {payer: len(payer.payments) + more for payer in payers}
-    with trio.fail_after(PATIENCE):
-        while any(len(payer.payments) < count for payer, count in wanted.items()):
-            await trio.sleep(POLL_SECONDS)
+    await until(lambda: all(len(payer.payments) >= count for payer, count in wanted.items()), "payments")
 
 
 def failures(payers: Sequence[Payer]) -> list[Payment]:

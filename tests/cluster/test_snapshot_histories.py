@@ -8,12 +8,13 @@ import pytest
 
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.http import Http
-from tests.support.cluster.under_test import PATIENCE, WORKERS, ClusterUnderTest
+from tests.support.cluster.under_test import WORKERS, ClusterUnderTest
 from tests.support.seeds import CHAOS, chance_from
 from tests.support.snapshots import bank
 from tests.support.snapshots.checker import check
 from tests.support.snapshots.history import History, Read, Span
 from tests.support.snapshots.tellers import TRANSFER_SHARES, Tellers
+from tests.support.waiting import PATIENCE
 
 pytestmark = pytest.mark.cluster
 

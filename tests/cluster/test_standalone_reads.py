@@ -15,8 +15,7 @@ import trio
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import StandaloneProxy, reads_at, rows, standalone_proxy, status
 from tests.support.cluster.under_test import ClusterUnderTest
-from tests.support.expecting import until_equal
-from tests.support.waiting import until
+from tests.support.waiting import until, until_equal
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.plan import LOOPBACK

@@ -8,8 +8,7 @@ import trio
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import reads_at, rows, standalone_proxy, status
 from tests.support.cluster.witness import WITNESS, two_servers_and_a_witness
-from tests.support.expecting import until_equal
-from tests.support.waiting import until
+from tests.support.waiting import until, until_equal
 from wolfscale.demo.conditions import level
 
 pytestmark = pytest.mark.cluster

@@ -10,7 +10,8 @@ import pytest
 import trio
 
 from tests.compat.compat_environment import DIRECTORY
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.waiting import PATIENCE, POLL_SECONDS
 from wolfscale.demo.plan import LOOPBACK, free_ports
 
 pytestmark = pytest.mark.compat

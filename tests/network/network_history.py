@@ -2,7 +2,7 @@
 
 import threading
 from collections import Counter
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 
 import pymysql
@@ -10,8 +10,9 @@ import trio
 
 from tests.support.cluster.clients import Client
 from tests.support.cluster.comparing import assert_identical
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS, ClusterUnderTest
+from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import TABLES, WriteKey, Writers, written_wholly
+from tests.support.waiting import POLL_SECONDS, until
 
 NOT_RUN = frozenset({1053, 1213, 1290})
 """docs/errors.md says of these errors that nothing was executed."""
@@ -22,58 +23,77 @@ NEWEST = "SELECT /* wolfscale_consistency = {} */ writer, MAX(number) FROM writt
 
 
 class History(Writers):
-    """Each node has two writers, and a reader at each of `LEVELS`."""
+    """Each of the nodes has its writers, and a reader at each of `LEVELS` that pauses between its reads."""
 
-    def __init__(self, cluster: ClusterUnderTest) -> None:
-        super().__init__(cluster, 2 * len(cluster.numbers))
+    def __init__(
+        self,
+        cluster: ClusterUnderTest,
+        nodes: Sequence[int],
+        *,
+        writers_a_node: int = 2,
+        pause_seconds: float = POLL_SECONDS,
+    ) -> None:
+        super().__init__(cluster, writers_a_node * len(nodes))
+        self._nodes = nodes
+        self._pause_seconds = pause_seconds
         self._seen: set[WriteKey] = set()
-        self._strong: dict[int, dict[int, int]] = {node: {} for node in cluster.numbers}
+        self._strong: dict[int, dict[int, int]] = {node: {} for node in nodes}
         """What the last strong read on each node returned."""
         self._strong_reads: Counter[int] = Counter()
         self._stale_reads: list[str] = []
         self._threads += [
             threading.Thread(target=self._read_until_stopped, args=(node, level), daemon=True)
-            for node in cluster.numbers
+            for node in nodes
             for level in LEVELS
         ]
 
     def nodes_of(self, writer: int) -> list[int]:
-        return super().nodes_of(writer)[:1]
+        return [self._nodes[writer % len(self._nodes)]]
 
     async def wait_served(self, *nodes: int) -> None:
         """Wait until each of these nodes (default: all) has served some more writes and strong reads."""
-        before = {node: self._served(node) for node in nodes or self._cluster.numbers}
-        with trio.move_on_after(PATIENCE):
-            while before := {
-                node: counts
+        before = {node: self._served(node) for node in nodes or self._nodes}
+
+        def idle() -> list[int]:
+            self._cluster.check_processes()
+            return [
+                node
                 for node, counts in before.items()
                 if any(now < then + 5 for now, then in zip(self._served(node), counts, strict=True))
-            }:
-                self._cluster.check_processes()
-                await trio.sleep(0.2)
-        assert not before, f"nodes {list(before)} do not serve their clients: {dict(self.record.errors)}"
+            ]
+
+        await until(
+            lambda: not idle(),
+            lambda: f"nodes {idle()} do not serve their clients: {dict(self.record.errors)}",
+            every=0.2,
+        )
 
     async def check(self) -> None:
         """Check the history against each server; the clients have stopped."""
         record = self.record
         print(f"{len(record.acknowledged)} writes, {self._strong_reads.total()} strong reads")
         print(f"errors of writes: {dict(Counter(record.failures.values()))}")
-        assert not self._stale_reads, self._stale_reads[:5]
         await assert_identical(self._cluster)
+        await self.check_on(*self._nodes)
+        assert set(record.failures.values()) <= NOT_RUN | IN_DOUBT, dict(record.errors)
+
+    async def check_on(self, *nodes: int) -> None:
+        """Check the history against these members' servers, which have applied all of the log."""
+        record = self.record
+        assert not self._stale_reads, self._stale_reads[:5]
         not_run = {key for key, code in record.failures.items() if code in NOT_RUN}
-        for node in self._cluster.numbers:
+        for node in nodes:
             present = await written_wholly(self._cluster, node, self)
             assert not record.acknowledged - present, f"node-{node} has lost acknowledged writes"
             assert not self._seen - present, f"node-{node} lacks rows that a read has returned"
             assert not not_run & present, f"node-{node} has writes that were reported as not run"
-        assert set(record.failures.values()) <= NOT_RUN | IN_DOUBT, dict(record.errors)
 
     def _served(self, node: int) -> list[int]:
         writers = [writer for writer in self.writers if self.nodes_of(writer) == [node]]
         return [self._strong_reads[node], *(self.record.newest.get(writer, 0) for writer in writers)]
 
     def _read_until_stopped(self, node: int, level: str) -> None:
-        while not self._stop.wait(POLL_SECONDS):
+        while not self._stop.wait(self._pause_seconds):
             with suppress(pymysql.err.MySQLError, OSError):
                 connection = self._cluster.clients.connect(node)
                 try:
@@ -84,7 +104,7 @@ class History(Writers):
     def _read_through(self, connection: Client, node: int, level: str) -> None:
         """Read the newest number of each writer: it must not be less than what was known before the read."""
         found: dict[int, int] = {}
-        while not self._stop.wait(POLL_SECONDS):
+        while not self._stop.wait(self._pause_seconds):
             # Without a leader, level `node` promises only that a session never goes back.
             known = [self.record.newest.copy(), *self._strong.values()] if level == "strong" else [found]
             with connection.cursor() as cursor:
@@ -102,7 +122,7 @@ class History(Writers):
 async def checked_history(cluster: ClusterUnderTest) -> AsyncIterator[History]:
     """Run clients during the block. Then every node must serve them again, and their history must hold."""
     await cluster.on_writable(TABLES)
-    history = History(cluster)
+    history = History(cluster, cluster.numbers)
     history.start()
     try:
         await history.wait_served()

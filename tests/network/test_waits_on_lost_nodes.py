@@ -11,8 +11,7 @@ from tests.network.network_cluster import MARKS, NetworkCluster, network_cluster
 from tests.support.cluster.clients import Client
 from tests.support.cluster.http import Http
 from tests.support.cluster.proxy import rows
-from tests.support.expecting import until_equal
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import PATIENCE, until_equal
 from wolfscale.demo.plan import Settings
 from wolfscale.mysql.literals import literal
 

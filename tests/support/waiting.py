@@ -25,6 +25,17 @@ async def until(condition, what=None, *, seconds=PATIENCE, every=POLL_SECONDS):
     raise _timed_out(condition, what, seconds)
 
 
+async def until_equal(ask, expected, **options):
+    """Call an async function until it returns the expected value; the options are those of `until`."""
+    found = "nothing"
+
+    async def is_equal():
+        nonlocal found
+        return (found := await ask()) == expected
+
+    await until(is_equal, lambda: f"expected {expected!r}, found {found!r}", **options)
+
+
 def until_blocking(condition, what=None, *, seconds=PATIENCE, every=POLL_SECONDS):
     """Do as `until` does, in a thread or a test without trio."""
     deadline = time.monotonic() + seconds

@@ -3,7 +3,7 @@
 import itertools
 import random
 import threading
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -84,14 +84,19 @@ class Payer:
     def work(self, stop: threading.Event, hurry: threading.Event) -> None:
         """Book payments until `stop` is set, with pauses while `hurry` is clear."""
         while not stop.is_set():
-            payment = Payment(number=len(self.payments), amount=self._chance.randint(1, 1000))
-            try:
-                self._book(payment)
-            except DBAPIError as error:
-                payment.error = (error.orig or error).args
-            self.committing = None
-            self.payments.append(payment)
+            self.pay()
             hurry.wait(PAUSE_SECONDS)
+
+    def pay(self) -> Payment:
+        """Try to book one payment, and return it."""
+        payment = Payment(number=len(self.payments), amount=self._chance.randint(1, 1000))
+        try:
+            self._book(payment)
+        except DBAPIError as error:
+            payment.error = (error.orig or error).args
+        self.committing = None
+        self.payments.append(payment)
+        return payment
 
     def _book(self, payment: Payment) -> None:
         with Session(self._engine) as session:
@@ -105,8 +110,11 @@ class Payer:
             payment.id, self.committing = entry.id, payment
             session.commit()
 
-    def assert_exact(self) -> None:
-        """Assert that each acknowledged payment is booked once, with its id, and no failed one is."""
+    def assert_exact(self, in_doubt: Container[int] = (OUTCOME_UNKNOWN,)) -> None:
+        """Assert that each acknowledged payment is booked once, with its id, and no failed one is.
+
+        A payment with one of the errors `in_doubt` may be booked or not.
+        """
         query = sqlalchemy.select(Entry.number, Entry.id, Entry.amount, Entry.balance)
         with Session(self._engine) as session:
             found = sorted(map(tuple, session.execute(query.where(Entry.wallet == self.wallet))))
@@ -115,7 +123,7 @@ class Payer:
         booked = [
             payment
             for payment in self.payments
-            if payment.error is None or (payment.is_unknown and payment.number in numbers)
+            if payment.error is None or (payment.error[0] in in_doubt and payment.number in numbers)
         ]
         balances = list(itertools.accumulate(payment.amount for payment in booked))
         expected = [
@@ -123,4 +131,5 @@ class Payer:
             for payment, balance in zip(booked, balances, strict=True)
         ]
         assert found == expected, f"wallet {self.wallet} differs in {sorted({*found} ^ {*expected})[:6]}"
-        assert final == balances[-1], f"wallet {self.wallet} holds {final} instead of {balances[-1]}"
+        total = sum(payment.amount for payment in booked)
+        assert final == total, f"wallet {self.wallet} holds {final} instead of {total}"

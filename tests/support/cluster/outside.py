@@ -37,5 +37,7 @@ def copy(cluster: ClusterUnderTest, number: int, replica: ScratchMariaDB) -> Non
     for what, force in ((["--system=users", "--insert-ignore"], ["--force"]), (everything, []), (events, [])):
         environment = os.environ | {"MYSQL_PWD": APP_PASSWORD if what is events else PASSWORD}
         with subprocess.Popen([*dump, *what], stdout=subprocess.PIPE, env=environment) as dumping:
-            subprocess.run([*client, *force], stdin=dumping.stdout, check=not force)
+            subprocess.run(
+                [*client, *force], stdin=dumping.stdout, check=not force, capture_output=bool(force)
+            )
         assert dumping.returncode == 0

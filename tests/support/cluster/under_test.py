@@ -16,10 +16,9 @@ import trio
 from tests.support.cluster.clients import Clients
 from tests.support.cluster.logs import DOUBTS, logged
 from tests.support.cluster.pace import REST_SECONDS, Pace
-from tests.support.expecting import until_equal
 from tests.support.forked_nodes import ForkedCluster
 from tests.support.places import roomy_place
-from tests.support.waiting import PATIENCE, POLL_SECONDS, until  # noqa: F401
+from tests.support.waiting import PATIENCE, until, until_equal
 from wolfscale.api.models import NodeStatus
 from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo.cluster import STOP_WAIT_SECONDS, Part

@@ -14,9 +14,17 @@ import math
 from collections import defaultdict
 from enum import Enum
 
-from tests.support.snapshots.history import History, Outcome, Read, Row, Span, Transaction, Write
-
-RECORD_CHANGED, OUTCOME_UNKNOWN, DEADLOCK = 1020, 1180, 1213
+from tests.support.snapshots.history import (
+    DEADLOCK,
+    RECORD_CHANGED,
+    History,
+    Outcome,
+    Read,
+    Row,
+    Span,
+    Transaction,
+    Write,
+)
 
 
 class Kind(Enum):
@@ -120,7 +128,9 @@ class _Checker:
 
     def _check_error(self, transaction: Transaction) -> None:
         error, account = transaction.error, transaction.failed_account
-        if error is None or (error in {DEADLOCK, OUTCOME_UNKNOWN} and self._meets_leader_change(transaction)):
+        if error is None or (
+            error in self._history.failover_errors and self._meets_leader_change(transaction)
+        ):
             return
         # A cascade locks gaps in the child table, so writers of different accounts can deadlock too.
         if error == DEADLOCK and account is not None:

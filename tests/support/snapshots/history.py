@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import NamedTuple
 
+RECORD_CHANGED, OUTCOME_UNKNOWN, DEADLOCK = 1020, 1180, 1213
+
 
 class Span(NamedTuple):
     """A span holds the moments before a statement was sent and after its response came, on one clock."""
@@ -86,9 +88,11 @@ class History:
     Attributes:
         snapshot_isolation: This is the value of `innodb_snapshot_isolation`.
         leader_changes: The cluster changed its leader within each of these spans.
+        failover_errors: A transaction may get these errors within such a span.
     """
 
     snapshot_isolation: bool
     transactions: list[Transaction] = field(default_factory=list)
     final: dict[int, Row] = field(default_factory=dict)
     leader_changes: list[Span] = field(default_factory=list)
+    failover_errors: frozenset[int] = frozenset({DEADLOCK, OUTCOME_UNKNOWN})

@@ -11,10 +11,9 @@ import trio
 
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import rows
-from tests.support.cluster.under_test import PATIENCE, POLL_SECONDS
 from tests.support.snapshots import bank
-from tests.support.snapshots.checker import DEADLOCK
-from tests.support.snapshots.history import History, Outcome, Read, Span, Transaction, Write
+from tests.support.snapshots.history import DEADLOCK, History, Outcome, Read, Span, Transaction, Write
+from tests.support.waiting import until
 
 TRANSFER_SHARES = (0.1,) * 20 + (0.6,) * 20
 """A teller's transactions write with these probabilities in turn.
@@ -57,9 +56,7 @@ class Tellers:
         """Wait until each teller has finished so many more transactions without an error."""
         for teller, before in enumerate(list(self._finished)):
             for wanted in range(before + 1, before + more + 1):
-                with trio.fail_after(PATIENCE):
-                    while self._finished[teller] < wanted:
-                        await trio.sleep(POLL_SECONDS)
+                await until(lambda t=teller, w=wanted: self._finished[t] >= w, "a teller's transaction")
 
     def _work(
         self, teller: int, login: Callable[[], Client], chance: random.Random, stop: threading.Event
@@ -69,17 +66,17 @@ class Tellers:
         with login() as client:
             client.autocommit(begins)
             while not stop.is_set():
-                statements = bank.plan(chance, next(shares))
-                transaction = self._run(client, statements, begins, chance.random() >= ROLLBACK_SHARE)
-                self._history.transactions.append(transaction)
-                if transaction.error is None:
+                try:
+                    self.transact(client, chance, next(shares), begins=begins)
                     self._finished[teller] += 1
-                else:
+                except pymysql.MySQLError:
+                    if not client.open:
+                        raise
                     client.rollback()
 
-    def _run(
-        self, client: Client, statements: Sequence[bank.Select | bank.Update], begins: bool, commits: bool
-    ) -> Transaction:
+    def transact(self, client: Client, chance: random.Random, transfer_share: float, *, begins: bool) -> None:
+        """Run a random transaction and add it to the history, also if its error is raised."""
+        statements, commits = bank.plan(chance, transfer_share), chance.random() >= ROLLBACK_SHARE
         number = next(self._numbers)
         steps: list[Read | Write] = []
         outcome, error, statement = Outcome.ROLLED_BACK, None, None
@@ -98,21 +95,23 @@ class Tellers:
             else:
                 client.rollback()
         except pymysql.MySQLError as failure:
-            if not client.open:
-                raise
             error = failure.args[0]
             if error == DEADLOCK:
                 outcome = Outcome.ROLLED_BACK
-        ended = self.now()
-        return Transaction(
-            number=number,
-            steps=tuple(steps),
-            span=Span(began, ended),
-            ending=Span(sent, ended),
-            outcome=outcome,
-            error=error,
-            failed_account=statement.account if isinstance(statement, bank.Update) else None,
-        )
+            raise
+        finally:
+            ended = self.now()
+            self._history.transactions.append(
+                Transaction(
+                    number=number,
+                    steps=tuple(steps),
+                    span=Span(began, ended),
+                    ending=Span(sent, ended),
+                    outcome=outcome,
+                    error=error,
+                    failed_account=statement.account if isinstance(statement, bank.Update) else None,
+                )
+            )
 
     def _step(
         self, client: Client, number: int, statement: bank.Select | bank.Update, sent: int

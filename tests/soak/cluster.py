@@ -1,0 +1,169 @@
+"""The soak's cluster has a shape, a network that can be cut, a disk for each member, and a store."""
+
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, closing, suppress
+from dataclasses import replace
+from pathlib import Path
+
+import trio
+
+from tests.network.network_cluster import NetworkCluster
+from tests.soak import hurried_node
+from tests.soak.shape import Shape
+from tests.support.loop_disk import LoopDisk
+from tests.support.releases import RELEASED, source_of
+from tests.support.waiting import until
+from wolfscale.api.models import DatabaseState, NodeStatus, RaftRole
+from wolfscale.demo.conditions import Statuses, has_writable, is_serving
+from wolfscale.demo.plan import NodePlan
+
+_LISTENING = "0A"
+DISK_MB = 1024
+LOG_MB = 8
+"""The workloads fill the log in about two minutes, and a bulk load at once."""
+DATABASE = {"options": ["--innodb-log-file-size=32M", "--innodb-use-native-aio=OFF"]}
+"""A machine has few contexts for asynchronous I/O, and the run starts many servers."""
+
+
+class SoakCluster(NetworkCluster):
+    """Its nodes are processes as a user starts them, so that their memory is their own.
+
+    Attributes:
+        disks: These are the members' disks, by number.
+        store: This is the target of the automatic backups.
+    """
+
+    def __init__(self, shape: Shape) -> None:
+        own = {
+            shape.witness: {"node": {"witness": True}},
+            shape.learner: {"node": {"voter": False}},
+            shape.proxy: {"proxy": {"workers": 1}},
+        }
+        super().__init__(shape.proxy or shape.members[-1], None, own)
+        self.shape = shape
+        self.disks: dict[int, LoopDisk] = {}
+        # A link that leads nowhere is like a missing mount: no upload can make the directory anew.
+        self._mounted = self.plan.directory / "store-disk"
+        (self._mounted / "store").mkdir(parents=True)
+        (self.plan.directory / "mount").symlink_to(self._mounted)
+        self.store = self.plan.directory / "mount" / "store"
+        settings = {
+            "database": DATABASE,
+            "proxy": {"workers": shape.workers},
+            "wal": {"segment_size_mb": 1, "max_size_mb": LOG_MB},
+            "cluster": {"verify_percent": 5, "verify_interval_seconds": 10},
+            "backup": {"target": str(self.store), "archive_every_seconds": 3},
+        }
+        nodes = tuple(
+            replace(node, settings={**node.settings, "cluster": {"peers": self._peers_of(node)}})
+            for node in self.plan.nodes
+        )
+        self._plan = replace(self.plan, settings=settings, nodes=nodes)
+
+    def _peers_of(self, node: NodePlan) -> list[str]:
+        return [self.node(number).peer_address for number in self.shape.members if number != node.number]
+
+    def start_process(self, node: NodePlan, *, bootstrap: bool) -> subprocess.Popen[bytes]:
+        environment = {name: value for name, value in os.environ.items() if not name.startswith("WOLFSCALE_")}
+        if node.number == self.shape.released:
+            environment["PYTHONPATH"] = str(source_of(RELEASED[-1]))
+        command = [
+            *("nsenter", f"--net={self.network_namespace(node)}", "setpriv", "--pdeathsig", "TERM"),
+            *(sys.executable, "-P", hurried_node.__file__),
+            *("proxy" if node.number == self.shape.proxy else "start", "--config", str(node.config_path)),
+            *(["--bootstrap"] if bootstrap else []),
+        ]
+        with node.log_path.open("ab") as log:
+            return subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, process_group=0, env=environment
+            )
+
+    async def start(self, report=None) -> None:
+        for number in self.shape.members:
+            node = self.node(number)
+            self.disks[number] = LoopDisk(node.directory.with_suffix(".img"), node.data_dir, size_mb=DISK_MB)
+        self.plan.write()
+        self.launch(1, bootstrap=True)
+        await self.wait_for(has_writable, "the first node to take writes")
+        for number in self.numbers[1:]:
+            self.launch(number)
+        await self.wait_whole()
+        await self.create_account()
+
+    def set_store(self, *, reachable: bool) -> None:
+        """Take the store away from all nodes, or give it back."""
+        away = self._mounted.with_name("store-away")
+        if reachable:
+            away.rename(self._mounted)
+        else:
+            self._mounted.rename(away)
+
+    def plays_its_part(self, number: int, status: NodeStatus | None) -> bool:
+        """Return whether a member follows a leader with the vote and the server that the shape gives it."""
+        if status is None or status.leader is None:
+            return False
+        if number == self.shape.witness:
+            return status.role is RaftRole.WITNESS
+        if number == self.shape.learner:
+            return status.role is RaftRole.LEARNER and status.database.state is DatabaseState.REPLICA
+        return is_serving(status)
+
+    def is_whole(self, found: Statuses) -> bool:
+        """Return whether a leader takes writes, and all members play their parts."""
+        return has_writable(found) and all(self.plays_its_part(n, found[n]) for n in self.shape.members)
+
+    async def wait_whole(self) -> Statuses:
+        """Wait until the cluster is whole."""
+        return await self.wait_for(self.is_whole, "all members to serve")
+
+    async def wait_at_rest(self) -> Statuses:
+        """Wait until the cluster is whole, and all servers are level and sound."""
+
+        def is_at_rest(found: Statuses) -> bool:
+            servers = [found[number] for number in self.shape.servers]
+            return (
+                self.is_whole(found)
+                and len({(status.applied.sequence, status.log.commit_index) for status in servers}) == 1
+                and not any(status.applied.lag_groups or status.schema_changes for status in servers)
+                and all(status.database.data == "sound" for status in servers)
+            )
+
+        return await self.wait_for(is_at_rest, "all servers to be level and sound")
+
+    async def wait_listening(self, number: int) -> None:
+        """Wait until a node has opened a port, and so has installed its handlers of signals."""
+
+        def listens() -> bool:
+            sockets = Path(f"/proc/{self.process_id(number)}/net/tcp").read_text().splitlines()
+            return any(line.split()[3] == _LISTENING for line in sockets)
+
+        await until(listens, f"node-{number} to start")
+
+    def logs(self) -> dict[str, Path]:
+        """Return the nodes' logs by name."""
+        return {node.name: node.log_path for node in self.plan.nodes}
+
+    def server_log(self, number: int) -> Path:
+        """Return the error log of a member's MariaDB."""
+        return self.node(number).data_dir / "server" / "mysql.err"
+
+
+@asynccontextmanager
+async def soak_cluster(shape: Shape) -> AsyncIterator[SoakCluster]:
+    """Yield a cluster that is not started yet. Afterwards its store and all logs are left, but no disk."""
+    cluster = SoakCluster(shape)
+    with closing(cluster.network):
+        try:
+            yield cluster
+        finally:
+            with trio.CancelScope(shield=True):
+                for number in cluster.numbers:
+                    cluster.kill(number)
+                for number, disk in cluster.disks.items():
+                    with suppress(OSError):
+                        shutil.copy(cluster.server_log(number), cluster.node(number).directory)
+                    await trio.to_thread.run_sync(disk.remove)

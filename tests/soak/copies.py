@@ -1,0 +1,20 @@
+"""Members, restores and the outside replica are compared with the leader in all that clients have made."""
+
+from tests.soak.workloads.scripted import ACCOUNT_PREFIX
+from tests.support.contents import Contents, differences
+
+
+def differences_from(leader: Contents, other: Contents) -> list[str]:
+    """Return the labels in which a server differs from the leader."""
+    return sorted(differences({"leader": _made_by_clients(leader), "other": _made_by_clients(other)}))
+
+
+def _made_by_clients(found: Contents) -> Contents:
+    """Leave out the nodes' schema, which changes by itself, and the accounts that a server is born with."""
+    kept = {label: value for label, value in found.items() if "`wolfscale`." not in label}
+    for label, rows in kept.items():
+        if label.startswith("mysql."):
+            kept[label] = [row for row in rows if ACCOUNT_PREFIX in repr(row)]
+        elif label == "schemas":
+            kept[label] = [row for row in rows if "wolfscale" not in row]
+    return kept

@@ -1,0 +1,80 @@
+"""One member's rows are damaged past the log, and an operator repairs them as the manual says."""
+
+import random
+import time
+from contextlib import suppress
+
+import pymysql
+
+from tests.soak.workloads.base import Stage
+from tests.support.waiting import PATIENCE, until
+from wolfscale.api.errors import ApiError
+from wolfscale.api.verification import VerifyRequest
+from wolfscale.api.verify_client import VerifyClient, repair_plan
+from wolfscale.demo.conditions import writable_node
+
+TABLE = "prices"
+"""Nobody writes to this table: what a damaged leader logs would damage the outside replica for good."""
+ROWS = tuple((number, 3 * number) for number in range(1, 1001))
+SCHEMA = (
+    "USE demo",
+    f"CREATE OR REPLACE TABLE {TABLE} (id INT PRIMARY KEY, cents INT NOT NULL)",
+    f"INSERT INTO {TABLE} SELECT seq, 3 * seq FROM seq_1_to_{len(ROWS)}",
+)
+DAMAGES = (
+    f"DELETE FROM {TABLE} WHERE id > 900",
+    f"UPDATE {TABLE} SET cents = 0 WHERE id % 100 = 7",
+    f"REPLACE INTO {TABLE} VALUES (0, 1)",
+)
+_UNREACHABLE = (pymysql.MySQLError, OSError, ApiError)
+
+
+class Damage:
+    """The operator knows which rows are right, as one would from an invoice.
+
+    Attributes:
+        periods: Some member's rows were wrong from each of these times to the second.
+    """
+
+    def __init__(self, stage: Stage) -> None:
+        self._cluster = stage.cluster
+        self._timeline = stage.timeline
+        self._since = 0.0
+        self.periods: list[tuple[float, float]] = []
+
+    async def do(self, number: int, chance: random.Random) -> None:
+        """Damage a member's rows, as soon as its server runs."""
+        sql = chance.choice(DAMAGES)
+        self._since = time.time()
+
+        async def is_done() -> bool:
+            with suppress(*_UNREACHABLE):
+                return bool(await self._cluster.run_on(number, ["SET sql_log_bin = 0", sql], "demo"))
+            return False
+
+        await until(is_done, f"the server of node-{number}", seconds=3 * PATIENCE, every=0.5)
+        self._timeline.tell("fault", f"damage node-{number}: {sql}")
+
+    async def repair(self) -> None:
+        """Compare and repair the table until it is right and equal on all members."""
+        await until(self._is_repaired, f"the repair of {TABLE}", seconds=4 * PATIENCE, every=1)
+        self.periods.append((self._since, time.time()))
+
+    async def _is_repaired(self) -> bool:
+        cluster = self._cluster
+        if not cluster.is_whole(found := await cluster.statuses()):
+            return False
+        try:
+            sql = f"SELECT * FROM {TABLE} ORDER BY id"
+            right = [n for n in cluster.shape.servers if await cluster.query(n, sql, "demo") == ROWS]
+            assert right, f"no member has the right rows of {TABLE} any more"
+            client = VerifyClient(cluster.node(writable_node(found)).endpoint)
+            report = await client.compare(VerifyRequest(database="demo", table=TABLE, percent=100))
+            if report.differences and not (report.error or report.left_out):
+                is_decided = all(each.sound for each in report.differences)
+                plan = repair_plan(report, None if is_decided else f"node-{right[0]}")
+                await client.repair(plan, lambda text: self._timeline.tell("operator", text))
+        except _UNREACHABLE as error:
+            self._timeline.note("operator", str(error))
+            return False
+        return report.is_equal and right == cluster.shape.servers

@@ -1,0 +1,233 @@
+"""Faults and operations come from one list, in waves whose members overlap."""
+
+import itertools
+import random
+import shutil
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, suppress
+
+import pymysql
+import trio
+
+from tests.soak.damage import Damage
+from tests.soak.workloads.base import Stage, in_thread
+from tests.support.cluster.commands import run
+from tests.support.waiting import PATIENCE, until
+from wolfscale.api.client import switch_over
+from wolfscale.api.errors import ApiError
+from wolfscale.demo.cluster import Part
+from wolfscale.demo.conditions import writable_node
+
+BULK_ROWS = 9000
+"""So many rows of a kilobyte are more than the members keep of their log."""
+
+
+class Faults:
+    """Each fault ends by itself. Two that overlap never take the same node, nor both destroy a copy.
+
+    Attributes:
+        emptied: These members have lost their disk, once for each entry.
+        damage: This owns the table whose rows are damaged.
+    """
+
+    def __init__(self, stage: Stage, chance: random.Random) -> None:
+        self._stage = stage
+        self._cluster = stage.cluster
+        self._shape = stage.cluster.shape
+        self._chance = chance
+        self._deck = self._dealt()
+        self._taken: set[int] = set()
+        self._cuts: list[Callable[[], object]] = []
+        self._copies = trio.Lock()
+        self._store = trio.Lock()
+        self.emptied: list[int] = []
+        self.damage = Damage(stage)
+
+    async def wave(self) -> None:
+        """Begin two to four faults within seconds of each other, and return when all have ended."""
+        async with trio.open_nursery() as nursery:
+            for fault in itertools.islice(self._deck, self._chance.randint(2, 4)):
+                # With a generator of its own, a fault's timing cannot change what follows it.
+                nursery.start_soon(fault, self, random.Random(self._chance.getrandbits(64)))
+                await trio.sleep(self._chance.choice((0.3, 3)) * self._chance.random())
+
+    def _dealt(self) -> Iterator[Callable]:
+        """Yield the whole list in a random order, again and again, so that a short run has every kind."""
+        while True:
+            yield from self._chance.sample(FAULTS, len(FAULTS))
+
+    def _tell(self, text: str) -> None:
+        self._stage.timeline.tell("fault", text)
+
+    async def _pick(self, chance: random.Random, among: list[int]) -> int:
+        """Return a free node; the leader and the member that takes backups are the most likely."""
+        order, part = chance.sample(among, len(among)), chance.choice(("leader", "leader", "keeper", "any"))
+        found = await self._cluster.statuses()
+        if (leader := writable_node(found)) is not None:
+            keeper = backup.keeper if (backup := found[leader].backup) else ""
+            name = {"leader": f"node-{leader}", "keeper": keeper}.get(part)
+            order.sort(key=lambda number: f"node-{number}" != name)
+        return await until(lambda: next((n for n in order if n not in self._taken), None), "a free node")
+
+    @asynccontextmanager
+    async def _taking(self, chance: random.Random, among: list[int]) -> AsyncIterator[int]:
+        """Yield a node that no other fault takes meanwhile, and start it afterwards if it has been ended."""
+        self._taken.add(number := await self._pick(chance, among))
+        self._cluster.check_processes()
+        yield number
+        self._cluster.check_processes()
+        if not self._cluster.is_running(number):
+            self._tell(f"start node-{number}")
+            self._cluster.launch(number)
+        self._taken.remove(number)
+
+    def _mortal(self, among: list[int]) -> list[int]:
+        return [number for number in among if number != self._shape.veteran]
+
+    # Processes
+
+    async def kill(self, chance: random.Random) -> None:
+        async with self._taking(chance, self._mortal(list(self._cluster.numbers))) as number:
+            part = chance.choice(list(Part) if number in self._shape.servers else [Part.NODE])
+            self._tell(f"kill node-{number}: {part.value}")
+            self._cluster.kill(number, part)
+            await _a_while(chance)
+
+    async def freeze(self, chance: random.Random) -> None:
+        async with self._taking(chance, list(self._cluster.numbers)) as number:
+            part = chance.choice(list(Part) if number in self._shape.servers else [Part.NODE])
+            self._tell(f"freeze node-{number}: {part.value}")
+            with self._stage.silence:
+                self._cluster.pause(number, part)
+                await _a_while(chance)
+                self._tell(f"thaw node-{number}")
+                self._cluster.resume(number)
+
+    # Disks
+
+    async def cut_power(self, chance: random.Random) -> None:
+        async with self._taking(chance, self._mortal(self._shape.members)) as number:
+            self._tell(f"cut the power of node-{number}")
+            self._cluster.pause(number)  # so that nothing reacts to the disk's errors
+            self._cluster.disks[number].fail()
+            self._cluster.kill(number)
+            await _a_while(chance)
+            await in_thread(self._cluster.disks[number].remount)
+
+    async def fill_disk(self, chance: random.Random) -> None:
+        async with self._taking(chance, self._shape.members) as number:
+            # A node does not start on a full disk, and this one may just have been launched.
+            await self._cluster.wait_listening(number)
+            self._tell(f"fill the disk of node-{number}")
+            with self._stage.full_disk:
+                await in_thread(self._cluster.disks[number].fill)
+                await _a_while(chance)
+                self._tell(f"make room on node-{number}")
+                await in_thread(self._cluster.disks[number].make_room)
+
+    async def empty_disk(self, chance: random.Random) -> None:
+        cluster = self._cluster
+        async with self._copies:
+            async with self._taking(chance, self._mortal(self._shape.members)) as number:
+                self._tell(f"empty the disk of node-{number}")
+                cluster.kill(number)
+                for path in cluster.node(number).data_dir.iterdir():
+                    shutil.rmtree(path) if path.is_dir() else path.unlink()
+                self.emptied.append(number)
+                await _a_while(chance)
+            await cluster.wait_for(
+                lambda found: cluster.plays_its_part(number, found[number]), f"node-{number} to join again"
+            )
+
+    async def damage_rows(self, chance: random.Random) -> None:
+        async with self._copies:
+            await self.damage.do(await self._pick(chance, self._shape.servers), chance)
+            await trio.sleep(chance.uniform(2, 20))
+            await self.damage.repair()
+
+    # The network and the store
+
+    async def partition(self, chance: random.Random) -> None:
+        network, nodes = self._cluster.network, list(self._cluster.numbers)
+        one = await self._pick(chance, nodes)
+        others = [number for number in nodes if number != one]
+        other, percent = chance.choice(others), chance.choice((5, 20, 50))
+        kinds = {
+            f"isolate node-{one}": lambda: network.isolate(one),
+            f"isolate node-{one} with node-{other}": lambda: network.isolate(one, other),
+            f"cut node-{one} from node-{other}": lambda: network.cut(one, other),
+            "cut all links": network.cut_all,
+            f"node-{one} cannot dial": lambda: network.block_dialling(one),
+            f"node-{one} cannot dial node-{other}": lambda: network.block_dialling(one, other),
+            f"node-{one} cannot be dialled": lambda: [network.block_dialling(each, one) for each in others],
+            f"drop packets from node-{one}": lambda: network.drop_packets(one),
+            f"drop packets from node-{other} to node-{one}": lambda: network.drop_packets(other, one),
+            f"lose {percent} % of all packets": lambda: network.lose(percent),
+        }
+        description, cut = chance.choice(list(kinds.items()))
+        self._tell(description)
+        self._cuts.append(cut)
+        with self._stage.silence:
+            with self._cluster.pace.hurried():
+                cut()
+            await _a_while(chance)
+        self._tell(f"heal: {description}")
+        self._cuts.remove(cut)
+        network.heal()
+        for lasting in self._cuts:
+            lasting()
+
+    async def lose_store(self, chance: random.Random) -> None:
+        async with self._store:
+            self._tell("the store is down")
+            self._cluster.set_store(reachable=False)
+            await trio.sleep(chance.uniform(2, 15))
+            self._tell("the store is back")
+            self._cluster.set_store(reachable=True)
+
+    # Operations
+
+    async def restart(self, chance: random.Random) -> None:
+        async with self._taking(chance, self._mortal(list(self._cluster.numbers))) as number:
+            await self._cluster.wait_listening(number)
+            self._tell(f"stop node-{number}")
+            if code := await self._cluster.terminate(number, 2 * PATIENCE):
+                self._stage.timeline.problem(f"node-{number} has stopped with the exit code {code}")
+
+    async def switch_over(self, chance: random.Random) -> None:
+        asked = chance.choice(self._shape.members)
+        to = chance.choice([None, *(f"node-{n}" for n in self._shape.servers if n != self._shape.learner)])
+        self._tell(f"ask node-{asked} for a switchover to {to or 'any member'}")
+        try:
+            await switch_over(self._cluster.node(asked).endpoint, to, timeout_seconds=PATIENCE)
+        except ApiError as error:
+            self._tell(f"no switchover: {error}")
+
+    async def load_in_bulk(self, chance: random.Random) -> None:
+        number = chance.choice(self._shape.entrances)
+        self._tell(f"load in bulk through node-{number}")
+        statements = [
+            "CREATE TABLE IF NOT EXISTS bulk (id INT PRIMARY KEY, noise VARBINARY(1000))",
+            f"REPLACE INTO bulk SELECT seq, RANDOM_BYTES(1000) FROM seq_1_to_{BULK_ROWS}",
+            "TRUNCATE TABLE bulk",
+        ]
+        with suppress(pymysql.MySQLError):  # the workloads judge the errors of clients
+            await run(self._cluster, number, statements)
+
+
+async def _a_while(chance: random.Random) -> None:
+    """Sleep for less than an election's timeout, about as long, or for several."""
+    await trio.sleep(chance.choice((1, 4, 12)) * chance.uniform(0.3, 1))
+
+
+FAULTS = (
+    *(Faults.kill, Faults.partition) * 3,
+    *(Faults.freeze, Faults.switch_over) * 2,
+    Faults.cut_power,
+    Faults.fill_disk,
+    Faults.empty_disk,
+    Faults.damage_rows,
+    Faults.lose_store,
+    Faults.restart,
+    Faults.load_in_bulk,
+)

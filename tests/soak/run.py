@@ -1,0 +1,165 @@
+"""A run keeps one cluster through rounds of workloads and faults, and judges all copies after each."""
+
+import itertools
+import random
+import traceback
+from contextlib import AsyncExitStack, closing
+from functools import partial
+
+import trio
+
+from tests.soak import damage, node_logs, resources
+from tests.soak.cluster import soak_cluster
+from tests.soak.copies import differences_from
+from tests.soak.faults import Faults
+from tests.soak.outside import OutsideReplica
+from tests.soak.restores import Restores
+from tests.soak.shape import Shape
+from tests.soak.timeline import Timeline, log_events
+from tests.soak.workloads.base import Stage, Workload
+from tests.soak.workloads.histories import Orm, Transfers, Writers
+from tests.soak.workloads.programs import Batches, Calls, Reports
+from tests.soak.workloads.scripted import Accounts, Exports, Migrations, Orders
+from tests.support.cluster.logs import assert_no_secret
+from tests.support.contents import contents
+from tests.support.mariadb import ScratchMariaDB
+from wolfscale.demo.conditions import writable_node
+
+WORKLOADS = (Writers, Transfers, Orm, Calls, Batches, Reports, Migrations, Orders, Exports, Accounts)
+ROUND_SECONDS = 120.0
+"""The faults of a round last so long. Rounds bound the histories, and the log that a restore applies."""
+WARM_UP_SECONDS = 8.0
+SHOWN_EVENTS = 600
+
+
+class SoakFailed(AssertionError):
+    """The run has found a problem; its timeline has been printed."""
+
+
+class Run:
+    """A run owns what outlasts a round."""
+
+    def __init__(self, stage: Stage, outside: OutsideReplica, chance: random.Random) -> None:
+        self._stage = stage
+        self._cluster = stage.cluster
+        self._timeline = stage.timeline
+        self._outside = outside
+        self._chance = chance
+        self._faults = Faults(stage, random.Random(chance.getrandbits(64)))
+        self._warm: resources.Levels = {}
+        self.restores = Restores(stage, self._faults.damage.periods)
+
+    async def go(self, seconds: float) -> None:
+        """Run rounds until the time is over, or one has had a problem."""
+        await self._cluster.start()
+        await self._cluster.on_writable(damage.SCHEMA)
+        await self._outside.start()
+        end = trio.current_time() + seconds
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._outside.keep_following)
+            for number in itertools.count(1):
+                self._timeline.tell("soak", f"round {number}")
+                await self._round(min(trio.current_time() + ROUND_SECONDS, end))
+                if self._timeline.problems or trio.current_time() >= end:
+                    break
+            nursery.cancel_scope.cancel()
+
+    async def _round(self, end: float) -> None:
+        chance = random.Random(self._chance.getrandbits(64))
+        workloads = {kind: kind(self._stage, random.Random(chance.getrandbits(64))) for kind in WORKLOADS}
+        for workload in workloads.values():
+            await workload.prepare()
+        await self._cluster.wait_at_rest()
+        async with AsyncExitStack() as running:
+            for workload in workloads.values():
+                await running.enter_async_context(workload.running())
+            if not self._warm:
+                await trio.sleep(WARM_UP_SECONDS)
+                await self._wait_served(workloads)
+                self._warm = resources.measure(self._cluster)
+            while trio.current_time() < end and not self._timeline.problems:
+                await self._faults.wave()
+                # Otherwise the next wave meets a cluster that is still recovering.
+                if chance.random() < 0.6:
+                    await self._wait_served(workloads)
+            await self._wait_served(workloads)
+            for workload in workloads.values():
+                workload.stopping.set()
+        self._timeline.tell("soak", ", ".join(workload.summary() for workload in workloads.values()))
+        if not self._timeline.problems:
+            await self._judge(workloads)
+        self._judge_logs()
+
+    async def _wait_served(self, workloads: dict[type, Workload]) -> None:
+        await self._cluster.wait_whole()
+        async with trio.open_nursery() as nursery:
+            for workload in workloads.values():
+                nursery.start_soon(workload.wait_served)
+        self._timeline.tell("soak", "all clients are served")
+
+    async def _judge(self, workloads: dict[type, Workload]) -> None:
+        """Check the histories against the leader, and every other copy against that."""
+        cluster, problem = self._cluster, self._timeline.problem
+        found = await cluster.wait_at_rest()
+        leader = writable_node(found)
+        sequence = found[leader].applied.sequence
+        for workload in workloads.values():
+            await workload.check(leader)
+        wanted = await contents(partial(cluster.run_on, leader))
+        copies = {f"node-{n}": await contents(partial(cluster.run_on, n)) for n in cluster.shape.servers}
+        copies["the outside replica"] = await self._outside.contents_at(sequence)
+        for name, copy in copies.items():
+            for label in differences_from(wanted, copy):
+                problem(
+                    f"{name} differs from node-{leader} in {label}: {copy.get(label)}, {wanted.get(label)}"
+                )
+        await self.restores.check(sequence, wanted, workloads[Calls].ledger)
+        levels = resources.measure(cluster)
+        veteran = cluster.shape.veteran
+        shown = (f"{self._warm[veteran][what]} to {level} {what}" for what, level in levels[veteran].items())
+        self._timeline.tell("soak", f"node-{veteran} has gone from {', '.join(shown)}")
+        for excess in resources.excesses(self._warm, levels):
+            problem(excess)
+
+    def _judge_logs(self) -> None:
+        cluster = self._cluster
+        cluster.check_processes()
+        assert_no_secret(cluster)
+        for node in cluster.plan.nodes:
+            empty_starts = self._faults.emptied.count(node.number) + (node.number != 1)
+            for complaint in node_logs.complaints(log_events(node.name, node.log_path), empty_starts):
+                self._timeline.problem(complaint)
+        for number in cluster.shape.servers:
+            if b"got signal" in cluster.server_log(number).read_bytes():
+                self._timeline.problem(f"the MariaDB of node-{number} has crashed: see its mysql.err")
+
+
+async def soak(seed: int, seconds: float) -> Restores:
+    """Run the soak, and return what became of its backups.
+
+    Raises:
+        SoakFailed: there was a problem.
+    """
+    chance, timeline = random.Random(seed), Timeline()
+    shape = Shape.picked(chance)
+    timeline.tell("soak", f"seed {seed}: {shape}")
+    async with ScratchMariaDB(tcp=True) as oracle, soak_cluster(shape) as cluster:
+        stage = Stage(cluster=cluster, timeline=timeline, oracle=oracle)
+        with closing(OutsideReplica(stage)) as outside:
+            run = Run(stage, outside, chance)
+            try:
+                await run.go(seconds)
+            except Exception:
+                timeline.problem(traceback.format_exc())
+    if not timeline.problems:
+        cluster.remove_files()
+        return run.restores
+    events = timeline.merged(cluster.logs())
+    path = cluster.plan.directory / "timeline.txt"
+    path.write_text("".join(f"{event}\n" for event in events))
+    first = timeline.problems[0]
+    print(f"\nthe timeline of seed {seed}, up to its first problem:")
+    print(*events[: events.index(first) + 1][-SHOWN_EVENTS:], sep="\n")
+    raise SoakFailed(
+        f"`make soak SEED={seed}` has found a problem; all of the timeline is in {path}\n{first}"
+    )

@@ -1,0 +1,99 @@
+"""The soak's own judges find what they are there for, and its seeds reach every shape."""
+
+import random
+from collections import Counter
+from contextlib import suppress
+
+import pymysql
+import pytest
+
+from tests.soak import node_logs, resources
+from tests.soak.copies import differences_from
+from tests.soak.shape import Shape
+from tests.soak.timeline import Event, Timeline
+from tests.soak.workloads.base import Ledger
+
+ACKNOWLEDGED, REFUSED, IN_DOUBT = 1, 2, 3
+EMPTY = 'info    replication.cloning: this MariaDB\'s data must be cloned reason="no data: it is absent"'
+CLONED = "info    replication.cloning: cloned donor=node-2"
+
+
+@pytest.fixture
+def ledger():
+    ledger = Ledger()
+    for code in (None, 1213, 1180):
+        with suppress(pymysql.MySQLError), ledger.writing():
+            if code:
+                raise pymysql.OperationalError(code, "")
+    return ledger
+
+
+@pytest.mark.parametrize("keys", [[ACKNOWLEDGED], [ACKNOWLEDGED, IN_DOUBT]])
+def test_ledger_with_or_without_a_write_in_doubt_is_accepted(ledger, keys):
+    assert ledger.check([(key,) for key in keys]) is None
+
+
+@pytest.mark.parametrize(
+    ("keys", "words"),
+    [
+        ([IN_DOUBT], "acknowledged and lost"),
+        ([ACKNOWLEDGED, ACKNOWLEDGED], "written twice"),
+        ([ACKNOWLEDGED, REFUSED], "reported as not run"),
+    ],
+)
+def test_ledger_that_contradicts_the_responses_is_refused(ledger, keys, words):
+    with pytest.raises(AssertionError, match=words):
+        ledger.check([(key,) for key in keys])
+
+
+@pytest.mark.parametrize(
+    ("lines", "count"),
+    [
+        ([EMPTY, EMPTY, CLONED], 0),
+        ([EMPTY, CLONED, EMPTY, CLONED], 1),
+        ([EMPTY.replace("no data", "too far behind"), CLONED], 0),
+        ([EMPTY.replace("no data", "diverged")], 1),
+        (["Traceback (most recent call last):"], 1),
+        (['error   proxy: a session failed error=KeyError traceback="run (a.py:1)"'], 1),
+        (["error   replication.verify: the members' data differs table=demo.prices members=node-2"], 0),
+        (["error   replication.verify: the members' data differs table=bank.loans members=node-2"], 1),
+    ],
+)
+def test_log_of_a_node_with_one_empty_start_gets_its_complaints(lines, count):
+    events = [Event(0, "node-2", line) for line in lines]
+    assert len(list(node_logs.complaints(events, empty_starts=1))) == count
+
+
+def test_copies_differ_only_in_what_clients_have_made():
+    leader = {
+        "checksum of `wolfscale`.`marker`": 1,
+        "checksum of `shop`.`orders`": 1,
+        "mysql.db": [("root",), ("soak_1",)],
+    }
+    assert not differences_from(leader, {"checksum of `shop`.`orders`": 1, "mysql.db": [("soak_1",)]})
+    assert differences_from(leader, {"mysql.db": []}) == ["checksum of `shop`.`orders`", "mysql.db"]
+
+
+def test_level_that_grows_past_its_allowance_is_named():
+    warm = {1: Counter(files=300), 2: Counter(files=300)}
+    now = {1: Counter(files=310), 2: Counter(files=900)}
+    assert resources.excesses(warm, now) == ["node-2 has 900 files, and had 300 after the warm-up"]
+
+
+def test_timeline_orders_its_events_among_the_lines_of_logs(tmp_path):
+    log = tmp_path / "node.log"
+    log.write_text(
+        "2001-01-01T00:00:00.000+00:00 early\nwithout a time\n2999-01-01T00:00:00.000+00:00 late\n"
+    )
+    timeline = Timeline()
+    timeline.note("client", "an error")
+    timeline.note("client", "an error")
+    texts = [event.text for event in timeline.merged({"node-1": log})]
+    assert texts == ["early", "without a time", "an error", "late"]
+
+
+def test_first_seeds_have_each_part_of_a_shape_and_lack_it():
+    shapes = [Shape.picked(random.Random(seed)) for seed in range(20)]
+    assert {(shape.voters, shape.workers) for shape in shapes} == {(3, 1), (3, 2), (5, 1), (5, 2)}
+    for part in ("witness", "learner", "proxy", "released"):
+        assert {getattr(shape, part) is None for shape in shapes} == {True, False}, part

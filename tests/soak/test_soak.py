@@ -1,0 +1,29 @@
+"""All features meet under faults that overlap; `make soak` runs this, and README.md describes it."""
+
+import gc
+import os
+import random
+
+import pytest
+import trio
+
+from tests.network.network_cluster import MARKS
+from tests.soak.run import soak
+from tests.support.requirements import Requirement
+
+pytestmark = [*MARKS, pytest.mark.soak, pytest.mark.requires(Requirement.MOUNTS)]
+
+SECONDS = float(os.environ.get("WOLFSCALE_SOAK_SECONDS") or 120)
+
+
+# An async test would have a fixed time limit, however long the run.
+@pytest.mark.timeout(SECONDS + 1500)
+def test_every_copy_holds_the_acknowledged_writes_after_overlapping_faults():
+    seed = int(os.environ.get("WOLFSCALE_SEED") or random.SystemRandom().randrange(1 << 32))
+    restores = trio.run(soak, seed, SECONDS)
+    gc.collect()
+    assert restores.restored
+    if restores.known_defects:
+        pytest.xfail(
+            f"seed {seed} has found known defects only: {'; '.join(sorted(set(restores.known_defects)))}"
+        )

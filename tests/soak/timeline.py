@@ -1,0 +1,64 @@
+"""The timeline puts faults, clients' errors, problems and the nodes' logs into one order."""
+
+import time
+from collections.abc import Iterator, Mapping
+from datetime import datetime
+from pathlib import Path
+from typing import NamedTuple
+
+
+class Event(NamedTuple):
+    """An event has its time in seconds since 1970, who reports it, and a line of text."""
+
+    at: float
+    source: str
+    text: str
+
+    def __str__(self) -> str:
+        return f"{datetime.fromtimestamp(self.at):%H:%M:%S.%f}"[:-3] + f" {self.source:12} {self.text}"
+
+
+class Timeline:
+    """Any thread may add to a timeline.
+
+    Attributes:
+        problems: These events fail the run.
+    """
+
+    def __init__(self) -> None:
+        self.problems: list[Event] = []
+        self._events: list[Event] = []
+        self._last_notes: dict[str, str] = {}
+
+    def tell(self, source: str, text: str) -> Event:
+        """Add an event, and print it at once."""
+        self._events.append(event := Event(time.time(), source, text))
+        print(event, flush=True)
+        return event
+
+    def note(self, source: str, text: str) -> None:
+        """Add an event that only a failure shows, unless it repeats the source's last one."""
+        if self._last_notes.get(source) != text:
+            self._last_notes[source] = text
+            self._events.append(Event(time.time(), source, text))
+
+    def problem(self, text: str) -> None:
+        """Add an event that fails the run."""
+        self.problems.append(self.tell("PROBLEM", text))
+
+    def merged(self, logs: Mapping[str, Path]) -> list[Event]:
+        """Return the events and the lines of these logs, oldest first."""
+        logged = (event for source, path in logs.items() for event in log_events(source, path))
+        return sorted([*self._events, *logged], key=lambda event: event.at)
+
+
+def log_events(source: str, path: Path) -> Iterator[Event]:
+    """Yield the lines of a node's log; one without a time, as in a traceback, gets the last one's."""
+    at = 0.0
+    for line in path.read_text(errors="replace").splitlines() if path.exists() else ():
+        first, _, rest = line.partition(" ")
+        try:
+            at = datetime.fromisoformat(first).timestamp()
+        except ValueError:
+            rest = line
+        yield Event(at, source, rest)
