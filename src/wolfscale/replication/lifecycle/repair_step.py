@@ -188,14 +188,16 @@ class RepairStep:
             WolfScaleError, OSError: the repair failed, and the server must be recovered.
         """
         context, term = self._context, self._context.cluster.term
-        if self._awaits_leader():
+        # Without a majority a clone would help nobody, and the voters that return may have good data.
+        lacks_majority = self.leader() is None and not await self._has_whole_log()
+        if lacks_majority or self._awaits_leader():
             await trio.sleep(_POLL_SECONDS)
             return
         try:
             if self._given_up_at == context.statistics.clones or self._failures[term] >= MAX_FAILURES:
                 raise BeyondRepair(self._outcome.error or f"{MAX_FAILURES} attempts have failed")
             if self.leader() is None:
-                raise BeyondRepair("no leader has its versions of MariaDB and WolfScale")
+                raise BeyondRepair("no member with its versions of MariaDB and WolfScale takes writes")
             if await self._has_whole_log():
                 await self._repair_recovered(recovery)
                 self._failures.clear()
@@ -221,7 +223,9 @@ class RepairStep:
         for primary in (peer.notice for peer in peers):
             if primary.writable and primary.term == cluster.term:
                 return any(other.soundness > primary.soundness is Soundness.DAMAGED for other in able)
-        return bool(able)
+        return bool(able) or any(
+            peer.votes and peer.notice.state is DatabaseState.RECOVERING for peer in peers
+        )
 
     async def _has_whole_log(self) -> bool:
         with trio.move_on_after(LOG_SECONDS):
