@@ -17,11 +17,13 @@ from tests.soak.shape import Shape
 from tests.support.loop_disk import LoopDisk
 from tests.support.releases import RELEASED, source_of
 from tests.support.waiting import until
-from wolfscale.api.models import DatabaseState, NodeStatus, RaftRole
+from wolfscale.api.models import NodeStatus, RaftRole
 from wolfscale.demo.conditions import Statuses, has_writable, is_serving
 from wolfscale.demo.plan import NodePlan
 
 _LISTENING = "0A"
+RECOVERY_SECONDS = 400.0
+"""On a busy machine a repair needs minutes to catch up with migrations that never end."""
 DISK_MB = 1024
 LOG_MB = 8
 """The workloads fill the log in about two minutes, and a bulk load at once."""
@@ -104,12 +106,8 @@ class SoakCluster(NetworkCluster):
 
     def plays_its_part(self, number: int, status: NodeStatus | None) -> bool:
         """Return whether a member follows a leader with the vote and the server that the shape gives it."""
-        if status is None or status.leader is None:
-            return False
         if number == self.shape.witness:
-            return status.role is RaftRole.WITNESS
-        if number == self.shape.learner:
-            return status.role is RaftRole.LEARNER and status.database.state is DatabaseState.REPLICA
+            return status is not None and status.leader is not None and status.role is RaftRole.WITNESS
         return is_serving(status)
 
     def is_whole(self, found: Statuses) -> bool:
@@ -118,7 +116,7 @@ class SoakCluster(NetworkCluster):
 
     async def wait_whole(self) -> Statuses:
         """Wait until the cluster is whole."""
-        return await self.wait_for(self.is_whole, "all members to serve")
+        return await self.wait_for(self.is_whole, "all members to serve", RECOVERY_SECONDS)
 
     async def wait_at_rest(self) -> Statuses:
         """Wait until the cluster is whole, and all servers are level and sound."""

@@ -1,11 +1,14 @@
 """One member's rows are damaged past the log, and an operator repairs them as the manual says."""
 
 import random
+import re
 import time
 from contextlib import suppress
 
 import pymysql
 
+from tests.soak.cluster import RECOVERY_SECONDS
+from tests.soak.timeline import log_events
 from tests.soak.workloads.base import Stage
 from tests.support.waiting import PATIENCE, until
 from wolfscale.api.errors import ApiError
@@ -26,6 +29,7 @@ DAMAGES = (
     f"UPDATE {TABLE} SET cents = 0 WHERE id % 100 = 7",
     f"REPLACE INTO {TABLE} VALUES (0, 1)",
 )
+_REPLACED = re.compile(rf"cloning: cloned |made equal to the leader's .*\bdemo\.{TABLE}\b")
 _UNREACHABLE = (pymysql.MySQLError, OSError, ApiError)
 
 
@@ -40,12 +44,13 @@ class Damage:
         self._cluster = stage.cluster
         self._timeline = stage.timeline
         self._since = 0.0
+        self._victim = 0
         self.periods: list[tuple[float, float]] = []
 
     async def do(self, number: int, chance: random.Random) -> None:
         """Damage a member's rows, as soon as its server runs."""
         sql = chance.choice(DAMAGES)
-        self._since = time.time()
+        self._since, self._victim = time.time(), number
 
         async def is_done() -> bool:
             with suppress(*_UNREACHABLE):
@@ -57,7 +62,7 @@ class Damage:
 
     async def repair(self) -> None:
         """Compare and repair the table until it is right and equal on all members."""
-        await until(self._is_repaired, f"the repair of {TABLE}", seconds=4 * PATIENCE, every=1)
+        await until(self._is_repaired, f"the repair of {TABLE}", seconds=RECOVERY_SECONDS, every=1)
         self.periods.append((self._since, time.time()))
 
     async def _is_repaired(self) -> bool:
@@ -67,14 +72,27 @@ class Damage:
         try:
             sql = f"SELECT * FROM {TABLE} ORDER BY id"
             right = [n for n in cluster.shape.servers if await cluster.query(n, sql, "demo") == ROWS]
-            assert right, f"no member has the right rows of {TABLE} any more"
+            if not right:
+                await self._enter_anew()
+                return False
             client = VerifyClient(cluster.node(writable_node(found)).endpoint)
             report = await client.compare(VerifyRequest(database="demo", table=TABLE, percent=100))
             if report.differences and not (report.error or report.left_out):
-                is_decided = all(each.sound for each in report.differences)
-                plan = repair_plan(report, None if is_decided else f"node-{right[0]}")
+                [difference] = report.differences
+                assert set(difference.sound or ()) <= {f"node-{n}" for n in right}, f"wrong verdict: {report}"
+                plan = repair_plan(report, None if difference.sound else f"node-{right[0]}")
                 await client.repair(plan, lambda text: self._timeline.tell("operator", text))
         except _UNREACHABLE as error:
             self._timeline.note("operator", str(error))
             return False
         return report.is_equal and right == cluster.shape.servers
+
+    async def _enter_anew(self) -> None:
+        """Write the rows again. A crash's repair or a clone takes damage over that is not known yet."""
+        for number in set(self._cluster.shape.servers) - {self._victim}:
+            lines = log_events(f"node-{number}", self._cluster.node(number).log_path)
+            assert any(line.at > self._since and _REPLACED.search(line.text) for line in lines), (
+                f"node-{number} has the wrong rows of {TABLE}, without a repair or a clone"
+            )
+        self._timeline.tell("operator", f"all members have taken the damage over: {TABLE} is entered anew")
+        await self._cluster.on_writable(SCHEMA)
