@@ -8,7 +8,8 @@ from tests.soak.timeline import Event
 
 _WRONG = {
     "a traceback": r"Traceback \(most recent call last\)| traceback=",
-    "a clone without need": r"data must be cloned reason=\"(?!no data|too far behind)",
+    # Only a member of 0.4.0 has the third reason, when it hears of no voter.
+    "a clone without need": r'must be cloned reason="(?!no data|too far behind|.*no leader has its versions)',
     "a change that did not fit": "do not fit|a change is left out|a transaction cannot be applied",
     "a difference that no fault has made": rf"the members' data differs(?!.*\bdemo\.{damage.TABLE}\b)",
     "corruption": "a table is corrupt",

@@ -19,13 +19,25 @@ from tests.soak.timeline import Timeline, log_events
 from tests.soak.workloads.base import Stage, Workload
 from tests.soak.workloads.histories import Orm, Transfers, Writers
 from tests.soak.workloads.programs import Batches, Calls, Reports
-from tests.soak.workloads.scripted import Accounts, Exports, Migrations, Orders
+from tests.soak.workloads.scripted import Accounts, Exports, LongMigrations, Migrations, Orders
 from tests.support.cluster.logs import assert_no_secret
 from tests.support.contents import contents
 from tests.support.mariadb import ScratchMariaDB
 from wolfscale.demo.conditions import writable_node
 
-WORKLOADS = (Writers, Transfers, Orm, Calls, Batches, Reports, Migrations, Orders, Exports, Accounts)
+WORKLOADS = (
+    Writers,
+    Transfers,
+    Orm,
+    Calls,
+    Batches,
+    Reports,
+    Migrations,
+    LongMigrations,
+    Orders,
+    Exports,
+    Accounts,
+)
 ROUND_SECONDS = 120.0
 """The faults of a round last so long. Rounds bound the histories, and the log that a restore applies."""
 WARM_UP_SECONDS = 8.0
@@ -149,8 +161,10 @@ async def soak(seed: int, seconds: float) -> Restores:
             run = Run(stage, outside, chance)
             try:
                 await run.go(seconds)
-            except Exception:
-                timeline.problem(traceback.format_exc())
+            except Exception as error:
+                while isinstance(error, ExceptionGroup):
+                    error = error.exceptions[0]
+                timeline.problem("".join(traceback.format_exception(error, limit=-6)))
     if not timeline.problems:
         cluster.remove_files()
         return run.restores

@@ -21,7 +21,7 @@ from wolfscale.demo.plan import LOOPBACK
 
 class _NotedHistory(WrittenHistory):
     def __init__(self, stage: Stage) -> None:
-        super().__init__(stage.cluster, stage.cluster.shape.entrances, writers_a_node=1, pause_seconds=0.2)
+        super().__init__(stage.cluster, stage.cluster.shape.entrances, writers_a_node=1, pause_seconds=0.4)
         self._stage = stage
 
     def _count(self, error: Exception) -> None:
@@ -65,7 +65,7 @@ class Transfers(Workload):
     SCHEMA = bank.CREATE
     DATABASE = "bank"
     CLIENTS = 3
-    PAUSE_SECONDS = 0.15
+    PAUSE_SECONDS = 0.3
 
     async def prepare(self) -> None:
         *_, [(isolated,)] = await self.stage.cluster.on_writable(
@@ -91,7 +91,7 @@ class Transfers(Workload):
 class Orm(Workload):
     """SQLAlchemy at its defaults books payments, with a pool of connections to each node."""
 
-    PAUSE_SECONDS = 0.1
+    PAUSE_SECONDS = 0.2
 
     async def prepare(self) -> None:
         cluster = self.stage.cluster

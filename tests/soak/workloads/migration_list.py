@@ -5,7 +5,8 @@ that inserts `token` and `customer_id` into `orders`.
 """
 
 SHOP = (
-    "CREATE OR REPLACE DATABASE shop CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci",
+    "DROP DATABASE IF EXISTS shop",
+    "CREATE DATABASE shop CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci",
     "USE shop",
     "CREATE TABLE customers (id bigint AUTO_INCREMENT NOT NULL PRIMARY KEY, name varchar(30) NOT NULL, "
     "email varchar(60))",
@@ -131,3 +132,25 @@ MIGRATIONS = {
         ["DROP VIEW `named`"],
     ),
 }
+
+LARGE = (
+    "DROP DATABASE IF EXISTS history",
+    "CREATE DATABASE history CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci",
+    "USE history",
+    "CREATE TABLE users (id integer PRIMARY KEY) SELECT 1 AS id",
+    "CREATE TABLE visits (id integer PRIMARY KEY, user_id integer NOT NULL, KEY by_user (user_id), "
+    "digest char(64) AS (SHA2(REPEAT(id, 100000), 256)) STORED)",
+    "INSERT INTO visits (id, user_id) SELECT seq, 1 FROM seq_1000_to_1399",
+)
+"""A copy of `visits` computes each digest anew, which stands in for the rows of a large table."""
+LONG_MIGRATIONS = (
+    (
+        "ALTER TABLE `visits` ADD CONSTRAINT `fk_user` FOREIGN KEY (`user_id`) REFERENCES `users` (`id`)",
+        "ALTER TABLE `visits` DROP FOREIGN KEY `fk_user`",
+    ),
+    (
+        "ALTER TABLE `visits` ADD `twice` bigint AS (`id` * 2) STORED",
+        "ALTER TABLE `visits` DROP COLUMN `twice`",
+    ),
+)
+"""Each of these is reverted at once."""

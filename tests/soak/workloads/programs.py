@@ -13,7 +13,8 @@ class Calls(Workload):
     """A procedure commits a row, whose trigger counts it, and returns the count."""
 
     SCHEMA = (
-        "CREATE OR REPLACE DATABASE programs",
+        "DROP DATABASE IF EXISTS programs",
+        "CREATE DATABASE programs",
         "USE programs",
         "CREATE TABLE calls (id INT AUTO_INCREMENT PRIMARY KEY, token INT NOT NULL)",
         "CREATE TABLE counted (id INT PRIMARY KEY, n INT NOT NULL) SELECT 1 AS id, 0 AS n",
@@ -42,7 +43,8 @@ class Batches(Workload):
     """A job inserts and updates a thousand rows in a transaction, and purges older ones by a cascade."""
 
     SCHEMA = (
-        "CREATE OR REPLACE DATABASE jobs",
+        "DROP DATABASE IF EXISTS jobs",
+        "CREATE DATABASE jobs",
         "USE jobs",
         "CREATE TABLE done (token INT NOT NULL)",
         "CREATE TABLE batches (id INT PRIMARY KEY, total INT NOT NULL)",
@@ -80,6 +82,7 @@ class Reports(Workload):
 
     DATABASE = "jobs"
     CLIENTS = 2
+    PAUSE_SECONDS = 0.6
 
     def step(self, client: Client, chance: random.Random) -> None:
         rows(client, chance.choice(("BEGIN", "START TRANSACTION READ ONLY")))

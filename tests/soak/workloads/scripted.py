@@ -1,14 +1,17 @@
 """These workloads change definitions and accounts, on the cluster and on a plain MariaDB alike."""
 
 import random
+import re
+import time
 from collections import deque
 from collections.abc import Sequence
 from functools import partial
 
 import pymysql
 
+from tests.soak.hurried_node import BACKUP_SECONDS
 from tests.soak.workloads.base import NOT_RUN, Ledger, Stage, Workload, in_thread, run_on_plain
-from tests.soak.workloads.migration_list import MIGRATIONS, SHOP
+from tests.soak.workloads.migration_list import LARGE, LONG_MIGRATIONS, MIGRATIONS, SHOP
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import rows, status
 from tests.support.contents import Contents, contents, differences
@@ -85,7 +88,36 @@ class Migrations(Scripted):
         return up if name in self._applied else down
 
     def compared(self, found: Contents) -> Contents:
-        return {label: value for label, value in found.items() if label.startswith("definition of `shop`")}
+        """Return the definitions, without the account that has made a view."""
+        return {
+            label: re.sub(r" DEFINER=\S+", "", definition)
+            for label, definition in found.items()
+            if label.startswith(f"definition of `{self.DATABASE}`")
+        }
+
+
+class LongMigrations(Migrations):
+    """A migration copies a table for seconds, at about the time when a backup is due."""
+
+    SCHEMA = LARGE
+    DATABASE = "history"
+    PAUSE_SECONDS = 0.25
+
+    def __init__(self, stage: Stage, chance: random.Random) -> None:
+        super().__init__(stage, chance)
+        self._next_at = _near_a_backup(chance)
+
+    def step(self, client: Client, chance: random.Random) -> None:
+        if self._pending or time.time() >= self._next_at:
+            super().step(client, chance)
+
+    def script(self, chance: random.Random) -> Sequence[str]:
+        self._next_at = _near_a_backup(chance)
+        return chance.choice(LONG_MIGRATIONS)
+
+
+def _near_a_backup(chance: random.Random) -> float:
+    return (time.time() // BACKUP_SECONDS + chance.randint(1, 3)) * BACKUP_SECONDS + chance.uniform(0, 2)
 
 
 class Orders(Workload):
@@ -128,7 +160,8 @@ class Accounts(Scripted):
     PASSWORDS = ("first-password", "second-password")
     SCHEMA = (
         f"DROP USER IF EXISTS {', '.join(USERS)}",
-        "CREATE OR REPLACE DATABASE vault",
+        "DROP DATABASE IF EXISTS vault",
+        "CREATE DATABASE vault",
         "CREATE TABLE vault.secrets (id INT PRIMARY KEY) SELECT 1 AS id",
     )
     DATABASE = "vault"

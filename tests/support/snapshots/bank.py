@@ -17,7 +17,8 @@ FEWEST_READS = 8
 
 _COLUMNS = "id INT PRIMARY KEY, balance INT NOT NULL DEFAULT 0, length INT NOT NULL DEFAULT 0"
 CREATE = (
-    "CREATE OR REPLACE DATABASE bank",
+    "DROP DATABASE IF EXISTS bank",
+    "CREATE DATABASE bank",
     *(
         f"CREATE TABLE bank.{table} ({_COLUMNS}, entries TEXT NOT NULL DEFAULT '', KEY (id, balance, length))"
         for table in TABLES
