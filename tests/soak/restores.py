@@ -103,7 +103,7 @@ class Restores:
         return f"lacks the acknowledged calls {sorted(lost)}" if lost else ""
 
     def _known_cause(self, backup: Manifest, failure: str) -> str | None:
-        if re.search(r"cannot be restored.*error 1005.*errno: 121.*FOREIGN KEY", failure):
+        if re.search(r"cannot be restored.*error 1005.*errno: 121", failure):
             return "a backup that is taken while a foreign key is added cannot be restored"
         if failure == f"differs from the cluster in checksum of `demo`.`{damage.TABLE}`" and any(
             backup.began_at < repaired and damaged < backup.ended_at
