@@ -20,7 +20,7 @@ from tests.support.mariadb import ScratchMariaDB
 from tests.support.waiting import PATIENCE, until
 from wolfscale.demo.servers import query_server
 
-NOT_RUN = network_history.NOT_RUN | {1020, 1205, 2003}
+NOT_RUN = network_history.NOT_RUN | {1020, 1043, 1205, 2003}
 """docs/errors.md, or MariaDB's manual, says of these errors that the transaction did not commit."""
 IN_DOUBT = network_history.IN_DOUBT | {1317, 1927}
 """After these the client does not know."""
