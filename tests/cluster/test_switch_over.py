@@ -323,3 +323,22 @@ async def test_switch_over_that_the_heir_does_not_take_leaves_the_old_leader_pri
     await cluster.wait_serving()
     connection.close()
     await assert_identical(cluster)
+
+
+async def test_switch_over_whose_mariadb_dies_while_it_drains_ends_with_a_leader_that_takes_writes(
+    cluster: ClusterUnderTest,
+) -> None:
+    await cluster.on_writable([TABLE])
+    await cluster.wait_level()
+    old = await cluster.wait_writable()
+    earlier = len(logged(cluster, old, "switching over"))
+    with cluster.clients.connect(old) as held:
+        # The drain waits for this transaction.
+        held.query("BEGIN")
+        held.query("INSERT INTO demo.switched VALUES (0, 0, 0)")
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(Http(cluster).post, old, "/cluster/leader", {})
+            await until(lambda: logged(cluster, old, "switching over")[earlier:], "the switchover to begin")
+            await cluster.kill_server(old)
+    await cluster.wait_writable()
+    await assert_identical(cluster)

@@ -396,7 +396,10 @@ class Lifecycle:
                 except* InvariantError:
                     raise
                 except* (WolfScaleError, OSError) as group:
-                    if await self._failures.handle(step, group):
+                    is_repeated = await self._failures.handle(step, group)
+                    # A switchover that stayed planned would keep this node from both leading and yielding.
+                    await self._transfer.run_without_server()
+                    if is_repeated:
                         await self._choice.pause(RETRY_SECONDS)
 
     async def _publish_damage(self) -> None:
