@@ -10,7 +10,7 @@ from tests.soak.cluster import LOG_MB, SoakCluster
 from wolfscale.demo.cluster import Part
 
 ALLOWED_GROWTH = {
-    "MiB of the node's memory": 30,
+    "MiB of the node's memory": 80,
     "MiB of a worker's memory": 30,
     "MiB of MariaDB's memory": 250,
     "descriptors of the node": 40,
@@ -19,7 +19,7 @@ ALLOWED_GROWTH = {
     "files": 100,
     "MiB of the log": 3 * LOG_MB,
 }
-"""Caches and pools fill for longer than the warm-up takes, MariaDB's buffer pool most of all."""
+"""Only faults fill some buffers, after the warm-up. Those of a node's log and clones add up to 80 MiB."""
 
 Levels = dict[int, Counter[str]]
 
