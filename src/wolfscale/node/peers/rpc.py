@@ -82,7 +82,7 @@ class RpcServer:
             return await handler(payload)
         except InvariantError:
             raise
-        except WolfScaleError as error:
+        except (WolfScaleError, OSError) as error:  # a full disk is no bug, and needs no traceback
             raise RpcFailed(name, type(error).__name__, str(error)) from error
 
     async def serve(self, _kind: str, _header: bytes, stream: trio.abc.Stream) -> None:
