@@ -1,5 +1,6 @@
 """Calls between nodes."""
 
+import errno
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
@@ -27,6 +28,10 @@ async def double(payload: bytes) -> bytes:
     return payload * 2
 
 
+async def write(_payload: bytes) -> bytes:
+    raise OSError(errno.ENOSPC, "No space left on device")
+
+
 async def refuse(_payload: bytes) -> bytes:
     raise Refusal("not today")
 
@@ -47,6 +52,7 @@ def prepare(node: Node) -> None:
     for name, handler in {
         "double": double,
         "refuse": refuse,
+        "write": write,
         "break": break_down,
         "hang": hang,
         "who": who,
@@ -122,6 +128,8 @@ async def test_errors_of_a_handler_reach_the_caller(tmp_path: Path) -> None:
             assert (caught.value.kind, caught.value.name) == (kind, name)
         with pytest.raises(RpcFailed, match="not today"):
             await one.node.call(None, "refuse")
+        with pytest.raises(RpcFailed, match="No space left"):
+            await one.node.call(None, "write")
 
 
 async def test_change_that_the_leaders_version_does_not_know_says_so(tmp_path: Path) -> None:
