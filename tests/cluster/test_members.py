@@ -7,6 +7,7 @@ import trio
 
 from tests.support.cluster.bulk import insert_bulk
 from tests.support.cluster.comparing import assert_identical
+from tests.support.cluster.logs import logged
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
 from wolfscale.api.models import RaftRole
@@ -171,12 +172,16 @@ async def test_table_with_nothing_but_a_spatial_index_heals_by_repairs(cluster: 
     await cluster.on_writable(["DROP TABLE IF EXISTS demo.placed"])
 
 
-async def test_follower_behind_the_log_horizon_is_cloned(cluster: ClusterUnderTest) -> None:
+@pytest.mark.parametrize("is_frozen", [False, True], ids=["stopped", "frozen"])
+async def test_follower_behind_the_log_horizon_is_cloned(cluster: ClusterUnderTest, is_frozen: bool) -> None:
     leader = await cluster.wait_writable()
     follower = cluster.followers(leader)[0]
     cluster.plant(follower)
     away_since = (await cluster.status_of(follower)).log.last_index
-    assert await cluster.terminate(follower) == 0
+    if is_frozen:
+        cluster.pause(follower)
+    else:
+        assert await cluster.terminate(follower) == 0
     others = [number for number in cluster.numbers if number != follower]
     await cluster.on_writable(["CREATE OR REPLACE TABLE demo.bulk (number INT PRIMARY KEY, data LONGBLOB)"])
     await trio.to_thread.run_sync(insert_bulk, cluster, leader, HORIZON_MEBIBYTES)
@@ -187,10 +192,14 @@ async def test_follower_behind_the_log_horizon_is_cloned(cluster: ClusterUnderTe
         ),
         "the others to drop their old log",
     )
-    cluster.launch(follower)
+    if is_frozen:
+        cluster.resume(follower)
+    else:
+        cluster.launch(follower)
     await cluster.wait_serving()
     await assert_identical(cluster)
     assert cluster.was_cloned(follower)
+    assert "too far behind" in logged(cluster, follower, "this MariaDB's data must be cloned")[-1]["reason"]
 
 
 async def test_new_node_joins_a_cluster_with_data_while_writers_run(cluster: ClusterUnderTest) -> None:

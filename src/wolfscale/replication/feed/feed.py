@@ -17,6 +17,7 @@ import trio
 
 from wolfscale import logs
 from wolfscale.changes import Changes
+from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.auth import double_sha1, sha1_of_password
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid_position
@@ -221,7 +222,13 @@ class Feed:
                 non_blocking=bool(request.flags & NON_BLOCKING),
                 joined_bytes=self._joined_bytes,
             )
-            await dump.run()
+            try:
+                await dump.run()
+            except WolfScaleError:
+                if reader.next_index > self._log.first_index:
+                    raise
+                # The leader has replaced the log by its own base. The replica reconnects, and is refused.
+                log.info("the log no longer has what the replica needs next", index=reader.next_index)
             nursery.cancel_scope.cancel()
 
     async def _refuse(self, session: FeedSession, error: ServerError | BinlogError) -> None:

@@ -17,6 +17,7 @@ from wolfscale.replication.lifecycle.fencing import fence
 from wolfscale.replication.lifecycle.replica_health import ReplicaBroken
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.log.gtid_position import parse_position
+from wolfscale.replication.log.start_position import POSITION_ERRNO
 from wolfscale.replication.mariadb.database import DAMAGE_ERRNOS
 from wolfscale.replication.mariadb.filesystem import describe_fault, has_room
 from wolfscale.replication.members.candidates import are_stranded
@@ -138,6 +139,9 @@ class FailureHandler:
         """Record that the data differs from the cluster's, so that the next recovery ends in a repair."""
         records, difference = self._context.records, str(error)
         position = parse_position(records.current.settled.gtid)
+        gap = has_gap(position, CommittedLog(self._context.cluster.log, complete=False))
+        if gap and isinstance(error, ReplicaBroken) and error.errno == POSITION_ERRNO:
+            return  # nothing is wrong with the data, and the recovery finds it too far behind
         # The repair meets the failing group again, and takes its scope from there.
         is_scoped = isinstance(error, ReplicaBroken) and not records.current.taken
         repair = Repairing(since=position.sequence if position else 0) if is_scoped else None
@@ -150,7 +154,7 @@ class FailureHandler:
                 reason=CloneReason.DIVERGED,
                 detail=difference,
                 position=position,
-                gap=has_gap(position, CommittedLog(self._context.cluster.log, complete=False)),
+                gap=gap,
                 conflicts=True,
             )
         )

@@ -66,11 +66,10 @@ async def visit_groups(
     """
     if until <= after:
         return
-    index = log.find_sequence(after) or 0
-    if index < log.first_index - 1:
-        raise GroupsDropped(f"the log no longer holds the transactions after sequence {after}")
-    reader = GroupReader(log, index + 1)
+    reader = GroupReader(log, (log.find_sequence(after) or 0) + 1)
     while reader.has_more:
+        if reader.next_index < log.first_index:
+            raise GroupsDropped(f"the log no longer holds the transactions after sequence {after}")
         for group in reader.read():
             if group.gtid.sequence > until:
                 return
