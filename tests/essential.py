@@ -1,42 +1,36 @@
 """`make test` runs the fast tests and these, which cover each promise on real servers at least once.
 
-An entry is a file, or the beginning of a test's id. `make test-all` runs all other tests.
+An entry is a file, or the beginning of a test's id. `make test-all` runs all other tests. The gate's soak
+run adds partitions, clones and restores, so these need not.
 """
 
 PROMISES = {
     "A newcomer installs it and takes the tour": ["cluster/test_tour.py"],
     "All servers hold the same data": [
-        "cluster/test_data.py",
+        "cluster/test_data.py::test_rows_of_every_column_type",
+        "cluster/test_data.py::test_ddl_in_all_forms",
+        "cluster/test_data.py::test_accounts_grants",
         "replication/capture/test_capture_mariadb.py",
-        "replication/feed/test_feed_mariadb.py",
+        "replication/feed/test_feed_mariadb.py::test_rows_of_every_kind",
+        "replication/feed/test_feed_mariadb.py::test_nothing_reaches",
     ],
     "A difference is found and repaired": ["cluster/test_verify.py::test_each_kind"],
-    "A repair destroys no good data": [
-        "cluster/test_damage.py::test_leader_that",
-        "faults/test_conflicts.py",
-    ],
-    "No acknowledged commit is lost": [
-        "faults/test_held_commits.py",
-        "faults/test_power_cuts.py::test_power_cuts_of_leader_and_follower",
-        "network/test_network_faults.py::test_cluster_with_a_network_fault_keeps_its_history_and_serves_again[3-leader_isolated]",
-    ],
+    "A repair destroys no good data": ["faults/test_conflicts.py"],
+    "No acknowledged commit is lost": ["faults/test_power_cuts.py::test_power_cuts_of_leader_and_follower"],
     "An open transaction outlives its leader": ["proxy/failover/test_transaction_replay.py"],
     "A transaction behaves as on one MariaDB": [
         "differential/test_transactions.py",
         "cluster/test_clients_that_leave.py",
     ],
     "A client learns what became of its commit": [
-        "cluster/test_lost_commits.py",
+        "cluster/test_lost_commits.py::test_clients_learn_what_became_of_their_commits[transactions]",
         "proxy/failover/test_failover.py",
     ],
     "A failover takes seconds, and a switchover loses nothing": [
-        "cluster/test_quick_failover.py",
-        "cluster/test_switch_over.py",
+        "cluster/test_quick_failover.py::test_old_leader_that_returns",
+        "cluster/test_switch_over.py::test_switch_overs_under_load",
     ],
-    "A long ALTER costs neither failover nor fresh reads": [
-        "faults/test_long_alter.py::test_generated",
-        "faults/test_long_alter.py::test_new_term",
-    ],
+    "A long ALTER costs neither failover nor fresh reads": ["faults/test_long_alter.py::test_generated"],
     "An import applies each of the source's changes once": [
         "importing/follow/test_follower.py::test_generated"
     ],
@@ -46,8 +40,8 @@ PROMISES = {
         "proxy/execution/test_prepared.py",
     ],
     "Reads see what their level promises": [
-        "cluster/test_own_writes.py",
-        "cluster/test_transaction_reads.py",
+        "cluster/test_transaction_reads.py::test_reads_and_writes_share",
+        "cluster/test_transaction_reads.py::test_snapshot_has",
         "cluster/test_owed_locks.py::test_statement_that",
         "proxy/execution/test_consistency_levels.py",
         "proxy/execution/test_read_only_transactions.py",
@@ -62,12 +56,16 @@ PROMISES = {
         "proxy/session/test_statement_list.py",
     ],
     "A superuser cannot change a follower": ["proxy/session/test_superuser.py::test_reads_that_write"],
-    "A new node clones the data and joins": [
-        "cluster/test_members.py::test_new_node_joins_a_cluster_with_data"
+    "A clone under writers continues where it was copied": [
+        "replication/recovery/test_clone_mariadb.py::test_fact_15"
     ],
     "Backups run by themselves": ["cluster/test_automatic_backups.py::test_log_that"],
     "A backup becomes a new cluster": ["cluster/test_backup.py::test_backup_under_writers"],
-    "HTTP reads and writes": ["api/test_writing_mariadb.py", "cluster/test_http_writes.py"],
-    "Outside replicas follow the log": ["cluster/test_outside_replicas.py"],
+    "HTTP reads and writes": [
+        "api/test_writing_mariadb.py",
+        "cluster/test_http_writes.py::test_every_type",
+        "cluster/test_http_writes.py::test_same_key_is",
+    ],
+    "Outside replicas follow the log": ["cluster/test_outside_replicas.py::test_program_reads"],
 }
 ESSENTIAL = tuple(f"tests/{entry}" for entries in PROMISES.values() for entry in entries)

@@ -67,6 +67,7 @@ async def _answer(connection: Connection, sql: str) -> object:
     return result.rows, result.affected_rows
 
 
+@pytest.mark.mariadb
 async def test_sessions_with_any_state_get_a_plain_servers_answers(
     servers: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
