@@ -17,6 +17,8 @@ from tests.support.single_server import CannotApply, MemoryLog, Node, Primary, c
 from tests.support.waiting import until
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection
+from wolfscale.mysql.error_numbers import is_corruption
+from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.recovery.boot import settle_recovery, stop_in_order
 from wolfscale.replication.recovery.decision import Position
@@ -114,8 +116,11 @@ async def differences(template: Template, node: Node, position: Position) -> lis
     async with template.node("reference", node.log) as reference:
         await reference.boot()
         await replay(reference)
-        found = {
-            "recovered": await contents_of(node.database),
-            "reference": await contents_of(reference.database),
-        }
-    return described_differences(found)
+        wanted = await contents_of(reference.database)
+    try:
+        found = await contents_of(node.database)
+    except ServerError as error:
+        if not is_corruption(error.errno, error.message):
+            raise
+        return [f"a table cannot be read: {error}"]
+    return described_differences({"recovered": found, "reference": wanted})
