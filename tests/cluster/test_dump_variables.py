@@ -111,7 +111,7 @@ async def test_dump_has_the_writes_and_the_end_of_a_plain_server_s(
     assert await dump(ours, tool, server_id=0) == await dump(theirs, tool, server_id=0)
 
 
-async def run_replica(replica: Connection, primary: Primary, until: str) -> tuple[object, ...]:
+async def run_replica(replica: Connection, primary: Primary, condition: str) -> tuple[object, ...]:
     """Let a replica run from the first write until it stops; return its error and its rows."""
     for statement in (
         "STOP SLAVE",
@@ -120,7 +120,7 @@ async def run_replica(replica: Connection, primary: Primary, until: str) -> tupl
         f"SET GLOBAL gtid_slave_pos = '{primary.gtids[0]}'",
         f"CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = {primary.port}, MASTER_SSL = 0, "
         f"MASTER_USER = 'outside', MASTER_PASSWORD = '{PASSWORD}', MASTER_USE_GTID = slave_pos",
-        f"START SLAVE UNTIL {until.format(*primary.gtids, files=primary.files)}",
+        f"START SLAVE UNTIL {condition.format(*primary.gtids, files=primary.files)}",
     ):
         await replica.query(statement)
     status: dict[str, str | None] = {}
