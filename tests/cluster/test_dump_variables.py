@@ -11,7 +11,7 @@ import trio
 from tests.support.cluster.outside import ACCOUNT, PASSWORD
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.mariadb import ScratchMariaDB
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import PATIENCE, until
 from wolfscale.mysql.binlog.header import HEADER_BYTES, EventType, parse_header
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.commands import BinlogDump
@@ -90,10 +90,10 @@ async def test_dump_has_the_writes_and_the_end_of_a_plain_server_s(
 ) -> None:
     theirs, ours = await primaries(cluster, plain)
     for start in ("{0}", "{2}", "{5}"):
-        for until in ("{1}", "{2}", "{3}", "{4}", "{5}", ""):
+        for end in ("{1}", "{2}", "{3}", "{4}", "{5}", ""):
             for before in range(1 + knows_before(plain)):
                 settings = (
-                    f"@slave_connect_state = '{start}', @slave_until_gtid = '{until}', "
+                    f"@slave_connect_state = '{start}', @slave_until_gtid = '{end}', "
                     f"@slave_gtid_until_before_gtids = {before}"
                 )
                 assert await dump(ours, settings) == await dump(theirs, settings), settings
@@ -147,9 +147,9 @@ async def test_replica_stops_before_the_mistake_as_with_a_plain_server(
     arguments = ("--server-id=1000001", "--replicate-wild-do-table=demo.invoices")
     async with ScratchMariaDB(arguments=arguments) as server, await server.connect() as replica:
         await replica.query("CREATE DATABASE demo")
-        for until in conditions:
+        for condition in conditions:
             for primary in (theirs, ours):
-                assert await run_replica(replica, primary, until) == ("", "write 2"), until
+                assert await run_replica(replica, primary, condition) == ("", "write 2"), condition
 
         [error] = await run_replica(replica, ours, "master_gtid_pos = '7-1-1'")
         assert "only in domain 0" in str(error)
