@@ -153,7 +153,25 @@ async def test_clone_after_a_checkpoint_has_a_table_whose_file_was_imported() ->
             assert (await recipient.database.query("SELECT * FROM app.taken")).rows == [("1", "x")]
 
 
-async def test_copy_during_which_an_aria_table_is_renamed_fails_and_the_next_is_whole() -> None:
+@pytest.mark.parametrize(
+    ("statements", "reason"),
+    [
+        (
+            ["RENAME TABLE app.keyless TO app.renamed", "RENAME TABLE app.renamed TO app.keyless"],
+            r"Aria table app\.keyless was renamed",
+        ),
+        (
+            ["DROP DATABASE app", "CREATE DATABASE app", "CREATE TABLE app.t SELECT 1 AS id"],
+            "database app was replaced",
+        ),
+        (
+            ["CREATE TABLE app.parts (id INT) ENGINE=MyISAM PARTITION BY HASH (id) PARTITIONS 2"],
+            r"table app\.parts was replaced or altered",
+        ),
+    ],
+    ids=["renamed", "replaced", "partitioned"],
+)
+async def test_copy_that_would_lose_a_table_fails_and_the_next_is_whole(statements, reason) -> None:
     async with fresh_node() as donor, scratch_node(donor.log) as recipient:
         await donor.boot()
         async with donor.primary(5) as primary:
@@ -166,14 +184,14 @@ async def test_copy_during_which_an_aria_table_is_renamed_fails_and_the_next_is_
                 data_directory=database.data_directory,
                 owner=database.server.owner,
             )
-            renamings = ["RENAME TABLE app.keyless TO app.renamed", "RENAME TABLE app.renamed TO app.keyless"]
+            pending = list(statements)
 
-            async def rename(_piece: bytes) -> None:
-                while renamings:
-                    await primary.execute(renamings.pop(0))
+            async def change(_piece: bytes) -> None:
+                while pending:
+                    await primary.execute(pending.pop(0))
 
-            with pytest.raises(CloneFailed, match=r"Aria table app\.keyless was renamed"):
-                await send_files(server, rename)
+            with pytest.raises(CloneFailed, match=reason):
+                await send_files(server, change)
             await clone(donor, recipient, lambda: 5)
             await recipient.boot()
             assert await application_of(recipient) == await application_of(donor)

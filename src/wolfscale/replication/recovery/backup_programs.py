@@ -5,7 +5,6 @@ import fcntl
 import os
 import re
 import subprocess
-import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -20,6 +19,7 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.mariadb.children import Owner, run_to_end, spawn
 from wolfscale.replication.mariadb.managed import find_program
 from wolfscale.replication.mariadb.process import Account, excerpt, open_connection
+from wolfscale.replication.recovery.backup_ddl import DdlLog
 from wolfscale.replication.recovery.backup_flow import PIPE_BYTES, Flow, log_interval_seconds
 from wolfscale.replication.recovery.backup_messages import Messages
 from wolfscale.replication.recovery.backup_spool import Spool
@@ -33,12 +33,6 @@ DDL_SECONDS = 1.0
 """A backup reads the server's `ddl.log` this often, so that it does not fail only at its end."""
 TURN_SECONDS = 0.1
 """A backup that waits for another one checks this often whether that has ended."""
-_DDL_LOG = "ddl.log"
-"""The server logs each DDL statement during a backup to this file in its data directory.
-
-It starts the file anew for each backup, and writes one line for each statement.
-"""
-_RENAMED = re.compile(rb"^[^\t\n]*\tRENAME\tAria\t[^\t]*\t([^\t]*)\t([^\t]*)\t.*\n", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,20 +56,13 @@ class RunningServer:
 
 
 class _Stages:
-    """This class acts on the stages of a backup: it hurries the flow, and follows the server's `ddl.log`.
+    """This class acts on the stages of a backup: it hurries the flow, and follows the server's DDL."""
 
-    An Aria table that is renamed before mariadb-backup reaches it is copied under neither name. If it was
-    also altered, it is copied in its old state.
-    """
-
-    def __init__(self, data_directory: Path, flow: Flow) -> None:
-        self._path = data_directory / _DDL_LOG
+    def __init__(self, ddl: DdlLog, flow: Flow) -> None:
+        self._ddl = ddl
         self._flow = flow
         self._token = trio.lowlevel.current_trio_token()
-        self._reading = threading.Lock()
-        self._read = 0
         self._is_own_log = False
-        self._failure = ""
 
     def started(self) -> None:
         """Note that `ddl.log` is no longer that of an earlier backup."""
@@ -85,43 +72,15 @@ class _Stages:
         """Hurry the flow, and read `ddl.log`; before the last stage it is complete, since DDL is blocked."""
         with contextlib.suppress(trio.RunFinishedError):
             self._token.run_sync_soon(self._flow.hurry)
-        self._read_log()
+        self._ddl.find_files_at_risk()
 
     async def watch(self) -> None:
-        """Read and `check` the log until cancelled."""
+        """Read and check the log until cancelled."""
         while True:
             await trio.sleep(DDL_SECONDS)
             if self._is_own_log:
-                await trio.to_thread.run_sync(self._read_log)
-            self.check()
-
-    def check(self) -> None:
-        """Check what has been read of `ddl.log`.
-
-        Raises:
-            CloneFailed: the backup would lack rows.
-        """
-        if self._failure:
-            raise CloneFailed(self._failure)
-
-    def _read_log(self) -> None:
-        with self._reading:
-            try:
-                with self._path.open("rb") as file:
-                    file.seek(self._read)
-                    text = file.read()
-            except FileNotFoundError:
-                return
-            except OSError as error:
-                self._failure = f"{self._path} cannot be read: {error.strerror}"
-                return
-            self._read += text.rfind(b"\n") + 1
-            if found := _RENAMED.search(text):
-                name = b".".join(found.groups()).decode(errors="replace")
-                self._failure = (
-                    f"the Aria table {name} was renamed while it was copied, and mariadb-backup loses rows "
-                    "then: try again while no such table is renamed"
-                )
+                await trio.to_thread.run_sync(self._ddl.read)
+            self._ddl.check()
 
 
 async def send_files(server: RunningServer, send: Callable[[bytes], Awaitable[None]]) -> str:
@@ -216,7 +175,8 @@ async def _run(program: Path, server: RunningServer, connection: Connection, flo
     """Run mariadb-backup to its end, with its output going into a flow; return the backup's GTID."""
     [(size,)] = (await connection.query("SELECT @@innodb_log_file_size")).rows
     log_bytes = int(size or 0)
-    stages = _Stages(server.data_directory, flow)
+    ddl = DdlLog(server.data_directory)
+    stages = _Stages(ddl, flow)
     with (
         private_options_file(server.account, server.owner) as (options, socket),
         joined_stages(server.socket_path, socket, server.owner, stages),
@@ -255,7 +215,8 @@ async def _run(program: Path, server: RunningServer, connection: Connection, flo
                 code = await child.wait()
         finally:
             await child.end()
-        stages.check()
+        ddl.finish()
+        ddl.check()
         if code != 0:
             raise messages.failure(code, server.data_directory)
         return await trio.to_thread.run_sync(_reported_position, options.parent)
