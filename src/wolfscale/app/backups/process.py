@@ -6,7 +6,7 @@ own, it takes no time from the node's Raft loop, and whatever a store does to it
 
 import os
 from collections.abc import AsyncIterator
-from contextlib import aclosing, suppress
+from contextlib import ExitStack, aclosing, suppress
 from functools import partial
 
 import trio
@@ -21,6 +21,8 @@ from wolfscale.backup.keeper.spool import emptied
 from wolfscale.backup.store.rclone import Remote
 from wolfscale.backup.take import OPEN_FILES
 from wolfscale.host.process import allow_open_files
+from wolfscale.replication.mariadb.filesystem import describe_fault
+from wolfscale.replication.members.backups import KeeperReport
 
 
 def main() -> None:
@@ -36,11 +38,16 @@ async def _run() -> None:
         trio.lowlevel.FdStream(os.dup(1)) as to_node,
         aclosing(lines_of(from_node)) as lines,
     ):
-        with suppress(StopAsyncIteration):
+        with suppress(StopAsyncIteration, trio.BrokenResourceError), ExitStack() as stack:
             options = decoded(await anext(lines), KeeperOptions)
-            first = decoded(await anext(lines), Orders)
-            with emptied(options.spool):
-                await _keep(options, first, lines, to_node)
+            async for line in lines:
+                try:
+                    stack.enter_context(emptied(options.spool))
+                except OSError as error:
+                    await send_line(to_node, KeeperReport(problem=describe_fault(error, options.spool)))
+                else:
+                    await _keep(options, decoded(line, Orders), lines, to_node)
+                    break
 
 
 async def _keep(
