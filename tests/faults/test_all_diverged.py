@@ -1,13 +1,16 @@
 """Every member's data differs from the log in its own way: the cluster goes on with one's, loses nothing."""
 
+import errno
+
 import pytest
 import trio
 
 from tests.faults.fault_kinds import KINDS
 from tests.faults.fault_rig import Member, Rig, running_rig
 from tests.support.hold import Stage
+from tests.support.waiting import until
 from wolfscale.errors import WolfScaleError
-from wolfscale.replication.lifecycle import clone_step
+from wolfscale.replication.lifecycle import clone_step, recovery_step
 from wolfscale.replication.recovery.node_record import DataState
 
 pytestmark = pytest.mark.faults
@@ -153,3 +156,33 @@ async def test_member_whose_server_does_not_start_holds_up_nobody_who_is_in_doub
         assert any("unusable" in text for text in broken.clone_reasons)
         assert await rig.differences() == []
         assert await _acknowledged(rig) == ["1"]
+
+
+async def test_member_with_a_full_disk_keeps_its_data_although_nobody_has_waited_for_it(monkeypatch) -> None:
+    async with running_rig() as rig:
+        await rig.on_leader(*SETUP, "INSERT INTO app.numbers VALUES (1, 1)")
+        await rig.level()
+        full, *doubtful = rig.members.values()
+        await rig.settled(full, sequence=rig.log.newest_sequence())
+        await _kill_all(rig)
+        recover = recovery_step.recover
+
+        async def recover_unless_full(database, *arguments, **options):
+            if database is full.database:
+                raise OSError(errno.ENOSPC, "No space left on device")
+            return await recover(database, *arguments, **options)
+
+        monkeypatch.setattr(recovery_step, "recover", recover_unless_full)
+        for member in doubtful:
+            await member.records.update(intent="DDL")
+        earlier = len(full.clone_reasons)
+        for member in (full, *doubtful):
+            member.start()
+        rig.log.elect(doubtful[0].number)
+        await until(lambda: full.clone_reasons[earlier:], "the member to say that it does not start")
+        kept = full.directory / "mysql" / "app" / "not-in-a-clone"
+        kept.touch()
+        monkeypatch.undo()
+        await rig.level()
+        assert kept.exists()
+        assert await rig.differences() == []

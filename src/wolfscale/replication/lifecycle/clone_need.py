@@ -67,6 +67,8 @@ class Cloning:
         self._needed_since = trio.current_time()
         if needed.evidence is not None:
             log.warning("this MariaDB's data is in doubt", reason=str(needed))
+        elif needed.hindered:
+            log.warning("this MariaDB does not start, so nobody waits for its data", reason=str(needed))
         elif needed.reason is CloneReason.NO_DATA:
             log.info("this MariaDB's data must be cloned", reason=str(needed))
         else:

@@ -81,6 +81,11 @@ class CloneStep:
         if donor is None:
             await self._do_without_donor()
             return
+        if needed is not None and needed.hindered:
+            # Nobody waits for this data any more, and nothing speaks against it.
+            need.end()
+            condition.become(DatabaseState.STOPPED, condition.reported_reason)
+            return
         if harm := self._harm_of_clone(donor):
             condition.become(DatabaseState.CLONE_NEEDED, f"{needed}; {harm}")
         if harm or need.backs_off:

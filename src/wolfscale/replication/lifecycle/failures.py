@@ -126,8 +126,10 @@ class FailureHandler:
         condition.failed_starts += failure.start_failed or (failure.damaged and step is Step.RECOVER)
         condition.failed_recoveries += step is Step.RECOVER
         if keeps_crashing or self._is_useless():
+            hindered = not keeps_crashing and not condition.failed_starts
             condition.failed_starts = condition.failed_recoveries = self._crashes = 0
-            condition.need_clone(CloneNeeded(reason=CloneReason.UNUSABLE, detail=failure.reason))
+            needed = CloneNeeded(reason=CloneReason.UNUSABLE, detail=failure.reason, hindered=hindered)
+            condition.need_clone(needed)
         now = trio.current_time()
         repeated = now - self._failed_at < REPEATED_FAILURE_SECONDS
         self._failed_at = now

@@ -54,6 +54,7 @@ class CloneNeeded:
         gap: true if the log no longer holds all groups after that position.
         conflicts: true if a group of the log could not be applied to the data.
         exact: true if the position is certain, so that only what the evidence names is in doubt.
+        hindered: true if something else than the data, such as a full disk, keeps the server from starting.
         evidence: the recovery's result, if the data may be repaired; the server is then still running.
     """
 
@@ -63,6 +64,7 @@ class CloneNeeded:
     gap: bool = False
     conflicts: bool = False
     exact: bool = False
+    hindered: bool = False
     evidence: "Recovery | None" = None
 
     def __str__(self) -> str:
