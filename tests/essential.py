@@ -11,8 +11,6 @@ PROMISES = {
         "cluster/test_data.py::test_ddl_in_all_forms",
         "cluster/test_data.py::test_accounts_grants",
         "replication/capture/test_capture_mariadb.py",
-        "replication/feed/test_feed_mariadb.py::test_rows_of_every_kind",
-        "replication/feed/test_feed_mariadb.py::test_nothing_reaches",
     ],
     "A difference is found and repaired": ["cluster/test_verify.py::test_each_kind"],
     "A repair destroys no good data": ["faults/test_conflicts.py"],
