@@ -162,11 +162,11 @@ async def test_clone_after_a_checkpoint_has_a_table_whose_file_was_imported() ->
         ),
         (
             ["DROP DATABASE app", "CREATE DATABASE app", "CREATE TABLE app.t SELECT 1 AS id"],
-            "database app was replaced",
+            "database app was created, replaced",
         ),
         (
             ["CREATE TABLE app.parts (id INT) ENGINE=MyISAM PARTITION BY HASH (id) PARTITIONS 2"],
-            r"table app\.parts was replaced or altered",
+            r"table app\.parts was created, replaced or altered",
         ),
     ],
     ids=["renamed", "replaced", "partitioned"],

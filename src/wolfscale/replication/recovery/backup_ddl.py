@@ -82,7 +82,7 @@ class DdlLog:
         """Count the files at risk as losses; a scratch table that was dropped again in time is none."""
         for name in sorted(self._existing):
             what = "table" if "." in name else "database"
-            self.losses.setdefault(name, f"the {what} {name} was replaced or altered")
+            self.losses.setdefault(name, f"the {what} {name} was created, replaced or altered")
 
     def check(self) -> None:
         """Check what has been read.
