@@ -8,9 +8,9 @@ from tests.soak.timeline import Event
 
 _WRONG = {
     "a traceback": r"Traceback \(most recent call last\)| traceback=",
-    # A repair needs a leader that takes writes. There is none while each voter is in doubt or absent.
+    # Only a member of 0.4.0 has the last reason, when it hears of no voter.
     "a clone without need": (
-        r'must be cloned reason="(?!no data|too far behind|.*no (leader has|member with) its versions)'
+        r'must be cloned reason="(?!no data|too far behind|.*no voter has good data|.*no leader has its vers)'
     ),
     "a change that did not fit": "do not fit|a change is left out|a transaction cannot be applied",
     "a difference that no fault has made": rf"the members' data differs(?!.*\bdemo\.{damage.TABLE}\b)",

@@ -49,7 +49,10 @@ MAX_FAILURES = 3
 """After this many repairs have failed with the same leader, the data is cloned."""
 RETRY_SECONDS = 60.0
 """An automatic repair that has failed, and must not end in a clone, is tried again after this time."""
+VOTER_SECONDS = 30.0
+"""While no member takes writes, a clone waits this long for a voter that may return with good data."""
 _POLL_SECONDS = 0.1
+_LACKS_DATA = frozenset({DatabaseState.CLONE_NEEDED, DatabaseState.CLONING})
 _MAY_LEAD = frozenset(
     {DatabaseState.REPLICA, DatabaseState.PROMOTING, DatabaseState.PRIMARY, DatabaseState.DEMOTING}
 )
@@ -87,6 +90,7 @@ class RepairStep:
         self._failures: Counter[int] = Counter()
         self._given_up_at = -1
         """No repair is tried while the node has made this many clones."""
+        self._voter_due: float | None = None
         self._outcome = RepairOutcome()
 
     @property
@@ -98,13 +102,10 @@ class RepairStep:
 
     def leader(self) -> Peer | None:
         """Return the leader if it takes writes and this member can be compared with it."""
-        cluster, series = self._context.cluster, series_of(self._context.database.version)
-        for peer in cluster.peers():
-            notice = peer.notice
-            is_able = notice.verification is not None and series_of(notice.server_version) == series
-            if notice.writable and notice.term == cluster.term and is_able:
-                return peer
-        return None
+        if (primary := self._primary()) is None or primary.notice.verification is None:
+            return None
+        is_alike = series_of(primary.notice.server_version) == series_of(self._context.database.version)
+        return primary if is_alike else None
 
     async def request(self, names: Collection[TableName], source: str) -> None:
         """Have objects of this replica made equal to those of the leader, whose name must be `source`.
@@ -190,14 +191,14 @@ class RepairStep:
         context, term = self._context, self._context.cluster.term
         # Without a majority a clone would help nobody, and the voters that return may have good data.
         lacks_majority = self.leader() is None and not await self._has_whole_log()
-        if lacks_majority or self._awaits_leader():
+        if lacks_majority or self._awaits_leader() or self._awaits_voter():
             await trio.sleep(_POLL_SECONDS)
             return
         try:
             if self._given_up_at == context.statistics.clones or self._failures[term] >= MAX_FAILURES:
                 raise BeyondRepair(self._outcome.error or f"{MAX_FAILURES} attempts have failed")
             if self.leader() is None:
-                raise BeyondRepair("no member with its versions of MariaDB and WolfScale takes writes")
+                raise BeyondRepair(self._why_no_leader())
             if await self._has_whole_log():
                 await self._repair_recovered(recovery)
                 self._failures.clear()
@@ -217,15 +218,38 @@ class RepairStep:
 
     def _awaits_leader(self) -> bool:
         """Return whether no member takes writes, or a damaged one does, while a better one is about to."""
+        voters = [peer.notice for peer in self._context.cluster.peers() if peer.votes]
+        able = [notice for notice in voters if notice.state in _MAY_LEAD]
+        if (primary := self._primary()) is not None:
+            return any(other.soundness > primary.notice.soundness is Soundness.DAMAGED for other in able)
+        return bool(able) or any(notice.state is DatabaseState.RECOVERING for notice in voters)
+
+    def _awaits_voter(self) -> bool:
+        """Return whether no member takes writes, and a voter that is absent or stopped still has time."""
+        if self._primary() is None and not self._all_voters_lack_data():
+            if self._voter_due is None:
+                self._voter_due = trio.current_time() + VOTER_SECONDS
+            if trio.current_time() < self._voter_due:
+                return True
+        self._voter_due = None
+        return False
+
+    def _why_no_leader(self) -> str:
+        if self._primary() is not None:
+            return "no leader has its versions of MariaDB and WolfScale"
+        if self._all_voters_lack_data():
+            return "no voter has good data"
+        return f"no voter with good data has returned within {VOTER_SECONDS:.0f} s"
+
+    def _primary(self) -> Peer | None:
         cluster = self._context.cluster
-        peers = cluster.peers()
-        able = [peer.notice for peer in peers if peer.votes and peer.notice.state in _MAY_LEAD]
-        for primary in (peer.notice for peer in peers):
-            if primary.writable and primary.term == cluster.term:
-                return any(other.soundness > primary.soundness is Soundness.DAMAGED for other in able)
-        return bool(able) or any(
-            peer.votes and peer.notice.state is DatabaseState.RECOVERING for peer in peers
-        )
+        writable = (peer for peer in cluster.peers() if peer.notice.writable)
+        return next((peer for peer in writable if peer.notice.term == cluster.term), None)
+
+    def _all_voters_lack_data(self) -> bool:
+        cluster = self._context.cluster
+        lacking = sum(peer.votes and peer.notice.state in _LACKS_DATA for peer in cluster.peers())
+        return lacking >= cluster.votes_elsewhere
 
     async def _has_whole_log(self) -> bool:
         with trio.move_on_after(LOG_SECONDS):
