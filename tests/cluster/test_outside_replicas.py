@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 import trio
+from pymysql.constants import COMMAND
+from pymysql.cursors import DictCursor
 from pymysqlreplication import BinLogStreamReader
 from pymysqlreplication.event import MariadbGtidEvent, XidEvent
 from pymysqlreplication.row_event import WriteRowsEvent
@@ -19,7 +21,7 @@ from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import writers_running
 from tests.support.contents import contents, differences
 from tests.support.mariadb import ScratchMariaDB
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import PATIENCE, until
 from wolfscale.demo.accounts import PASSWORD as APP_PASSWORD
 from wolfscale.demo.cluster import Part
 from wolfscale.mysql.client import Connection
@@ -94,6 +96,51 @@ async def test_replica_follows_through_failovers(cluster: ClusterUnderTest, repl
     found = {"replica": await contents(on_replica), "leader": await contents(cluster.on_writable)}
     assert [label for label in differences(found) if " of `demo`." in label] == []
     await cluster.on_writable(["DROP EVENT demo.yearly"])
+
+
+async def test_replica_stops_where_the_cluster_keeps_a_change_that_the_log_lacks(replica):
+    cluster = ClusterUnderTest(nodes=1)
+
+    def status():
+        with replica.pymysql(cursorclass=DictCursor) as connection, connection.cursor() as cursor:
+            cursor.execute("SHOW SLAVE STATUS")
+            return cursor.fetchone()
+
+    try:
+        await cluster.start()
+        await cluster.on_writable(ACCOUNT)
+        await trio.to_thread.run_sync(copy, cluster, 1, replica)
+        follow(cluster, 1, replica)
+        await catch_up(cluster, replica)
+        admin = await cluster.admin(1)
+        cluster.pause(1, Part.NODE)
+        # The server finishes the statement, and waits for an acknowledgement of the frozen node.
+        admin._execute_command(COMMAND.COM_QUERY, "CREATE TABLE demo.unlogged (id INT PRIMARY KEY)")
+        binlogs = cluster.node(1).data_dir
+        await until(
+            lambda: any(b"demo.unlogged" in path.read_bytes() for path in binlogs.rglob("binlog-cluster.1*")),
+            "the server to log the statement",
+        )
+        cluster.kill(1)
+        cluster.launch(1)
+        await cluster.wait_serving()
+        tables = "SHOW TABLES FROM demo WHERE Tables_in_demo IN ('unlogged', 'later')"
+        await cluster.on_writable(["CREATE TABLE demo.later (id INT PRIMARY KEY)"])
+        assert len(await cluster.query(1, tables)) == 2
+        await until(lambda: status()["Last_SQL_Errno"], "the replica to stop")
+        assert status()["Last_SQL_Errno"] == 1590
+        assert status()["Last_SQL_Error"].endswith("copy the data again")
+        assert not replica.execute(tables)
+
+        replica.execute("SET GLOBAL sql_slave_skip_counter=1", "START SLAVE")
+        await cluster.terminate(1)
+        cluster.launch(1)
+        await cluster.wait_serving()
+        await catch_up(cluster, replica)
+        assert replica.execute(tables) == (("later",),)
+    finally:
+        await cluster.stop()
+        cluster.remove_files()
 
 
 def changes(cluster: ClusterUnderTest, number: int, position: str) -> Generator[tuple[str, int], None, None]:

@@ -14,6 +14,7 @@ import trio
 from tests.network.network_cluster import NetworkCluster
 from tests.soak import hurried_node
 from tests.soak.shape import Shape
+from tests.soak.timeline import log_events
 from tests.support.loop_disk import LoopDisk
 from tests.support.releases import RELEASED, source_of
 from tests.support.waiting import until
@@ -144,6 +145,11 @@ class SoakCluster(NetworkCluster):
     def logs(self) -> dict[str, Path]:
         """Return the nodes' logs by name."""
         return {node.name: node.log_path for node in self.plan.nodes}
+
+    def last_resorts(self) -> list[float]:
+        """Return the times at which the cluster went on with data in doubt, since nobody had better."""
+        events = (event for name, path in self.logs().items() for event in log_events(name, path))
+        return [event.at for event in events if "the cluster goes on with this member's data" in event.text]
 
     def server_log(self, number: int) -> Path:
         """Return the error log of a member's MariaDB."""

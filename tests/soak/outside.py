@@ -15,6 +15,7 @@ from tests.support.waiting import PATIENCE, until
 
 LOG_IS_GONE = "the log does not have"
 """Error 1236 has these words when the log has dropped what a replica needs next."""
+INCIDENT = 1590
 
 
 class OutsideReplica:
@@ -42,13 +43,14 @@ class OutsideReplica:
             await trio.sleep(2)
             async with self._in_use:
                 status = await in_thread(self._status)
-                assert not status["Last_SQL_Errno"], f"the outside replica stops: {status['Last_SQL_Error']}"
-                if status["Slave_IO_Running"] != "Yes":
+                is_excused = status["Last_SQL_Errno"] == INCIDENT and self._cluster.last_resorts()
+                assert is_excused or not status["Last_SQL_Errno"], status["Last_SQL_Error"]
+                if status["Slave_IO_Running"] != "Yes" and not is_excused:
                     self._timeline.note("outside", status["Last_IO_Error"])
                     await self._follow()
 
     async def contents_at(self, sequence: int) -> Contents:
-        """Return the contents once a transaction is applied. Only a log that is gone excuses a new copy."""
+        """Return the contents once a transaction is applied. Only the manual's causes excuse a new copy."""
         refused = set()
 
         async def has_ended() -> bool:
@@ -56,16 +58,19 @@ class OutsideReplica:
             if status["Last_IO_Errno"] == 1236 and LOG_IS_GONE in status["Last_IO_Error"]:
                 refused.add(status["Master_Port"])
             [[(position,)]] = await run_on_plain(self._server, ["SELECT @@gtid_slave_pos"])
-            return int(position.rpartition("-")[2]) >= sequence or is_left_behind()
+            return int(position.rpartition("-")[2]) >= sequence or why_left_behind()
 
-        def is_left_behind() -> bool:
-            return len(refused) == len(self._cluster.shape.servers)
+        def why_left_behind() -> str:
+            if self._status()["Last_SQL_Errno"] == INCIDENT:
+                return "the cluster has gone on with data in doubt"
+            is_refused = len(refused) == len(self._cluster.shape.servers)
+            return "no member has the log that the replica needs" if is_refused else ""
 
         await until(
             has_ended, lambda: f"the outside replica: {self._status()}", seconds=2 * PATIENCE, every=0.2
         )
-        if is_left_behind():
-            self._timeline.tell("outside", "no member has the log that the replica needs: it is copied anew")
+        if why := why_left_behind():
+            self._timeline.tell("outside", f"{why}: it is copied anew")
             async with self._in_use:
                 self.close()
                 self._server = self._new_server()

@@ -110,4 +110,8 @@ class Restores:
             for damaged, repaired in self._damaged_periods
         ):
             return "a backup of damaged rows stays restorable after their repair"
+        if failure.startswith(("differs", "cannot be restored")) and any(
+            backup.began_at < at for at in self._cluster.last_resorts()
+        ):
+            return "a backup stays restorable past the point at which the cluster kept data in doubt"
         return None

@@ -116,11 +116,11 @@ def build_event(
     return event + _UINT32.pack(zlib.crc32(event)) if checksum else event
 
 
-def with_body(event: bytes, body: bytes) -> bytes:
-    """Return an event with another body, and the length and checksum that belong to it."""
+def with_body(event: bytes, body: bytes, event_type: int | None = None) -> bytes:
+    """Return an event with another body and perhaps type, and the length and checksum that belong to it."""
     header = parse_header(event)
     return build_event(
-        header.type,
+        header.type if event_type is None else event_type,
         body,
         server_id=header.server_id,
         flags=header.flags,

@@ -36,7 +36,7 @@ class LogRequest(msgspec.Struct, frozen=True, kw_only=True):
             waits until it has reached this position.
         annotations: whether the replica wants Annotate_rows events.
         gtids: whether the replica understands Gtid events.
-        dummy_events: whether comments replace the statements that only the cluster's members need.
+        dummy_events: whether other events replace the statements that only the cluster's members need.
         until: where the dump begins and ends, if the replica has an UNTIL position.
         periodic: whether the reader comes back every few seconds, so that its visit is not worth logging.
     """

@@ -17,6 +17,7 @@ from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.members.candidates import sounder_than
 from wolfscale.replication.members.cluster import Peer
+from wolfscale.replication.members.notice import Doubt
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.boot import move, recover, settle_recovery
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, latest
@@ -177,6 +178,7 @@ class CloneStep:
             f"replaying what may have been half done, since nobody has better: {needed}",
         )
         term, until = cluster.term, condition.committed.value
+        owes_incident = records.current.owes_incident or self._need.worth.doubt is not Doubt.NAMED
         recovery = await recover(database, records, number=cluster.number)
         context.settings.on_start()
         context.emptied_tables.on_start()
@@ -195,7 +197,7 @@ class CloneStep:
                     place=functools.partial(move, database, records),
                     force=needed.conflicts,
                 )
-        await records.update(taken=False, differs="", lineage=term)
+        await records.update(taken=False, differs="", lineage=term, owes_incident=owes_incident)
         await self._settings.apply()
         condition.become(DatabaseState.REPLICA)
         log.warning("the cluster goes on with this member's data", position=await database.position())

@@ -16,6 +16,7 @@ from wolfscale.replication.capture.capture import Capture
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.mariadb.client_sessions import ClientSession, OpenTransaction
 from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.mariadb.incident import INCIDENT
 from wolfscale.replication.mariadb.lock_waits import are_named_locks_held
 from wolfscale.replication.recovery.boot import begin_tenure
 from wolfscale.replication.recovery.node_record import RecordStore
@@ -85,6 +86,10 @@ async def become_primary(
         await trio.sleep(DRAIN_RETRY_SECONDS / 10)
     await _end_sessions_past_proxies(database)
     await database.write_marker(term, node)
+    if records.current.owes_incident:
+        async with await database.connect() as connection:
+            await connection.query(INCIDENT)
+        await records.update(owes_incident=False)
     await database.events.enable()
     await database.set_read_only(False)
     return capture

@@ -175,6 +175,7 @@ class NodeRecord(msgspec.Struct, frozen=True, kw_only=True):
         repair: the scope of `differs` and `taken`; None if it is unknown.
         swap: the progress of swapping in a clone; the data is `UNFINISHED` meanwhile.
         lineage: the term of the last choice of doubtful data from which this data descends; 0 if none.
+        owes_incident: true if the chosen data may have changes that the log lacks, until the log says so.
         concerns: what this member has seen against its data.
     """
 
@@ -196,6 +197,7 @@ class NodeRecord(msgspec.Struct, frozen=True, kw_only=True):
     repair: Repairing | None = None
     swap: Swap | None = None
     lineage: int = 0
+    owes_incident: bool = False
     concerns: tuple[Concern, ...] = ()
 
 
