@@ -6,12 +6,16 @@ from collections.abc import Iterable, Iterator
 from tests.soak import damage
 from tests.soak.timeline import Event
 
+_NEEDS = (
+    "no data",
+    "too far behind",
+    ".*cannot be repaired: .*the log no longer",
+    ".*no voter has good data",
+    ".*no leader has its versions",  # a member of 0.4.0 says this when it hears of no voter
+)
 _WRONG = {
     "a traceback": r"Traceback \(most recent call last\)| traceback=",
-    # Only a member of 0.4.0 has the last reason, when it hears of no voter.
-    "a clone without need": (
-        r'must be cloned reason="(?!no data|too far behind|.*no voter has good data|.*no leader has its vers)'
-    ),
+    "a clone without need": rf'must be cloned reason="(?!{"|".join(_NEEDS)})',
     "a change that did not fit": "do not fit|a change is left out|a transaction cannot be applied",
     "a difference that no fault has made": rf"the members' data differs(?!.*\bdemo\.{damage.TABLE}\b)",
     "corruption": "a table is corrupt",

@@ -53,6 +53,8 @@ def test_ledger_that_contradicts_the_responses_is_refused(ledger, keys, words):
         ([EMPTY, CLONED, EMPTY, CLONED], 1),
         ([EMPTY.replace("no data", "too far behind"), CLONED], 0),
         ([EMPTY.replace("no data", "diverged")], 1),
+        ([EMPTY.replace("no data", "unsettled: DDL; it cannot be repaired: the log no longer has it")], 0),
+        ([EMPTY.replace("no data", "unsettled: DDL; it cannot be repaired: 3 attempts have failed")], 1),
         (["Traceback (most recent call last):"], 1),
         (['error   proxy: a session failed error=KeyError traceback="run (a.py:1)"'], 1),
         (["error   replication.verify: the members' data differs table=demo.prices members=node-2"], 0),

@@ -297,6 +297,12 @@ def test_decision_follows_its_table(row: str) -> None:
         assert outcome == expected
 
 
+@pytest.mark.parametrize(("first_index", "is_gone"), [(1, False), (40, True)])
+def test_doubt_says_whether_the_log_is_too_short_for_a_repair(first_index, is_gone):
+    record, log = _replica(differs="error 1032"), replace(_log(), first_index=first_index)
+    assert ("the log no longer has" in str(decide(_recovered(replicated=3), record, log))) == is_gone
+
+
 @given(
     committed=st.integers(4, 12),
     settled=st.integers(4, 12),

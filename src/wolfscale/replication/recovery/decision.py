@@ -30,6 +30,10 @@ class CloneReason(StrEnum):
     """The server does not start on its data."""
 
 
+REPAIRABLE = frozenset({CloneReason.UNSETTLED, CloneReason.DIVERGED})
+"""For these reasons a repair may take the place of the clone."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Position:
     """A position is the last group in a server's data: all groups up to it are complete, and none follow.
@@ -179,7 +183,11 @@ def decide(recovery: Recovery, record: NodeRecord, log: LogEvidence) -> Outcome:
     if isinstance(outcome, CloneNeeded):
         # Data that lacks the rows of a table is of no more use as a last resort than data without its log.
         half_done = record.repair is not None and record.repair.half_done
-        return replace(outcome, gap=half_done or has_gap(outcome.position, log))
+        gap = has_gap(outcome.position, log)
+        if gap and outcome.reason in REPAIRABLE:
+            detail = f"{outcome.detail}; it cannot be repaired: the log no longer has what it lacks"
+            outcome = replace(outcome, detail=detail)
+        return replace(outcome, gap=half_done or gap)
     return outcome
 
 

@@ -3,7 +3,7 @@
 from wolfscale.mysql.binlog.gtid import parse_gtid
 from wolfscale.replication.log.group_tables import GroupsDropped, GroupTables, visit_groups
 from wolfscale.replication.log.interface import ReplicatedLog
-from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, Recovery, has_gap
+from wolfscale.replication.recovery.decision import REPAIRABLE, CloneNeeded, Recovery, has_gap
 from wolfscale.replication.recovery.log_evidence import CommittedLog
 from wolfscale.replication.recovery.node_record import NodeRecord
 from wolfscale.replication.recovery.scope import EVERYTHING, Scope
@@ -15,7 +15,7 @@ def may_be_repaired(needed: CloneNeeded, recovery: Recovery, record: NodeRecord,
     A comparison cannot find writes that the disk has lost, nor change what an XA transaction has prepared.
     """
     return (
-        needed.reason in {CloneReason.UNSETTLED, CloneReason.DIVERGED}
+        needed.reason in REPAIRABLE
         and not has_gap(needed.position, CommittedLog(log, complete=False))
         and not (record.intent and record.intent_scope is None)
         and not recovery.tail.has_xa
