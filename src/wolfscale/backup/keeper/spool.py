@@ -50,7 +50,8 @@ def put_bytes(directory: Remote, name: str, data: bytes, spool: Path) -> None:
     Raises:
         StoreFailed, OSError: the upload failed.
     """
-    with tempfile.NamedTemporaryFile(dir=spool) as file:
-        file.write(data)
-        file.flush()
-        directory.put(Path(file.name), name)
+    # A NamedTemporaryFile that cannot be written stays until it is collected, and may then log a traceback.
+    with scratch_directory(spool) as place:
+        file = place / "upload"
+        file.write_bytes(data)
+        directory.put(file, name)
