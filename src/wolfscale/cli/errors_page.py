@@ -97,8 +97,8 @@ PROXY: Final = (
     ),
     Row(
         BackendUnavailable(""),
-        "no MariaDB answers the login within 10 s, or accounts cannot be read for 5 s. Logins also wait "
-        "while a `CREATE USER` or `GRANT` waits for a majority",
+        "no MariaDB answers the login or has its account within 10 s, or accounts cannot be read for 5 s. "
+        "Logins also wait while a `CREATE USER` or `GRANT` waits for a majority",
         "try again. If it stays, see `wolfscale status`",
     ),
     Row(

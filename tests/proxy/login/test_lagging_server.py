@@ -4,6 +4,7 @@ import threading
 from collections.abc import Sequence
 from dataclasses import replace
 
+import pymysql
 import pytest
 
 from tests.support.proxy.pair import LIMITS, Pair, cluster, rows
@@ -95,5 +96,25 @@ async def test_account_that_is_not_applied_yet_is_waited_for(
                     looked_up.set()
                     applying.join()
                 rows(connection, "DROP USER late")
+
+        await proxy.run(client)
+
+
+async def test_account_that_is_not_applied_in_time_gets_an_error_that_names_the_lag(servers, monkeypatch):
+    monkeypatch.setattr(dialogue, "APPLY_SECONDS", 0.1)
+    async with cluster(servers) as proxy:
+
+        def client():
+            with proxy.connect() as connection:
+                servers.replica.execute("STOP SLAVE SQL_THREAD")
+                try:
+                    rows(connection, "CREATE USER later IDENTIFIED BY 'secret'")
+                    with pytest.raises(pymysql.MySQLError, match=r"1053.*behind the leader"):
+                        proxy.connect(user="later", password="secret", database=None)
+                finally:
+                    servers.replica.execute("START SLAVE SQL_THREAD")
+                servers.catch_up()
+                proxy.connect(user="later", password="secret", database=None).close()
+                rows(connection, "DROP USER later")
 
         await proxy.run(client)

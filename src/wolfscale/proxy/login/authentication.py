@@ -325,7 +325,7 @@ async def prove(
         accounts: an earlier result of `find_accounts`, if there is one.
 
     Raises:
-        BackendUnavailable: the accounts cannot be read now.
+        BackendUnavailable: the accounts cannot be read now, or the local server has not caught up in time.
         ProxyError, ServerError, ConnectionLost: as `verify`.
     """
     committed = backends.views.progress.known_sequence
@@ -335,7 +335,16 @@ async def prove(
         if not connection.leader:
             raise
     await _wait_applied(backends, committed)
-    return await verify(connection, await find_accounts(backends, user), user, proof)
+    is_behind = backends.views.progress.applied_sequence < committed
+    try:
+        return await verify(connection, await find_accounts(backends, user), user, proof)
+    except ProxyError as error:
+        if not is_behind:
+            raise
+        raise BackendUnavailable(
+            "This node's MariaDB is behind the leader, and may lack the newest change of the account "
+            f"'{user}': try again, or connect to another node"
+        ) from error
 
 
 async def _wait_applied(backends: Backends, committed: int) -> None:
