@@ -68,6 +68,7 @@ CONFLICT = history(TRANSFER, failed(committed(2, read(1, A), until=20), 1020, A)
 FAILED_READ = history(TRANSFER, failed(committed(2, read(1, A)), 1213))
 
 VALID = {
+    "stale snapshot in a silence": replace(STALE, silences=[ALWAYS]),
     "old snapshot": history(TRANSFER, committed(2, read(1, A), read(20, B))),
     "commit seen before its response": history(SLOW, committed(2, read(20, A, 1))),
     "commit not seen before its response": history(SLOW, committed(2, read(20, A))),
@@ -121,6 +122,11 @@ INVALID = {
     "1020 missing with snapshot isolation": (Kind.CYCLE, isolated(CURRENT_READ)),
     "stale snapshot": (Kind.REAL_TIME, STALE),
     "stale snapshot at a failover": (Kind.REAL_TIME, at_failover(STALE)),
+    "stale snapshot after a silence": (Kind.REAL_TIME, replace(STALE, silences=[at(1)])),
+    "stale snapshot of a writer in a silence": (
+        Kind.REAL_TIME,
+        replace(history(TRANSFER, committed(2, read(20, A), write(21, B)), b=(1, 2)), silences=[ALWAYS]),
+    ),
     "snapshot older than an earlier one": (
         Kind.REAL_TIME,
         history(SLOW, committed(2, read(20, A, 1)), committed(3, read(30, B))),

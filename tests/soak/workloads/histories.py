@@ -79,7 +79,12 @@ class Transfers(Workload):
     def step(self, client: Client, chance: random.Random) -> None:
         begins = chance.random() < 0.5
         client.autocommit(begins)
-        self._tellers.transact(client, chance, chance.choice(TRANSFER_SHARES), begins=begins)
+        began = self._tellers.now()
+        try:
+            self._tellers.transact(client, chance, chance.choice(TRANSFER_SHARES), begins=begins)
+        finally:
+            if self.stage.silence:
+                self._history.silences.append(Span(began, self._tellers.now()))
 
     async def check(self, leader: int) -> None:
         # Faults follow each other so closely that any transaction may have been replayed.

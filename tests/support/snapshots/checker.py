@@ -5,7 +5,8 @@ version that was read puts its reader after the commit that made it, and before 
 A history is valid if the events have an order that agrees with all of this.
 
 A change of the leader permits two things more: the errors of a failover, and a replay, which takes the
-snapshot again. All reads of a replayed transaction must still agree with one snapshot.
+snapshot again. All reads of a replayed transaction must still agree with one snapshot. A leader that does not
+know of its successor may give an old snapshot to a transaction that commits no change.
 """
 
 import graphlib
@@ -150,8 +151,9 @@ class _Checker:
         snapshot = f"snapshot of {number}"
         events: list[str] = []
         written: dict[int, tuple[Write, list[str]]] = {}
+        may_be_stale = not applied and any(map(transaction.span.overlaps, self._history.silences))
         for step in transaction.steps:
-            span = step.span
+            span = Span(0, step.span.end) if may_be_stale else step.span
             if self._meets_leader_change(transaction):
                 span = Span(span.start, transaction.span.end)
             if isinstance(step, Write):

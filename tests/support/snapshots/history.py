@@ -89,6 +89,7 @@ class History:
         snapshot_isolation: This is the value of `innodb_snapshot_isolation`.
         leader_changes: The cluster changed its leader within each of these spans.
         failover_errors: A transaction may get these errors within such a span.
+        silences: Within each of these spans a leader may not have known of its successor.
     """
 
     snapshot_isolation: bool
@@ -96,3 +97,4 @@ class History:
     final: dict[int, Row] = field(default_factory=dict)
     leader_changes: list[Span] = field(default_factory=list)
     failover_errors: frozenset[int] = frozenset({DEADLOCK, OUTCOME_UNKNOWN})
+    silences: list[Span] = field(default_factory=list)
