@@ -1,5 +1,7 @@
 """Members, restores and the outside replica are compared with the leader in all that clients have made."""
 
+from datetime import datetime
+
 from tests.soak.workloads.scripted import ACCOUNT_PREFIX
 from tests.support.contents import Contents, differences
 
@@ -17,4 +19,6 @@ def _made_by_clients(found: Contents) -> Contents:
             kept[label] = [row for row in rows if ACCOUNT_PREFIX in repr(row)]
         elif label == "schemas":
             kept[label] = [row for row in rows if "wolfscale" not in row]
+        elif label == "triggers":  # a dump does not keep the time of their creation
+            kept[label] = [[value for value in row if not isinstance(value, datetime)] for row in rows]
     return kept
