@@ -1,10 +1,11 @@
-"""A recovery drops the copy of a table that the killed server was altering."""
+"""A recovery drops the copy of a table that the killed server, or a donor, was altering."""
 
 import pytest
 import trio
 
 from tests.support.held_alters import PROCESSES
-from tests.support.single_server import fresh_node, run_until_killed
+from tests.support.replication.clones import clone
+from tests.support.single_server import fresh_node, run_until_killed, scratch_node
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.mariadb
@@ -37,3 +38,24 @@ async def test_fact_16_recovery_drops_the_copy_of_an_alter(definition, is_logged
         async with await database.connect() as client:
             for statement in ("SET sql_log_bin = 0", "USE `grün-1`", "DELETE FROM t", "DELETE FROM up"):
                 assert (await client.query(statement)).affected_rows == statement.startswith("DELETE")
+
+
+async def test_clone_during_an_alter_can_add_the_same_foreign_key():
+    key = "ALTER TABLE t ADD CONSTRAINT to_up FOREIGN KEY (up) REFERENCES up (id)"
+    endless = "ADD h CHAR(128) AS (SHA2(REPEAT(n, 1000000), 512)) PERSISTENT"
+    async with fresh_node() as donor, scratch_node(donor.log) as recipient:
+        await donor.boot()
+        async with donor.primary(5) as primary, await primary.client() as altering:
+            for statement in (*SCHEMA, "CREATE TABLE t (n INT, up INT)"):
+                await altering.query(statement)
+            await altering.query("INSERT INTO t (n) SELECT seq FROM seq_1_to_99999")
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(run_until_killed, altering, f"{key}, {endless}")
+                await until(lambda: donor.database.value(f"{PROCESSES} state = 'copy to tmp table'"))
+                await clone(donor, recipient, lambda: 5)
+                await donor.database.sessions.kill(altering.connection_id)
+        await recipient.boot()
+        async with await recipient.database.connect() as client:
+            for statement in ("SET sql_log_bin = 0", "USE `grün-1`", key):
+                await client.query(statement)
+            assert (await client.query("SELECT COUNT(*) FROM t")).value == "99999"

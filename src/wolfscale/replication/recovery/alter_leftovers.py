@@ -1,8 +1,9 @@
-"""This module drops the copies of tables that a killed server was altering.
+"""This module drops the copies of tables that a killed server, or the donor of a clone, was altering.
 
 MariaDB would drop them from its DDL log, but the boot with `--tc-heuristic-recover` deletes that log unread.
 Such a copy may be as large as its table, and has its foreign keys. It never holds the only rows: the old
-table is kept, under another name, until the copy has taken its place.
+table is kept, under another name, until the copy has taken its place. A clone has no files of the copy,
+but InnoDB's dictionary still has it.
 """
 
 from pathlib import Path
@@ -18,6 +19,7 @@ log = logs.logger("wolfscale.replication.orphans")
 
 _FILE_NAME = "#mysql50#"
 """MariaDB takes the rest of a name with this prefix as the name of a file."""
+_IN_DICTIONARY = "SELECT name FROM information_schema.innodb_sys_tables WHERE name LIKE '%/#sql-alter-%'"
 
 
 async def drop_alter_leftovers(database: Database) -> None:
@@ -28,8 +30,12 @@ async def drop_alter_leftovers(database: Database) -> None:
         OSError: a file cannot be read or deleted.
     """
     copies = await trio.to_thread.run_sync(_copies, database.data_directory)
+    for (found,) in (await database.query(_IN_DICTIONARY)).rows:
+        directory, _, name = (found or "").partition("#P#")[0].partition("/")
+        copies.setdefault((directory, name), [])
     for (directory, name), paths in copies.items():
-        log.info("dropping the copy of an ALTER that did not finish", path=paths[0])
+        shown = database.data_directory / directory / name
+        log.info("dropping the copy of an ALTER that did not finish", path=shown)
         async with await database.connect() as connection:
             # A prepared XA transaction may hold a lock on a table that a foreign key refers to.
             await connection.query("SET sql_log_bin=0, foreign_key_checks=0, innodb_lock_wait_timeout=1")
@@ -40,7 +46,7 @@ async def drop_alter_leftovers(database: Database) -> None:
                     f"DROP TABLE IF EXISTS {identifier(schema)}.{identifier(_FILE_NAME + name)}"
                 )
             except ServerError as error:
-                log.warning("the copy stays until the next recovery", path=paths[0], reason=str(error))
+                log.warning("the copy stays until the next recovery", path=shown, reason=str(error))
         # InnoDB does not know a file whose creation it had not logged yet.
         known = f"SUBSTRING_INDEX(name, '#P#', 1) = {literal(f'{directory}/{name}')}"
         if not await database.value(f"SELECT 1 FROM information_schema.innodb_sys_tables WHERE {known}"):
