@@ -17,7 +17,7 @@ from tests.support.cluster.proxy import rows, status
 from tests.support.contents import Contents, contents, differences
 from wolfscale.demo.plan import LOOPBACK
 
-ALREADY_DONE = {1050, 1051, 1054, 1060, 1061, 1068, 1091, 1146, 1176, 1826, 1005, 1141, 1147, 4092}
+ALREADY_DONE = {1050, 1051, 1054, 1060, 1061, 1068, 1091, 1146, 1176, 1826, 1141, 1147, 4092}
 """A statement gets one of these errors if an attempt whose outcome was unknown has been executed."""
 ACCOUNT_PREFIX = "soak_"
 
@@ -53,7 +53,9 @@ class Scripted(Workload):
         try:
             rows(client, sql)
         except pymysql.MySQLError as error:
-            if not (self._in_doubt and error.args[0] in ALREADY_DONE and "No space" not in str(error)):
+            # A full disk gives error 1005 too, and only errno 121 means that the foreign key exists.
+            is_done = error.args[0] in ALREADY_DONE or (error.args[0] == 1005 and "errno: 121" in str(error))
+            if not (self._in_doubt and is_done):
                 self._in_doubt |= error.args[0] not in NOT_RUN
                 raise
         self._in_doubt = False
