@@ -28,6 +28,7 @@ from wolfscale.replication.log.group_reader import LoggedGroup, short_group
 from wolfscale.replication.mariadb.alter_conflicts import AlterConflicts
 from wolfscale.replication.mariadb.alter_connection import AlterConnection
 from wolfscale.replication.mariadb.replica_threads import BESIDE
+from wolfscale.replication.members.cluster import primary_of
 from wolfscale.replication.members.notice import MemberNotice
 
 log = logs.logger("wolfscale.replication.alter")
@@ -167,9 +168,8 @@ class FollowerAlters:
             self._changes.notify()
 
     def _primary(self) -> MemberNotice | None:
-        cluster = self._context.cluster
-        notices = (peer.notice for peer in cluster.peers())
-        return next((notice for notice in notices if notice.writable and notice.term == cluster.term), None)
+        primary = primary_of(self._context.cluster)
+        return primary.notice if primary is not None else None
 
     def _may_run(self) -> bool:
         return self._database.applier.allows_others

@@ -30,7 +30,7 @@ from wolfscale.replication.lifecycle.repair_orders import RepairOrders
 from wolfscale.replication.lifecycle.replica import Replica
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
 from wolfscale.replication.members.candidates import newest_lineage
-from wolfscale.replication.members.cluster import Peer
+from wolfscale.replication.members.cluster import Peer, primary_of
 from wolfscale.replication.members.notice import Cause, Soundness
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.boot import make_durable, settle_recovery
@@ -102,7 +102,7 @@ class RepairStep:
 
     def leader(self) -> Peer | None:
         """Return the leader if it takes writes and this member can be compared with it."""
-        if (primary := self._primary()) is None or primary.notice.verification is None:
+        if (primary := primary_of(self._context.cluster)) is None or primary.notice.verification is None:
             return None
         is_alike = series_of(primary.notice.server_version) == series_of(self._context.database.version)
         return primary if is_alike else None
@@ -220,13 +220,13 @@ class RepairStep:
         """Return whether no member takes writes, or a damaged one does, while a better one is about to."""
         voters = [peer.notice for peer in self._context.cluster.peers() if peer.votes]
         able = [notice for notice in voters if notice.state in _MAY_LEAD]
-        if (primary := self._primary()) is not None:
+        if (primary := primary_of(self._context.cluster)) is not None:
             return any(other.soundness > primary.notice.soundness is Soundness.DAMAGED for other in able)
         return bool(able) or any(notice.state is DatabaseState.RECOVERING for notice in voters)
 
     def _awaits_voter(self) -> bool:
         """Return whether no member takes writes, and a voter that is absent or stopped still has time."""
-        if self._primary() is None and not self._all_voters_lack_data():
+        if primary_of(self._context.cluster) is None and not self._all_voters_lack_data():
             if self._voter_due is None:
                 self._voter_due = trio.current_time() + VOTER_SECONDS
             if trio.current_time() < self._voter_due:
@@ -235,16 +235,11 @@ class RepairStep:
         return False
 
     def _why_no_leader(self) -> str:
-        if self._primary() is not None:
+        if primary_of(self._context.cluster) is not None:
             return "no leader has its versions of MariaDB and WolfScale"
         if self._all_voters_lack_data():
             return "no voter has good data"
         return f"no voter with good data has returned within {VOTER_SECONDS:.0f} s"
-
-    def _primary(self) -> Peer | None:
-        cluster = self._context.cluster
-        writable = (peer for peer in cluster.peers() if peer.notice.writable)
-        return next((peer for peer in writable if peer.notice.term == cluster.term), None)
 
     def _all_voters_lack_data(self) -> bool:
         cluster = self._context.cluster

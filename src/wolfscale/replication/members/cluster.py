@@ -112,3 +112,9 @@ class Cluster(Protocol):
 
     async def report_ready(self) -> None:
         """Report to the leader that this learner's data is complete, so that it becomes a voter."""
+
+
+def primary_of(cluster: Cluster) -> Peer | None:
+    """Return the peer that takes writes in this node's current term, or None."""
+    writable = (peer for peer in cluster.peers() if peer.notice.writable)
+    return next((peer for peer in writable if peer.notice.term == cluster.term), None)
