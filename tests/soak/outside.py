@@ -58,10 +58,10 @@ class OutsideReplica:
             if status["Last_IO_Errno"] == 1236 and LOG_IS_GONE in status["Last_IO_Error"]:
                 refused.add(status["Master_Port"])
             [[(position,)]] = await run_on_plain(self._server, ["SELECT @@gtid_slave_pos"])
-            return int(position.rpartition("-")[2]) >= sequence or why_left_behind()
+            return int(position.rpartition("-")[2]) >= sequence or why_left_behind(status)
 
-        def why_left_behind() -> str:
-            if self._status()["Last_SQL_Errno"] == INCIDENT:
+        def why_left_behind(status: dict) -> str:
+            if status["Last_SQL_Errno"] == INCIDENT:
                 return "the cluster has gone on with data in doubt"
             is_refused = len(refused) == len(self._cluster.shape.servers)
             return "no member has the log that the replica needs" if is_refused else ""
@@ -69,7 +69,7 @@ class OutsideReplica:
         await until(
             has_ended, lambda: f"the outside replica: {self._status()}", seconds=2 * PATIENCE, every=0.2
         )
-        if why := why_left_behind():
+        if why := why_left_behind(await in_thread(self._status)):
             self._timeline.tell("outside", f"{why}: it is copied anew")
             async with self._in_use:
                 self.close()
