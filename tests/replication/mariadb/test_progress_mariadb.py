@@ -4,7 +4,7 @@ import os
 import shutil
 import signal
 import subprocess
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
@@ -32,6 +32,21 @@ pytestmark = pytest.mark.mariadb
 SECONDS = 1.0
 """A primary is judged after twice as long, and has half of it to answer a question."""
 TERM = 5
+LARGE_ROW = "INSERT INTO app.t VALUES (REPEAT('x', 6000))"
+"""The row fits into its table's file and the binlog cache, but not into the binlog's last block."""
+
+
+@pytest.fixture
+def disk() -> Iterator[LoopDisk]:
+    place = scratch()
+    try:
+        if reason := why_unavailable(place):
+            pytest.skip(reason)
+        made = LoopDisk(place / "disk.img", place / "disk", size_mb=512)
+        yield made
+        made.remove()
+    finally:
+        shutil.rmtree(place)
 
 
 @asynccontextmanager
@@ -43,10 +58,7 @@ async def watched_primary(
         await node.boot()
         async with node.primary(TERM) as primary, trio.open_nursery() as nursery:
             held_up = HeldUp()
-            watch = Progress(
-                node.database, primary.capture, term=TERM, node="node-1", seconds=SECONDS, held_up=held_up
-            )
-            nursery.start_soon(watch.run)
+            nursery.start_soon(_watchdog(node, primary, held_up).run)
             yield node, primary, held_up, nursery
             nursery.cancel_scope.cancel()
 
@@ -127,22 +139,62 @@ async def test_silent_primary_is_spared_marker_rows_only_while_no_session_runs_a
 
 @pytest.mark.faults
 async def test_lock_of_a_backup_does_not_hide_a_disk_that_takes_no_writes(
-    monkeypatch: pytest.MonkeyPatch,
+    monkeypatch: pytest.MonkeyPatch, disk: LoopDisk
 ) -> None:
     monkeypatch.setattr(watchdog, "DISK_SECONDS", SECONDS)
-    place = scratch()
-    reason = why_unavailable(place)
-    if reason is not None:
-        shutil.rmtree(place)
-        pytest.skip(reason)
-    disk = LoopDisk(place / "disk.img", place / "disk", size_mb=512)
-    try:
-        with pytest.raises(BaseExceptionGroup) as raised:
-            await _freeze_under_backup(disk)
-        assert raised.value.split(NoProgress)[1] is None
-    finally:
-        disk.remove()
-        shutil.rmtree(place)
+    with pytest.raises(BaseExceptionGroup) as raised:
+        await _freeze_under_backup(disk)
+    assert raised.value.split(NoProgress)[1] is None
+
+
+@pytest.mark.faults
+@pytest.mark.parametrize(
+    ("write", "statement"),
+    [
+        (LARGE_ROW, "CREATE USER late"),
+        (LARGE_ROW, "FLUSH TABLES WITH READ LOCK"),
+        (
+            f"CREATE USER {', '.join(f'employee_{number}' for number in range(500))}",
+            "GRANT USAGE ON *.* TO late",
+        ),
+    ],
+    ids=["account statement behind the binlog", "backup behind the binlog", "grant table"],
+)
+async def test_lock_does_not_hide_a_write_that_waits_for_disk_space(write, statement, disk) -> None:
+    async with fresh_node(disk.mount_point) as node:
+        await node.boot()
+        async with (
+            node.primary(TERM) as primary,
+            await primary.client() as writer,
+            await primary.client() as holder,
+            trio.open_nursery() as nursery,
+        ):
+            await primary.execute("CREATE DATABASE app", "CREATE TABLE app.t (noise BLOB)")
+            await node.database.write_marker(TERM, "node-1")
+            disk.fill()
+            nursery.start_soon(_run, writer, write)
+            await until(lambda: _state(node, writer, "Waiting for someone to free space"))
+            disk.make_room()
+            nursery.start_soon(_run, holder, statement)
+            await until(lambda: _runs(node, statement))
+            held_up = HeldUp()
+            with pytest.raises(BaseExceptionGroup) as raised:
+                await _watch_until_held_up(_watchdog(node, primary, held_up), held_up)
+            assert raised.value.split(NoProgress)[1] is None
+            nursery.cancel_scope.cancel()
+
+
+def _watchdog(node: Node, primary: Primary, held_up: HeldUp) -> Progress:
+    return Progress(
+        node.database, primary.capture, term=TERM, node="node-1", seconds=SECONDS, held_up=held_up
+    )
+
+
+async def _watch_until_held_up(watch: Progress, held_up: HeldUp) -> None:
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(watch.run)
+        await until(lambda: held_up.lasts)
+        nursery.cancel_scope.cancel()
 
 
 async def _stranger(node: Node, primary: Primary) -> Connection:
@@ -194,6 +246,11 @@ async def _held_up_by(held_up: HeldUp, other_than: Connection | None = None) -> 
 async def _state(node: Node, connection: Connection, state: str) -> bool:
     rows = (await node.database.query("SHOW PROCESSLIST")).mappings()
     return any(row["Id"] == str(connection.connection_id) and row["State"] == state for row in rows)
+
+
+async def _runs(node: Node, statement: str) -> bool:
+    rows = (await node.database.query("SHOW PROCESSLIST")).mappings()
+    return any(row["Info"] == statement for row in rows)
 
 
 async def _run(connection: Connection, statement: str) -> None:

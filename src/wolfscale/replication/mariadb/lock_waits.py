@@ -105,6 +105,16 @@ def waits_for_session(state: str | None) -> bool:
     return _WAITS_FOR_SESSION.match(state or "") is not None
 
 
+async def is_disk_space_awaited(query: Query) -> bool:
+    """Return whether a write of any session has found its disk full, and sleeps before it tries again.
+
+    Raises:
+        ServerError, ConnectionLost: the query failed.
+    """
+    sql = "SELECT id FROM information_schema.processlist WHERE state = 'Waiting for someone to free space'"
+    return bool((await query(sql)).rows)
+
+
 async def are_named_locks_held(query: Query) -> bool:
     """Return whether any session holds a GET_LOCK lock; False if the server lacks the lock plugin.
 

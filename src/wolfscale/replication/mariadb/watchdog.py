@@ -9,7 +9,8 @@ could be waiting.
 
 A server that is blocked by a lock is different: while a backup holds its lock, all writers wait, including
 the heartbeat row, and continue when it ends. If the row does not arrive, the watchdog therefore first asks
-the server whether a session blocks it. A server that does not respond is dead.
+the server whether a session blocks it. A server that does not respond is dead. So is one in which a write
+waits for disk space, since that write keeps its locks for a minute or more.
 """
 
 from contextlib import suppress
@@ -26,7 +27,7 @@ from wolfscale.replication.capture.capture import Capture
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.filesystem import write_unnamed_file
 from wolfscale.replication.mariadb.held_up import HeldUp
-from wolfscale.replication.mariadb.lock_waits import lock_holders
+from wolfscale.replication.mariadb.lock_waits import is_disk_space_awaited, lock_holders
 from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA
 
 log = logs.logger("wolfscale.replication.progress")
@@ -44,8 +45,9 @@ class NoProgress(WolfScaleError):
 
     def __init__(self, seconds: float) -> None:
         super().__init__(
-            f"MariaDB committed nothing for {seconds:.1f} s although asked to: it is stopped or its disk "
-            "stalls. The node kills it and hands leadership over; look at the machine's disks and load."
+            f"MariaDB committed nothing for {seconds:.1f} s although asked to: it is stopped, or its disk "
+            "stalls or ran full. The node kills it and hands leadership over; look at the machine's disks "
+            "and load."
         )
 
 
@@ -156,12 +158,13 @@ class Progress:
                 holders = await lock_holders(
                     self._query, database.marker_connection_id, table=(SCHEMA, MARKER_TABLE)
                 )
+                if holders is None or await is_disk_space_awaited(self._query):
+                    return False
             except (ServerError, ConnectionLost) as error:
                 log.info("MariaDB does not say what the progress marker waits for", reason=str(error))
                 return None
-            if holders is not None:
-                self._held_up.begin(holders, waited_seconds=self._seconds / 2)
-            return holders is not None
+            self._held_up.begin(holders, waited_seconds=self._seconds / 2)
+            return True
         return None
 
     async def _query(self, sql: str) -> Result:
