@@ -3,6 +3,7 @@
 import hashlib
 import os
 import random
+import time
 import tracemalloc
 from pathlib import Path
 
@@ -11,9 +12,12 @@ import trio
 
 from tests.backup.sample_store import START, backup, listing, log
 from tests.support.requirements import Requirement
+from tests.support.waiting import until
 from wolfscale.backup.errors import StoreFailed
 from wolfscale.backup.keeper import spool
 from wolfscale.backup.keeper.directory import ClusterDirectory
+from wolfscale.backup.keeper.keeper import Keeper
+from wolfscale.backup.keeper.orders import Orders, Schedule, Source
 from wolfscale.backup.keeper.parts import uploading
 from wolfscale.backup.store import download
 from wolfscale.backup.store.clusters import own_directory, read_catalog
@@ -104,6 +108,30 @@ async def test_two_clusters_with_one_target_each_find_their_own_directory(
     assert own_directory(store, (OURS[0], TermMark(2, "dd"))) is None, "disks were put back before term 2"
     with pytest.raises(StoreFailed, match="another cluster's"):
         own_directory(store.within("cluster-aa"), THEIRS)
+
+
+async def test_keeper_with_an_old_history_makes_no_second_directory(store: Remote, tmp_path: Path) -> None:
+    later = (*OURS, TermMark(3, "ee"))
+    successor = ClusterDirectory(store, tmp_path)
+    await successor.make(OURS[:1])
+    await successor.refresh(later)
+    absent = Source(socket_path="/absent", user="", password="", data_directory=str(tmp_path), program="")
+
+    def orders(history, history_at):
+        rest = {"members": (), "addresses": (), "applied_sequence": 0, "lineage": 0, "source": absent}
+        return Orders(at=time.time(), history=history, history_at=history_at, **rest)
+
+    schedule = Schedule(every=60, offset=0, keep=60, archive_every=0.01)
+    keeper = Keeper(
+        node="node-2", target=store, schedule=schedule, spool=tmp_path, orders=orders(OURS, 0), open_log=None
+    )
+    listings = set()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(keeper.run)
+        await until(lambda: listings.add(getattr(keeper.report().restorable, "at", 0)) or len(listings) > 5)
+        await until(lambda: keeper.obey(orders(later, time.time())) or keeper.report().problem)
+        nursery.cancel_scope.cancel()
+    assert [name for name in store.names() if name.startswith("cluster-")] == ["cluster-aa/"]
 
 
 async def test_expired_files_are_deleted_and_the_rest_is_listed(

@@ -53,7 +53,9 @@ class Restores:
                         nursery.start_soon(self._check, backup, gap_at, wanted, calls)
 
     def _catalog(self) -> Catalog:
-        for place in self._cluster.store.iterdir():
+        places = list(self._cluster.store.iterdir())
+        assert len(places) <= 1, f"the cluster has several directories in the store: {places}"
+        for place in places:
             try:
                 files = [path for path in place.rglob("*") if path.is_file()]
                 sizes = {str(path.relative_to(place)): path.stat().st_size for path in files}

@@ -19,6 +19,7 @@ from wolfscale.backup.keeper.orders import DAY_SECONDS, Orders, Schedule, Source
 from wolfscale.backup.keeper.spool import SPOOL
 from wolfscale.backup.store.names import TermMark
 from wolfscale.config import Config
+from wolfscale.errors import WolfScaleError
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.node import Node
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
@@ -62,6 +63,7 @@ class BackupDuty:
         self._announcement = announcement
         self._server = server
         self._appointed_at = float("-inf")
+        self._history_at = 0.0
         self._failing_since: float | None = None
         self._ends = logs.Repetition()
         target = config.backup.target if server is not None else None
@@ -141,6 +143,7 @@ class BackupDuty:
             child_process("wolfscale.app.backups.process") as (child, to_child, from_child),
             trio.open_nursery() as nursery,
         ):
+            nursery.start_soon(self._confirm_history)
             nursery.start_soon(self._send_orders, to_child)
             nursery.start_soon(self._read_reports, from_child)
             while self._own.keeps and child.exit_code is None:
@@ -148,6 +151,17 @@ class BackupDuty:
                     await child.wait()
             nursery.cancel_scope.cancel()
         return await child.wait()
+
+    async def _confirm_history(self) -> None:
+        """Keep asking the leader what is committed, which a frozen or isolated member may not know."""
+        while True:
+            asked_at = time.time()
+            with suppress(WolfScaleError):
+                index = await self._node.read_index()
+                while self._node.commit_index < index:
+                    await sleep_aligned(TICK_SECONDS)
+                self._history_at = asked_at
+            await sleep_aligned(TICK_SECONDS)
 
     async def _send_orders(self, stream: trio.abc.SendStream) -> None:
         with suppress(trio.BrokenResourceError):
@@ -202,6 +216,7 @@ class BackupDuty:
         return Orders(
             at=time.time(),
             history=self._history(),
+            history_at=self._history_at,
             members=tuple(sorted(member.name for member in self._node.membership.members)),
             addresses=tuple(
                 one.address for one in (own, *peers) if one.notice.state is not DatabaseState.NONE

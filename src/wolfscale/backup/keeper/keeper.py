@@ -207,10 +207,24 @@ class Keeper:
             log.info("deleted expired files", files=count)
             await self._list()
 
+    async def _find_or_make_directory(self) -> Remote:
+        """Return the cluster's directory; a history that lacks a later keeper's term would not find it."""
+        while self._directory.remote is None:
+            history = self._orders.history
+            await self._list()
+            await self._until_history_is_current()
+            if self._orders.history == history:
+                return await self._directory.make(history)
+        return self._directory.remote
+
+    async def _until_history_is_current(self) -> None:
+        now = time.time()
+        await self._changes.wait_until(lambda: self._orders.history_at > now)
+
     async def _back_up(self) -> None:
         orders, began_at = self._orders, time.time()
         assert orders.source is not None
-        directory = await self._directory.make(orders.history)
+        directory = await self._find_or_make_directory()
         ends = self._lost.intersection(span.last for span in self._directory.catalog.spans())
         if any(end.sequence >= orders.applied_sequence for end in ends):
             raise BackupNotWritten(

@@ -47,6 +47,7 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         at: the time at which they were true, in seconds since 1970.
         history: the marks of the terms whose beginning is committed, oldest first.
+        history_at: the history has every term that was committed anywhere before this time.
         members: the names of all members.
         addresses: the peer addresses of the live members that serve the log, this one's first.
         applied_sequence: the GTID sequence number that the node's server has applied.
@@ -56,6 +57,7 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True):
 
     at: float
     history: tuple[TermMark, ...]
+    history_at: float = 0.0
     members: tuple[str, ...]
     addresses: tuple[str, ...]
     applied_sequence: int
