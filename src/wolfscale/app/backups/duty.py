@@ -19,7 +19,6 @@ from wolfscale.backup.keeper.orders import DAY_SECONDS, Orders, Schedule, Source
 from wolfscale.backup.keeper.spool import SPOOL
 from wolfscale.backup.store.names import TermMark
 from wolfscale.config import Config
-from wolfscale.errors import WolfScaleError
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.node import Node
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
@@ -156,10 +155,7 @@ class BackupDuty:
         """Keep asking the leader what is committed, which a frozen or isolated member may not know."""
         while True:
             asked_at = time.time()
-            with suppress(WolfScaleError):
-                index = await self._node.read_index()
-                while self._node.commit_index < index:
-                    await sleep_aligned(TICK_SECONDS)
+            if await self._cluster.has_whole_log():
                 self._history_at = asked_at
             await sleep_aligned(TICK_SECONDS)
 
