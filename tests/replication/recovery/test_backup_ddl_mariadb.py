@@ -28,6 +28,8 @@ CHANGES = (
     "ALTER TABLE {one} ENGINE={engine}",
     "ALTER TABLE {one} RENAME {other}, FORCE",
     "INSERT INTO {one} VALUES ({value})",
+    "INSERT INTO {one} SELECT seq FROM {db}.seq_1_to_{value}",
+    "TRUNCATE {one}",
 )
 HARMLESS = {
     "swapped": ["CREATE OR REPLACE TABLE swapped.t SELECT 1 AS a", "RENAME TABLE swapped.t TO swapped.u"],
@@ -68,6 +70,8 @@ async def test_every_loss_of_a_copy_during_generated_ddl_is_foreseen(seed, monke
     chance = chance_from(seed)
     histories = {name: history(chance, name) for name in (f"d{number}" for number in range(120))}
     histories |= {name: ([], during) for name, during in HARMLESS.items()}
+    made = "CREATE TABLE {0}.t (a INT) ENGINE=Aria SELECT 1 AS a"
+    histories |= {name: ([made.format(name)], [f"TRUNCATE {name}.t"]) for name in ("early", "late")}
     scripts = [during for _, during in histories.values()]
     due = {"started": scripts[::2], "locking": scripts[1::2]}
     token, foreseen = trio.lowlevel.current_trio_token(), set()

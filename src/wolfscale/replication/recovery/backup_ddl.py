@@ -3,6 +3,8 @@
 The server logs that DDL to `ddl.log` in its data directory, which it starts anew for each backup. When all
 files are copied, mariadb-backup repeats the drops and renames on the copy. It goes by name, and so also
 removes what has got that name since. InnoDB's files are told apart by their ids, unless their database goes.
+
+TRUNCATE of an Aria table is not logged there, and the copy keeps the rows. It shows in the table's header.
 """
 
 import os
@@ -13,6 +15,8 @@ from wolfscale.replication.server_errors import CloneFailed
 
 _DATA_FILES = {"Aria": "MAD", "MyISAM": "MYD", "MRG_MyISAM": "MRG", "ARCHIVE": "ARZ", "CSV": "CSV"}
 """mariadb-backup repeats DDL on the tables of these engines, whose data files have these extensions."""
+_CREATED_AT = slice(28, 35)
+"""An Aria index file has its `create_rename_lsn` here (storage/maria/ma_open.c, `_ma_state_info_write`)."""
 
 
 class DdlLog:
@@ -31,6 +35,20 @@ class DdlLog:
         """These are the files that mariadb-backup would remove or miss, each with its database or table."""
         self._existing: set[str] = set()
         self._unreadable = ""
+        self._aria_tables: dict[tuple[str, str], bytes] = {}
+        """These Aria tables, by database and file name, were created at these LSNs when the backup began."""
+
+    def begin(self) -> None:
+        """Note the Aria tables, before the first is copied."""
+        names = [(path.parent.name, path.stem) for path in self._directory.glob("*/*.MAI")]
+        self._aria_tables = {name: self._created_at(*name) for name in names if "#" not in name[1]}
+
+    def _created_at(self, database: str, table: str) -> bytes:
+        try:
+            with (self._directory / database / f"{table}.MAI").open("rb") as file:
+                return file.read(_CREATED_AT.stop)[_CREATED_AT]
+        except OSError:
+            return b""
 
     def read(self) -> None:
         """Read the lines that have been added."""
@@ -53,6 +71,7 @@ class DdlLog:
         _, action, engine, partitioned, database, table, _, *result = *line.split("\t"), *[""] * 11
         new_engine, now_partitioned, new_database, new_table = result[:4]
         name = f"{database}.{table}"
+        self._aria_tables.pop((database, table), None)  # it is copied anew, or judged below
         if engine == "DATABASE" and action == "DROP":
             self._at_risk[database] = database
         elif engine == "Aria" and action == "RENAME":
@@ -77,6 +96,9 @@ class DdlLog:
             self._existing = {
                 name for file, name in self._at_risk.items() if os.path.exists(self._directory / file)
             }
+            for (database, table), created_at in self._aria_tables.items():
+                if self._created_at(database, table) not in (created_at, b""):
+                    self.losses[f"{database}.{table}"] = f"the Aria table {database}.{table} was truncated"
 
     def finish(self) -> None:
         """Count the files at risk as losses; a scratch table that was dropped again in time is none."""

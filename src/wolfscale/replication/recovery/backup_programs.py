@@ -66,6 +66,7 @@ class _Stages:
 
     def started(self) -> None:
         """Note that `ddl.log` is no longer that of an earlier backup."""
+        self._ddl.begin()
         self._is_own_log = True
 
     def locking(self) -> None:
@@ -178,7 +179,7 @@ async def _run(program: Path, server: RunningServer, connection: Connection, flo
     ddl = DdlLog(server.data_directory)
     stages = _Stages(ddl, flow)
     with (
-        private_options_file(server.account, server.owner) as (options, socket),
+        private_options_file(server.account.user, server.owner) as (options, socket),
         joined_stages(server.socket_path, socket, server.owner, stages),
     ):
         child = spawn(
@@ -199,6 +200,8 @@ async def _run(program: Path, server: RunningServer, connection: Connection, flo
             stderr=subprocess.PIPE,
             own_group=True,
             working_directory="/",
+            # Other users can see arguments, and a file would outlast a process that is killed.
+            variables={"MYSQL_PWD": server.account.password},
         )
         try:
             assert child.stdout is not None
@@ -274,12 +277,13 @@ def cannot_unpack(target: Path) -> CloneFailed:
     return CloneFailed(f"mbstream could not unpack the data into {target}: is the disk full?")
 
 
-async def prepare_copy(program: Path, target: Path) -> None:
+async def prepare_copy(program: Path, target: Path, *, memory_mb: int = 128) -> None:
     """Make the unpacked files of a backup consistent, so that a server can start on them.
 
     Args:
         program: the path of mariadb-backup.
         target: the directory that holds the files.
+        memory_mb: the size of the program's buffer pool in MiB.
 
     Raises:
         CloneFailed: mariadb-backup failed.
@@ -288,7 +292,7 @@ async def prepare_copy(program: Path, target: Path) -> None:
     # mariadb-backup finds this file itself, but loads the encryption plugin only if the file is named.
     options = f"--defaults-file={target / BACKUP_OPTIONS}"
     code, output = await run_to_end(
-        [str(program), options, "--prepare", "--use-memory=128M", f"--target-dir={target}"]
+        [str(program), options, "--prepare", f"--use-memory={memory_mb}M", f"--target-dir={target}"]
     )
     if code != 0:
         raise CloneFailed(f"mariadb-backup --prepare failed (exit code {code}):\n{excerpt(output)}")

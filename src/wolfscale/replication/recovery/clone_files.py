@@ -11,7 +11,6 @@ from wolfscale.host.durability import sync_directory
 from wolfscale.replication.log.gtid_position import parse_position
 from wolfscale.replication.mariadb.children import Owner
 from wolfscale.replication.mariadb.filesystem import give_tree, remove_entry, sync_file_system_now
-from wolfscale.replication.mariadb.process import Account
 from wolfscale.replication.mariadb.schema import SCHEMA
 from wolfscale.replication.server_errors import CloneFailed
 
@@ -31,11 +30,8 @@ _BINLOG_INFO = ("xtrabackup_binlog_info", "mariadb_backup_binlog_info")
 
 
 @contextmanager
-def private_options_file(account: Account, owner: Owner | None) -> Iterator[tuple[Path, Path]]:
-    """Yield the paths of an options file and a socket for mariadb-backup.
-
-    Both are in a private directory. The password goes into the options file, since other users can see
-    command-line arguments.
+def private_options_file(user: str, owner: Owner | None) -> Iterator[tuple[Path, Path]]:
+    """Yield the paths of an options file and a socket for mariadb-backup, in a private directory.
 
     Raises:
         OSError: the files cannot be written.
@@ -46,7 +42,7 @@ def private_options_file(account: Account, owner: Owner | None) -> Iterator[tupl
         options.touch(mode=0o600)
         options.write_text(
             "[mariadb-backup]\n"
-            f"user={_quoted(account.user)}\npassword={_quoted(account.password)}\n"
+            f"user={_quoted(user)}\n"
             # `backup_stages` offers no TLS on that socket, and newer programs would ask for it.
             f"socket={_quoted(str(socket))}\nloose-skip-ssl\n"
         )
