@@ -2,6 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 from pathlib import Path
+from typing import Protocol
 
 import trio
 
@@ -11,11 +12,20 @@ from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.errors import WritebackLost
 from wolfscale.replication.mariadb.filesystem import describe_fault
-from wolfscale.replication.recovery.settler import Settler
 
 log = logs.logger("wolfscale.replication.served_groups")
 
 RETRY_SECONDS = 1.0
+
+
+class Settler(Protocol):
+    """A settler gets a non-transactional group's GTID and log index; see `recovery.settler`."""
+
+    async def before_not_plain(self, gtid: Gtid, index: int) -> None:
+        """Return when the group may be sent."""
+
+    async def after_not_plain(self, gtid: Gtid, index: int) -> None:
+        """Return when the group is applied, and later ones may be sent."""
 
 
 class FeedBarriers:

@@ -29,7 +29,7 @@ from wolfscale.replication.comparison.definitions import cascades, reached_by_ca
 from wolfscale.replication.comparison.reader import ROW_SESSION, LocalReader, Reader
 from wolfscale.replication.comparison.saved_rows import SavedRows
 from wolfscale.replication.errors import DatabaseUnavailable
-from wolfscale.replication.lifecycle.context import DatabaseContext
+from wolfscale.replication.lifecycle.context import FollowerContext
 from wolfscale.replication.lifecycle.displaced_rows import DisplacedRows
 from wolfscale.replication.lifecycle.replica_health import PASSING_ERRNOS, RETRY_SECONDS, ReplicaBroken
 from wolfscale.replication.lifecycle.row_applier import RowApplier
@@ -51,7 +51,7 @@ _WITHOUT_CHANGES = frozenset({EventType.GTID, EventType.XID, EventType.XA_PREPAR
 class Conflicts:
     """This object takes a replica past the groups at which its SQL thread stops."""
 
-    def __init__(self, context: DatabaseContext) -> None:
+    def __init__(self, context: FollowerContext) -> None:
         self._context = context
         self._repetition = logs.Repetition()
 
@@ -96,14 +96,14 @@ class Conflicts:
                 reason=stop.message,
                 times=times,
             )
-        await self._context.concerns.add(cause, tables, sequence)
+        await self._context.report(cause, tables, sequence)
 
     async def _next_groups(self) -> tuple[GroupReader, Sequence[LoggedGroup]]:
         """Return the next group, with the transactions after it; the feed may have joined them."""
         context = self._context
         position = await context.database.position()
-        index = context.cluster.log.find_sequence(position.sequence) if position else 0
-        reader = GroupReader(context.cluster.log, (index or 0) + 1)
+        index = context.log.find_sequence(position.sequence) if position else 0
+        reader = GroupReader(context.log, (index or 0) + 1)
         groups: list[LoggedGroup] = []
         while reader.has_more and not groups:
             groups = reader.read()
@@ -117,7 +117,7 @@ class _Batch:
 
     def __init__(
         self,
-        context: DatabaseContext,
+        context: FollowerContext,
         reader: GroupReader,
         groups: Sequence[LoggedGroup],
         saved: SavedRows,
@@ -159,7 +159,7 @@ class _Batch:
     async def _apply(self, session: Connection) -> None:
         context = self._context
         async with self._session() as scratch:
-            local = LocalReader(scratch, context.database, context.cluster.log, context.feed, yields=False)
+            local = LocalReader(scratch, context.database, context.log, context.feed, yields=False)
             displaced = DisplacedRows(scratch, local, self._saved)
             rows = RowApplier(
                 context.database,

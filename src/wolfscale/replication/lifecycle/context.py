@@ -1,8 +1,10 @@
-"""The steps and roles of a database's lifecycle share one context."""
+"""The steps and roles of a database's lifecycle share one context, of which a follower needs a part."""
 
+from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
 
 from wolfscale.changes import Changes
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.comparison.findings import Findings
 from wolfscale.replication.feed.barriers import FeedBarriers
 from wolfscale.replication.feed.feed import Feed
@@ -14,15 +16,37 @@ from wolfscale.replication.lifecycle.lost_rows import EmptiedTables
 from wolfscale.replication.lifecycle.open_alters import OpenAlters
 from wolfscale.replication.lifecycle.replica_health import Retries
 from wolfscale.replication.lifecycle.statistics import LifecycleStatistics
+from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.demand import Demand
 from wolfscale.replication.mariadb.held_up import HeldUp
 from wolfscale.replication.mariadb.process import Account
 from wolfscale.replication.mariadb.schema_changes import SchemaChanges
 from wolfscale.replication.members.cluster import Cluster
+from wolfscale.replication.members.notice import Cause
 from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
 from wolfscale.replication.recovery.node_record import RecordStore
 from wolfscale.replication.recovery.open_intents import OpenIntents
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FollowerContext:
+    """A follower works with these components; see `DatabaseContext` for most of them.
+
+    Attributes:
+        log: the log that the feed serves.
+        report: records that a change with this GTID sequence number does not fit some tables, or any.
+    """
+
+    database: Database
+    log: ReplicatedLog
+    records: RecordStore
+    feed: Feed
+    feed_login: Account
+    barriers: FeedBarriers
+    settings: GlobalSettings
+    retries: Retries
+    report: Callable[[Cause, Collection[TableName] | None, int], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -78,3 +102,17 @@ class DatabaseContext:
     concerns: Concerns
     probe_seconds: float
     max_lag_seconds: float
+
+    def for_follower(self) -> FollowerContext:
+        """Return the components with which this member's server applies the node's log."""
+        return FollowerContext(
+            database=self.database,
+            log=self.cluster.log,
+            records=self.records,
+            feed=self.feed,
+            feed_login=self.feed_login,
+            barriers=self.barriers,
+            settings=self.settings,
+            retries=self.retries,
+            report=self.concerns.add,
+        )

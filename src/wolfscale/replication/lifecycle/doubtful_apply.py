@@ -43,7 +43,7 @@ class DoubtfulApply:
         self._applier = context.database.applier
         self._doubt = doubt
         self._retries = context.retries
-        self._conflicts = Conflicts(context)
+        self._conflicts = Conflicts(context.for_follower())
         self._failures = 0
         self._skipped = 0
 

@@ -3,9 +3,9 @@
 MariaDB does not replicate SET GLOBAL, but it does replicate the rows of `wolfscale.global_settings`. They are
 written on the primary like any row, so a majority holds them before the client gets its OK, every clone
 includes them, and a server that was down has them once it has caught up. Each node applies the rows to its
-server at startup, before its promotion is announced, when the primary's node reports a change, and, in case
-that report is lost, within a second of having applied more groups. A separate type of log entry would need
-all of that again, and a position of its own in each server's data.
+server at startup, before its promotion is announced, when the primary's node reports a change, before DDL
+of the log and, in case that report is lost, within a second of having applied more groups. A separate type of
+log entry would need all of that again, and a position of its own in each server's data.
 
 The node remembers the values that the server started with, so that a setting which is reset returns to the
 value that it will have at the next start.
@@ -77,17 +77,20 @@ class GlobalSettings:
     Attributes:
         hardening: the server's security variables that are in effect; None until they have been read.
         hardening_changes: the broadcast for each change of `hardening`.
+        version: a number that rises whenever a client's setting takes effect on the server, or ends.
     """
 
-    def __init__(self, database: Database, intents: OpenIntents) -> None:
+    def __init__(self, database: Database, intents: OpenIntents, *, keeps_buffer_pool: bool = False) -> None:
         """Start without any knowledge of the server's variables.
 
         Args:
             database: the server.
             intents: sets the intent mark while the table is created, in a cluster whose data predates it.
+            keeps_buffer_pool: whether the buffer pool keeps its size, as on a machine outside the cluster.
         """
         self.hardening: dict[str, str] | None = None
         self.hardening_changes = Changes()
+        self.version = 0
         self._database = database
         self._intents = intents
         self._lock = trio.Lock()
@@ -96,6 +99,7 @@ class GlobalSettings:
         self._applied: dict[str, Value] = {}
         self._isolation_is_open = False
         self._hardening_is_stale = False
+        self._ignored = {TWO_PHASE_ALTER, _BUFFER_POOL} if keeps_buffer_pool else {TWO_PHASE_ALTER}
 
     def on_start(self) -> None:
         """Note that the server has restarted, and so has its configured values again."""
@@ -115,10 +119,12 @@ class GlobalSettings:
             for name in sorted(self._applied.keys() - rows.keys()):
                 await self._reset(name)
                 del self._applied[name]
+                self.version += 1
             for name, value in rows.items():
                 if self._applied.get(name) != value:
                     await self._set(name, value)
                     self._applied[name] = value
+                    self.version += 1
             if self._hardening_is_stale:
                 await self._read_hardening()
 
@@ -200,6 +206,7 @@ class GlobalSettings:
                 await self._intents.run(GLOBAL_SETTINGS)
                 await self._write(present, defaults, user)
             self._applied |= present
+            self.version += 1
             if "time_zone" in present:
                 await self._database.read_time_zone()
             for name in _gone(present, defaults):
@@ -239,7 +246,7 @@ class GlobalSettings:
                 return {}
             raise
         return {
-            name or "": Value(text, quoted == "1") for name, text, quoted in rows if name != TWO_PHASE_ALTER
+            name or "": Value(text, quoted == "1") for name, text, quoted in rows if name not in self._ignored
         }
 
     async def _values(self, names: Sequence[str] | None = None) -> dict[str, Value]:

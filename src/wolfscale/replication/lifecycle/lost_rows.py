@@ -25,7 +25,7 @@ log = logs.logger("wolfscale.replication.memory_tables")
 
 _ERRNOS: Final = frozenset({Errno.KEY_NOT_FOUND, Errno.DUP_ENTRY})
 """A replica stops with these errors if it lacks a row, or has one that a new primary lost and reinserted."""
-_MEMORY_TABLES: Final = "engine = 'MEMORY' AND table_type = 'BASE TABLE'"
+MEMORY_TABLES: Final = "engine = 'MEMORY' AND table_type = 'BASE TABLE'"
 """The condition finds MEMORY tables in information_schema, whose own tables are of type SYSTEM VIEW."""
 
 
@@ -56,7 +56,7 @@ class EmptiedTables:
     async def current(self) -> list[TableName]:
         """Return the tables that may lack rows, under their present names."""
         await self.find()
-        names = await self._database.tables(_MEMORY_TABLES) if self._names else []
+        names = await self._database.tables(MEMORY_TABLES) if self._names else []
         return [TableName(*name) for name in names]
 
     def on_refilled(self) -> None:
@@ -71,7 +71,7 @@ class EmptiedTables:
         """
         async with self._lock:
             if self._names is None:
-                self._names = await self._database.tables(_MEMORY_TABLES)
+                self._names = await self._database.tables(MEMORY_TABLES)
 
     async def empty_everywhere(self) -> None:
         """Truncate the emptied MEMORY tables on all servers; a new primary does so before clients write.

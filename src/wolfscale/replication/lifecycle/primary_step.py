@@ -14,8 +14,8 @@ from wolfscale.replication.lifecycle.leadership_transfer import LeadershipTransf
 from wolfscale.replication.lifecycle.obstacles import ending_obstacles
 from wolfscale.replication.lifecycle.primary import PrimaryRole
 from wolfscale.replication.lifecycle.promotion import end_transactions
-from wolfscale.replication.lifecycle.replica import Replica, watch_process
-from wolfscale.replication.lifecycle.replica_health import watch_responses
+from wolfscale.replication.lifecycle.replica import Replica
+from wolfscale.replication.lifecycle.replica_health import watch_process, watch_responses
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.log.positions import newest_group

@@ -9,8 +9,8 @@ from wolfscale import logs
 from wolfscale.mariadb_versions import series_of
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
-from wolfscale.replication.lifecycle.replica import Replica, watch_process
-from wolfscale.replication.lifecycle.replica_health import watch_responses
+from wolfscale.replication.lifecycle.replica import Replica
+from wolfscale.replication.lifecycle.replica_health import watch_process, watch_responses
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.boot import create_data, recover, settle_recovery
 from wolfscale.replication.recovery.decision import CloneNeeded, LogBehind, Position, Recovery, decide

@@ -1,6 +1,5 @@
 """A replica is attached to the node's binlog server, the feed, and is watched by several tasks."""
 
-import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -9,20 +8,16 @@ import trio
 from wolfscale import logs
 from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
-from wolfscale.net.timers import next_aligned, sleep_aligned
-from wolfscale.replication.errors import DatabaseUnavailable, Superseded
+from wolfscale.net.timers import sleep_aligned
+from wolfscale.replication.errors import Superseded
 from wolfscale.replication.lifecycle.condition import Condition
-from wolfscale.replication.lifecycle.conflicts import Conflicts
 from wolfscale.replication.lifecycle.context import DatabaseContext
+from wolfscale.replication.lifecycle.follower import Follower
 from wolfscale.replication.lifecycle.follower_alters import FollowerAlters
-from wolfscale.replication.lifecycle.parallel_apply import ParallelApply
-from wolfscale.replication.lifecycle.replica_health import watch_replica, watch_responses
-from wolfscale.replication.lifecycle.row_searches import RowSearches
+from wolfscale.replication.lifecycle.replica_health import watch_responses
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
-from wolfscale.replication.lifecycle.table_preparation import TablePreparation
 from wolfscale.replication.log.positions import CommittedSequence
 from wolfscale.replication.mariadb.applied import AppliedTracker
-from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.lock_waits import lock_holders
 from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID
 from wolfscale.replication.members.candidates import newest_lineage
@@ -33,8 +28,6 @@ from wolfscale.replication.recovery.settler import Settler, replica_position
 log = logs.logger("wolfscale.replication.replica_role")
 
 RETRY_SECONDS = 1.0
-SOCKET_SECONDS, SOCKET_MISSES = 1.0, 3
-"""The node checks for the server's socket this often, and treats it as deleted after this many misses."""
 LOCKS_SECONDS = 2.0
 """A lagging replica that has applied nothing for this long is checked for lock waits."""
 
@@ -48,18 +41,16 @@ class Replica:
         self._context = context
         self._condition = condition
         self._settings = settings
-        self._row_searches = RowSearches(context.database, context.barriers)
+        self._follower = Follower(context.for_follower())
         self.alters = FollowerAlters(context, self._may_alter)
         """The follower runs the leader's long ALTER statements through this object."""
-        context.feed.gate.preparation = TablePreparation(context.database, self._row_searches)
         context.feed.gate.alters = self.alters
         context.database.applier.stop_others = self.alters.stop
 
     def _may_alter(self) -> bool:
         is_sound = self._context.concerns.soundness is Soundness.SOUND
-        return (
-            self._condition.state is DatabaseState.REPLICA and is_sound and not self._row_searches.has_indexes
-        )
+        has_indexes = self._follower.row_searches.has_indexes
+        return self._condition.state is DatabaseState.REPLICA and is_sound and not has_indexes
 
     async def drop_used_indexes(self) -> None:
         """Drop the indexes that only this server has, which a primary must not show to DDL.
@@ -67,7 +58,7 @@ class Replica:
         Raises:
             ServerError, ConnectionLost: the server refused a step, or is gone.
         """
-        await self._row_searches.drop_used_indexes()
+        await self._follower.row_searches.drop_used_indexes()
 
     async def attach(self) -> None:
         """Start replication from the feed at the server's own position, and let clients read from it.
@@ -86,22 +77,17 @@ class Replica:
             ServerError, ConnectionLost: the server refused a step, or is gone.
         """
         context = self._context
-        tracker = AppliedTracker(
-            connect=context.database.connect, log=context.cluster.log, demand=context.applied_demand
-        )
         # The ranking uses a replica's very first status, so its position must be known by then.
-        tracker.reset(await context.database.position())
-        self._condition.tracker = tracker
+        self._condition.tracker = await self._follower.new_tracker()
         await context.database.set_server_id(RESERVED_SERVER_ID + context.cluster.number)
-        host, port = await context.feed.wait_listening()
-        await context.database.attach(host, port, context.feed_login)
+        await self._follower.attach()
 
     @asynccontextmanager
     async def running(self, *, watch: bool = True, parallel: bool = True) -> AsyncIterator[AppliedTracker]:
         """Keep a replica's tasks running inside the context; see `ReplicaRole.running`."""
         context, condition = self._context, self._condition
         assert condition.tracker is not None, "`start` comes first"
-        role = ReplicaRole(context, condition.committed, condition.tracker, self._row_searches)
+        role = ReplicaRole(context, condition.committed, condition.tracker, self._follower)
         context.barriers.settle_by(role.settler)
         condition.changes.notify()
         try:
@@ -124,7 +110,7 @@ class ReplicaRole:
         context: DatabaseContext,
         committed: CommittedSequence,
         tracker: AppliedTracker,
-        row_searches: RowSearches,
+        follower: Follower,
     ) -> None:
         cluster, database = context.cluster, context.database
         self.tracker = tracker
@@ -135,10 +121,7 @@ class ReplicaRole:
         self._database = database
         self._committed = committed
         self._held_up = context.held_up
-        self._retries = context.retries
-        self._conflicts = Conflicts(context)
-        self._row_searches = row_searches
-        self._parallel_apply = ParallelApply(database, context.feed, self.tracker)
+        self._follower = follower
 
     @asynccontextmanager
     async def running(
@@ -156,23 +139,18 @@ class ReplicaRole:
             ReplicaBroken, Superseded, DatabaseUnavailable, ServerError, ConnectionLost, OSError: a task
                 failed; raised in an exception group.
         """
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self.tracker.run)
+        async with (
+            self._follower.running(self.tracker, watch=watch, parallel=parallel),
+            trio.open_nursery() as nursery,
+        ):
             nursery.start_soon(self.settler.run)
             nursery.start_soon(self._forward, applied)
             nursery.start_soon(self._watch_locks)
-            nursery.start_soon(self._row_searches.run, self.tracker.is_behind)
-            nursery.start_soon(watch_process, self._database)
             nursery.start_soon(watch_responses, self._database)
             nursery.start_soon(alters.watch)
             if watch:
                 nursery.start_soon(self._ask_for_vote)
-                nursery.start_soon(
-                    watch_replica, self._database, self.tracker, self._retries, self._conflicts.get_past
-                )
                 nursery.start_soon(self._watch_lineage)
-            if parallel:
-                nursery.start_soon(self._parallel_apply.run)
             yield
             nursery.cancel_scope.cancel()
 
@@ -224,25 +202,3 @@ class ReplicaRole:
                     if times := refusals.times(str(error)):
                         log.info("not a voter yet", reason=str(error), times=times)
                 await trio.sleep(RETRY_SECONDS)
-
-
-async def watch_process(database: Database) -> None:
-    """Raise an error when the server's process ends or its socket file has been deleted.
-
-    Open connections keep working without the socket file, so the server seems healthy, while clients cannot
-    log in and the node cannot change the server's role.
-
-    Raises:
-        DatabaseUnavailable: the process has ended, or the socket file is gone.
-    """
-    missed = 0
-    while missed < SOCKET_MISSES:
-        with trio.move_on_at(next_aligned(SOCKET_SECONDS)):
-            await database.wait_exit()
-            raise DatabaseUnavailable("its process ended by itself or was killed; the node starts it again")
-        # This does not block on the disk: the path of a listening socket stays in the kernel's memory.
-        missed = 0 if os.access(database.socket_path, os.F_OK) else missed + 1
-    raise DatabaseUnavailable(
-        f"somebody has deleted its socket {database.socket_path}, without which nobody can connect to it; "
-        "the node kills it and starts it again"
-    )

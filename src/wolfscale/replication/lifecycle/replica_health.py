@@ -3,6 +3,7 @@
 The error that stopped a thread decides between waiting, retrying, a comparison and a repair.
 """
 
+import os
 import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -13,7 +14,7 @@ from wolfscale import logs
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.net.timers import sleep_aligned
+from wolfscale.net.timers import next_aligned, sleep_aligned
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lost_rows import pass_lost_rows
 from wolfscale.replication.mariadb.applied import AppliedTracker
@@ -28,6 +29,8 @@ SOON_SECONDS = 0.02
 RETRY_SECONDS = 2.0
 MAX_RETRIES = 10
 """A row change that has failed this often in a row leads to a repair."""
+SOCKET_SECONDS, SOCKET_MISSES = 1.0, 3
+"""The node checks for the server's socket this often, and treats it as deleted after this many misses."""
 ASK_SECONDS = 2.0
 MISSES = 5
 """A server that has not responded after this many periods of `ASK_SECONDS` is considered hung."""
@@ -183,6 +186,28 @@ async def watch_replica(
                 retries.on_progress(applied)
                 await sleep_aligned(CHECK_SECONDS)
             pause = min(2 * pause, CHECK_SECONDS)
+
+
+async def watch_process(database: Database) -> None:
+    """Raise an error when the server's process ends or its socket file has been deleted.
+
+    Open connections keep working without the socket file, so the server seems healthy, while clients cannot
+    log in and the node cannot change the server's role.
+
+    Raises:
+        DatabaseUnavailable: the process has ended, or the socket file is gone.
+    """
+    missed = 0
+    while missed < SOCKET_MISSES:
+        with trio.move_on_at(next_aligned(SOCKET_SECONDS)):
+            await database.wait_exit()
+            raise DatabaseUnavailable("its process ended by itself or was killed; the node starts it again")
+        # This does not block on the disk: the path of a listening socket stays in the kernel's memory.
+        missed = 0 if os.access(database.socket_path, os.F_OK) else missed + 1
+    raise DatabaseUnavailable(
+        f"somebody has deleted its socket {database.socket_path}, without which nobody can connect to it; "
+        "the node kills it and starts it again"
+    )
 
 
 async def watch_responses(database: Database) -> None:

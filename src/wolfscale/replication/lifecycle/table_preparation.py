@@ -6,6 +6,7 @@ Such a group cannot be rolled back and tried again, so what it needs must be the
   opened it after a restart, which may have been a client's.
 * A table without a key needs an index if many of its rows are searched for; see `row_searches`.
 * ANALYZE TABLE must not have the applier's size limit; see `applier_limits`.
+* DDL needs the global settings that were made before it. The SQL thread takes them only when it starts.
 """
 
 import trio
@@ -16,6 +17,7 @@ from wolfscale.mysql.binlog.row_estimates import RowEstimates
 from wolfscale.mysql.binlog.selection import Slices, split_events
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.feed.session import ReplicaGone
+from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.row_searches import SCANS_FOR_AN_INDEX, RowSearches
 from wolfscale.replication.log.group_reader import LoggedGroup
 from wolfscale.replication.mariadb.applier_limits import is_analyze
@@ -30,9 +32,14 @@ _MAX_REMEMBERED = 10_000
 class TablePreparation:
     """The feed calls this object for each non-transactional group, in the order of the log."""
 
-    def __init__(self, database: Database, row_searches: RowSearches) -> None:
+    def __init__(self, database: Database, row_searches: RowSearches, settings: GlobalSettings) -> None:
         self._database = database
         self._row_searches = row_searches
+        self._settings = settings
+        self._thread_settings = settings.version
+        """The SQL thread is known to have this version of the settings."""
+        self._settings_hold_at = 0
+        """The group with this GTID sequence number has those settings: no transaction lies in between."""
         self._with_room: set[tuple[str, str]] = set()
         self._lifted: dict[tuple[str, str], object] = {}
         """Each MEMORY table showed this limit after the node had rebuilt it."""
@@ -40,6 +47,7 @@ class TablePreparation:
     def forget(self) -> None:
         """Check all tables again, since the server may have restarted or been a primary."""
         self._with_room.clear()
+        self._settings_hold_at = 0
 
     def is_ready(self, group: LoggedGroup) -> bool:
         """Return whether a group is known to need no preparation, without a query."""
@@ -49,7 +57,11 @@ class TablePreparation:
         for parts in split_events(group.bodies):
             found.add(parts)
         if found.defines:
-            self.forget()
+            self._with_room.clear()
+        if group.gtid.sequence == self._settings_hold_at:
+            self._settings_hold_at += 1
+        elif found.defines:
+            return False
         return self._database.applier.has_limits(analyzes=is_analyze(found.statement)) and all(
             table in self._with_room and searches.rows < SCANS_FOR_AN_INDEX
             for table, searches in found.tables.items()
@@ -69,6 +81,9 @@ class TablePreparation:
             if previous is not None:
                 await self._database.replica.wait_applied(previous.sequence)
             await self._row_searches.drop_used_indexes()
+            if found.defines:
+                await self._pass_settings_on()
+                self._settings_hold_at = previous.sequence + 2 if previous is not None else 0
             await self._database.applier.set_limits(analyzes=is_analyze(found.statement))
             for table, searches in found.tables.items():
                 if table not in self._with_room:
@@ -78,7 +93,13 @@ class TablePreparation:
         except (ServerError, ConnectionLost) as error:
             raise ReplicaGone(str(error)) from error
         if found.defines:
-            self.forget()
+            self._with_room.clear()
+
+    async def _pass_settings_on(self) -> None:
+        await self._settings.apply()
+        if (version := self._settings.version) != self._thread_settings:
+            await self._database.applier.restart_sql_thread()
+            self._thread_settings = version
 
     async def _make_room(self, table: tuple[str, str]) -> None:
         database, condition = self._database, is_table(table)
