@@ -92,6 +92,14 @@ groups:
         for: 15m
         annotations:
           summary: 'Uploads to the store fail: wolfscale status has the reason.'
+      - alert: WolfScaleRestoreSuspect
+        expr: max(wolfscale_backup_suspect) == 1
+        annotations:
+          summary: 'A restore may give wrong data until the next backup has ended: wolfscale status names the tables.'
+      - alert: WolfScaleDrillFailed
+        expr: max(wolfscale_backup_drill_failed) == 1
+        annotations:
+          summary: 'The last drill of a restore has failed: its report is in the store.'
       - alert: WolfScaleArchiveGap
         expr: max(wolfscale_backup_gaps) > max(min_over_time(wolfscale_backup_gaps[6h]))
         annotations:

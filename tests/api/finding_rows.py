@@ -13,6 +13,7 @@ from tests.api.situations import (
     down,
     importing,
     outdated,
+    suspect_until,
     with_member,
     without_successor,
 )
@@ -35,6 +36,8 @@ ROWS: list[Row] = [
     ("stopped import", importing(problem="x", stopped=True), ERROR, "has stopped: x", "import resume"),
     ("differing import", importing(differing=("shop.t",)), ERROR, "source: shop.t", "import compare"),
     ("gap", backed_up(gaps=1), INFO, "has a gap", "backup list"),
+    ("once suspect", suspect_until(NOW - 901), INFO, "UTC may differ in shop.t: why", "another time"),
+    ("undeleted", backed_up(undeleted="denied"), INFO, "are not deleted: denied", "own rules"),
     (
         "data differs",
         node().model_copy(

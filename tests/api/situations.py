@@ -12,6 +12,7 @@ from wolfscale.api.models import (
     ImportStatus,
     MemberStatus,
     NodeStatus,
+    SuspectStatus,
 )
 
 NOW = 1_000_000.0
@@ -64,6 +65,11 @@ def backed_up(**changes: object) -> NodeStatus:
     times = {"restorable_to": NOW - 900, "log_stale_at": NOW + 1, "backup_at": NOW - 3 * DAY}
     backup = BackupStatus(targets={"node-1": "/b"}, keeper="node-2", backup_stale_at=NOW + 1, **times)
     return node().model_copy(update={"backup": backup.model_copy(update=changes)})
+
+
+def suspect_until(last: float) -> NodeStatus:
+    """A cluster whose restores may differ in one table, up to a time."""
+    return backed_up(suspect=(SuspectStatus(first=NOW - DAY, last=last, reason="why", tables=("shop.t",)),))
 
 
 def importing(**changes: object) -> NodeStatus:

@@ -12,6 +12,7 @@ from tests.api.situations import (
     down,
     importing,
     outdated,
+    suspect_until,
     with_member,
 )
 from tests.support.statuses import altering, node
@@ -19,6 +20,7 @@ from wolfscale.api.models import (
     AppliedStatus,
     DatabaseState,
     DatabaseStatus,
+    DrillStatus,
     FailoverStatus,
     HostStatus,
     LoadStatus,
@@ -31,6 +33,14 @@ from wolfscale.node.peers.links import LOSES_PACKETS
 WARNING_ROWS: list[Row] = [
     ("stale backup", backed_up(backup_stale_at=NOW - 1), WARNING, "is 3 days old", "sound data"),
     ("failing upload", backed_up(problem="full"), WARNING, "fail on node-2: full", "tried again"),
+    ("suspect", suspect_until(NOW - 900), WARNING, "any time since", "next backup"),
+    (
+        "failed drill",
+        backed_up(failed_drill=DrillStatus(at=NOW - 900, seconds=9, outcome="failed")),
+        WARNING,
+        "failed 15 minutes ago",
+        "/drills",
+    ),
     ("lost source", importing(problem="x"), WARNING, "cannot follow old:3306: x", "keeps trying"),
     ("silent copy", importing(copy_silent_seconds=61.0), WARNING, "reported for 61 s", "import cancel"),
     ("two targets", backed_up(targets={"a": "/b", "b": ""}), WARNING, "a /b, b none", "[backup]"),

@@ -1,6 +1,6 @@
 """This module makes a store's manifests, files of the log and listing, with a transaction every 10 s."""
 
-from wolfscale.backup.store.names import VERSION, LogFile, Manifest, backup_name, manifest_name
+from wolfscale.backup.store.names import VERSION, LogFile, Manifest, as_line, backup_name, manifest_name
 from wolfscale.mysql.binlog.gtid import Gtid
 
 START = 1_800_000_000
@@ -10,8 +10,8 @@ def gtid(sequence: int) -> Gtid:
     return Gtid(domain=0, server_id=3, sequence=sequence)
 
 
-def backup(sequence: int, *, version: int = VERSION) -> Manifest:
-    ended = START + 10 * sequence + 5.5
+def backup(sequence: int, *, version: int = VERSION, clock: int = 0) -> Manifest:
+    ended = START + 10 * sequence + 5.5 + clock
     return Manifest(
         format=version,
         name=backup_name(ended - 1, "db-2.x"),
@@ -34,4 +34,4 @@ def listing(backups: list[Manifest], files: list[LogFile]) -> tuple[dict[str, in
     sizes = {file.name: file.size for file in files}
     for each in backups:
         sizes |= dict.fromkeys([*each.part_names, manifest_name(each.name)], 7)
-    return sizes, b"".join(each.encoded() for each in backups).decode()
+    return sizes, b"".join(as_line(each) for each in backups).decode()

@@ -13,9 +13,10 @@ import trio
 
 from tests.backup.sample_backup import BACKUP
 from wolfscale.backup import archive as module
-from wolfscale.backup.archive import ArchiveWriter, archive_files, open_archive
-from wolfscale.backup.errors import ArchiveUnusable
-from wolfscale.backup.replay import Replay, Until
+from wolfscale.backup.archive import ArchiveWriter, archive_files, compress, open_archive
+from wolfscale.backup.errors import ArchiveUnusable, LogBroken
+from wolfscale.backup.restore import Log
+from wolfscale.backup.selection import Selection, Until, files_after
 from wolfscale.cli.commands import main
 from wolfscale.demo.plan import free_ports
 from wolfscale.mysql.binlog.dump import EventPart
@@ -23,6 +24,7 @@ from wolfscale.mysql.binlog.events import build_gtid_list
 from wolfscale.mysql.binlog.format import BinlogFormat, build_format_description
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.mysql.binlog.header import EventType, build_event
+from wolfscale.replication.log.fragments import decode_fragment
 
 FORMAT = BinlogFormat(server_version="10.11.19-MariaDB-log")
 
@@ -57,17 +59,13 @@ def write(writer: ArchiveWriter, sequences: Sequence[int]) -> None:
 def found(
     directory: Path, after: str, until: Until | None = None, *, marker_time: bytes | None = None
 ) -> list[int]:
-    """The transactions that a replay carries out."""
+    """The transactions that a restore applies."""
+    selection = Selection(parse_gtid(after), until or Until(), heartbeat_time=marker_time)
     with open_archive(directory) as files:
-        replay = Replay(files, parse_gtid(after), until or Until())
-        replay.marker_time = marker_time
-        sequences = []
-        while replay.has_more:
-            for found_group in replay.read():
-                events = b"".join(replay.bodies(found_group))
-                assert events[19:27] == found_group.gtid.sequence.to_bytes(8, "little")
-                sequences.append(found_group.gtid.sequence)
-    return sequences
+        batches = selection.batches(files_after(files, parse_gtid(after)))
+        fragments = [decode_fragment(entry) for batch in batches for entry in batch]
+    assert all(each.body[19:27] == each.gtid.sequence.to_bytes(8, "little") for each in fragments)
+    return [each.gtid.sequence for each in fragments]
 
 
 def test_archive_is_gone_on_with_where_it_ended(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -208,6 +206,49 @@ def test_replay_takes_overlapping_files_once_and_refuses_a_missing_one(tmp_path:
         found(tmp_path, "0-3-1")
 
 
+@pytest.mark.parametrize(("is_compressed", "batch_bytes"), [(False, 9), (False, 1000), (True, 1000)])
+def test_file_that_is_damaged_or_cut_anywhere_gives_only_true_transactions_and_says_so(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_compressed: bool, batch_bytes: int
+) -> None:
+    monkeypatch.setattr("wolfscale.backup.selection.BATCH_BYTES", batch_bytes)
+    writer = ArchiveWriter(tmp_path, position=parse_gtid("0-3-1"))
+    begin(writer)
+    write(writer, [2, 3, 4])
+    writer.close()
+    path = compress(writer.written[0].path) if is_compressed else writer.written[0].path
+    whole = path.read_bytes()
+
+    def read(data: bytes, heartbeat_time: bytes | None = None) -> tuple[list[bytes], bool]:
+        """While a heartbeat is awaited, no transaction takes the fast path."""
+        path.write_bytes(data)
+        entries, selection = [], Selection(parse_gtid("0-3-1"), Until(), heartbeat_time=heartbeat_time)
+        with path.open("rb") as file:
+            try:
+                for batch in Log(files=[file], size=0, reaches=4).batches(selection):
+                    entries += batch
+            except LogBroken:
+                assert selection.last.sequence == 1 + len(entries)
+                return entries, True
+        return entries, False
+
+    true, is_broken = read(whole)
+    assert (len(true), is_broken) == (3, False)
+    for at in range(len(whole)):
+        for data in (whole[:at], whole[:at] + bytes((whole[at] ^ 0x10,)) + whole[at + 1 :]):
+            entries, is_broken = read(data)
+            assert entries == (true[: len(entries)] if is_broken else true)
+            assert read(data, b"awaited") == (entries, is_broken)
+
+
+def test_log_of_a_newer_series_is_not_applied(tmp_path: Path) -> None:
+    writer = ArchiveWriter(tmp_path)
+    begin(writer)
+    write(writer, [1])
+    writer.close()
+    with open_archive(tmp_path) as files, pytest.raises(ArchiveUnusable, match=r"MariaDB 10\.11 has written"):
+        list(Selection(parse_gtid("0-3-0"), Until(), server_version="10.6.9-MariaDB").batches(files))
+
+
 def test_only_one_process_writes(tmp_path: Path) -> None:
     writer = ArchiveWriter(tmp_path)
     with pytest.raises(ArchiveUnusable, match="another `wolfscale archive` writes"):
@@ -265,13 +306,17 @@ def test_archive_that_is_stopped_before_a_node_answered_says_that_it_is_empty(tm
 def test_changes_are_found_under_their_own_transaction(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Also of engines without transactions, whose groups end with COMMIT."""
+    """Also of engines without transactions, whose groups end with COMMIT, and of prepared XA transactions."""
     table = build_event(EventType.TABLE_MAP, bytes(8) + b"\x01d\0\x01t\0\x01\x03\0\0", server_id=3)
     row = build_event(EventType.WRITE_ROWS, bytes(8) + b"\x01\xff\0" + bytes(4), server_id=3)
     commit = build_event(EventType.QUERY, bytes(8) + b"\x01" + bytes(4) + b"d\0COMMIT", server_id=3)
     writer = ArchiveWriter(tmp_path)
     begin(writer)
-    for sequence, end in ((1, commit), (2, group(2)[-1])):
+    for sequence, end in (
+        (1, commit),
+        (2, build_event(EventType.XA_PREPARE, bytes(13), server_id=3)),
+        (3, group(3)[-1]),
+    ):
         for event in (group(sequence)[0], table, row, end):
             writer.receive(EventPart(event, True, True, False))
     writer.close()
@@ -282,6 +327,7 @@ def test_changes_are_found_under_their_own_transaction(
     assert [line.split(maxsplit=2)[2].split(maxsplit=1) for line in lines] == [
         ["0-3-1", "INSERT INTO d.t: 1 row"],
         ["0-3-2", "INSERT INTO d.t: 1 row"],
+        ["0-3-3", "INSERT INTO d.t: 1 row"],
     ]
 
 

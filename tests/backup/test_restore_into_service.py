@@ -10,8 +10,9 @@ from tests.backup.sample_backup import BACKUP
 from tests.support.external_service import Service, external_service
 from wolfscale.backup.errors import BackupUnreadable, RestoreRefused
 from wolfscale.backup.reader import BackupReader
-from wolfscale.backup.replay import Until
+from wolfscale.backup.restore import Plan
 from wolfscale.backup.service import offline_server, restore_into_service
+from wolfscale.cli.transfer import Steps
 from wolfscale.replication.mariadb.children import servers_on
 from wolfscale.replication.mariadb.process import Account, open_connection
 from wolfscale.replication.mariadb.server_files import read_server_files
@@ -24,15 +25,8 @@ ROOT = Account(user="root", password="")
 
 
 async def restore_cut_backup(service: Service, records: RecordStore) -> None:
-    await restore_into_service(
-        BackupReader(io.BytesIO(BACKUP[:200]), "the backup"),
-        service.server,
-        records,
-        archive=(),
-        until=Until(),
-        on_progress=lambda _: None,
-        on_step=lambda _: None,
-    )
+    plan = Plan(reader=BackupReader(io.BytesIO(BACKUP[:200]), "the backup"))
+    await restore_into_service(plan, service.server, records, Steps())
 
 
 async def ask(service: Service, sql: str) -> str | None:

@@ -4,7 +4,7 @@ import resource
 
 import pytest
 
-from wolfscale.backup.keeper.spool import put_bytes
+from wolfscale.backup.store.rclone import Remote
 
 
 def test_small_file_that_cannot_be_written_is_removed_at_once(tmp_path):
@@ -12,7 +12,7 @@ def test_small_file_that_cannot_be_written_is_removed_at_once(tmp_path):
     resource.setrlimit(resource.RLIMIT_FSIZE, (0, limits[1]))
     try:
         with pytest.raises(OSError, match="File too large") as failure:
-            put_bytes(None, "manifest", b"{}", tmp_path)
+            Remote(target="/absent").put_bytes(b"{}", "manifest", tmp_path)
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, limits)
     # The traceback keeps the call's objects from being collected.

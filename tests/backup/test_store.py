@@ -1,8 +1,10 @@
 """Uploads to a store and downloads from it, with the real rclone and a directory."""
 
 import hashlib
+import http.server
 import os
 import random
+import threading
 import time
 import tracemalloc
 from pathlib import Path
@@ -11,6 +13,7 @@ import pytest
 import trio
 
 from tests.backup.sample_store import START, backup, listing, log
+from tests.support.object_store import ENVIRONMENT
 from tests.support.requirements import Requirement
 from tests.support.waiting import until
 from wolfscale.backup.errors import StoreFailed
@@ -21,7 +24,8 @@ from wolfscale.backup.keeper.orders import Orders, Schedule, Source
 from wolfscale.backup.keeper.parts import uploading
 from wolfscale.backup.store import download
 from wolfscale.backup.store.clusters import own_directory, read_catalog
-from wolfscale.backup.store.names import TermMark, manifest_name
+from wolfscale.backup.store.expiry import expired
+from wolfscale.backup.store.names import TermMark, as_line, manifest_name
 from wolfscale.backup.store.rclone import Remote
 from wolfscale.cli.commands import main
 
@@ -110,6 +114,72 @@ async def test_two_clusters_with_one_target_each_find_their_own_directory(
         own_directory(store.within("cluster-aa"), THEIRS)
 
 
+async def test_directory_whose_marks_the_store_has_deleted_is_marked_again(
+    store: Remote, tmp_path: Path
+) -> None:
+    directory = ClusterDirectory(store, tmp_path)
+    place = Path((await directory.make(OURS)).path)
+    (place / OURS[-1].name).rename(place / "other")
+    await directory.refresh(OURS, now=True)
+    assert own_directory(store, OURS) == store.within(place.name)
+
+
+@pytest.mark.parametrize("has_bucket", [True, False])
+def test_upload_creates_a_bucket_only_if_there_is_none(tmp_path, monkeypatch, has_bucket):
+    made = ["/bucket"] * has_bucket
+
+    class Store(http.server.BaseHTTPRequestHandler):
+        def respond(self):
+            sent = self.rfile.read(int(self.headers["Content-Length"] or 0))
+            is_missing = not made and self.path != "/bucket"
+            if self.command == "PUT" and not is_missing:
+                made.append(self.path.partition("?")[0])
+            body = b"<Error><Code>NoSuchBucket</Code></Error>" if is_missing else sent
+            self.send_response(404 if is_missing else 200)
+            self.send_header("Content-Length", str(len(body)))
+            self.send_header("Last-Modified", self.date_time_string())
+            self.end_headers()
+            self.wfile.write(body)
+
+        do_PUT = do_HEAD = respond
+
+    for name, value in ENVIRONMENT.items():
+        monkeypatch.setenv(name, value)
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Store) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        (config := tmp_path / "rclone.conf").write_text(
+            "[s3]\ntype = s3\nprovider = Other\nregion = us-east-1\naccess_key_id = a\n"
+            f"secret_access_key = b\nendpoint = http://127.0.0.1:{server.server_port}\n"
+        )
+        try:
+            Remote(target="s3:bucket", config=config).put_bytes(b"", "file")
+        finally:
+            server.shutdown()
+    assert made == ["/bucket", "/bucket/file"]
+
+
+def test_validate_tries_a_write_and_leaves_nothing(store, tmp_path, capsys, monkeypatch):
+    config = tmp_path / "wolfscale.toml"
+    config.write_text(
+        f'[node]\nid = "a"\ndata_dir = "{tmp_path / "data"}"\n[backup]\ntarget = "{store.path}"\n'
+    )
+
+    def validate() -> str:
+        with pytest.raises(SystemExit, match="0"):
+            main(["validate", "--config", str(config)])
+        return capsys.readouterr().out
+
+    def deny(*_):
+        raise StoreFailed("access denied")
+
+    assert validate().endswith("can be read and written\n")
+    assert store.names() == []
+    monkeypatch.setattr(Remote, "delete", deny)
+    assert "note: nothing can be deleted there" in validate()
+    monkeypatch.setattr(Remote, "put", deny)
+    assert "warning: the target of backups cannot be read and written: access denied" in validate()
+
+
 async def test_keeper_with_an_old_history_makes_no_second_directory(store: Remote, tmp_path: Path) -> None:
     later = (*OURS, TermMark(3, "ee"))
     successor = ClusterDirectory(store, tmp_path)
@@ -141,11 +211,11 @@ async def test_expired_files_are_deleted_and_the_rest_is_listed(
     directory = ClusterDirectory(store, tmp_path)
     place = Path((await directory.make(OURS)).path)
     contents = {name: bytes(size) for name, size in listing(backups, files)[0].items()}
-    for name, data in (contents | {manifest_name(each.name): each.encoded() for each in backups}).items():
+    for name, data in (contents | {manifest_name(each.name): as_line(each) for each in backups}).items():
         (place / name).parent.mkdir(exist_ok=True)
         (place / name).write_bytes(data)
     await directory.refresh(OURS, now=True)
-    assert await directory.expire(START + 70) == 4
+    await directory.delete(expired(directory.catalog, now=START + 100, keep=30))
     left = read_catalog(store.within(place.name))
     assert (left.backups, left.files) == (backups[1:], files[1:])
     with pytest.raises(SystemExit, match="0"):

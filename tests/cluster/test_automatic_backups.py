@@ -5,15 +5,14 @@ import os
 import signal
 import threading
 import time
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 
 import pymysql
 import pytest
 import trio
 
-from tests.support.cluster.backups import backing_up, wait_backup, wait_uploaded
+from tests.support.cluster.backups import backing_up, planned, wait_backup, wait_uploaded
 from tests.support.cluster.commands import config_of, run, wolfscale
 from tests.support.cluster.scraping import scrape
 from tests.support.cluster.under_test import ClusterUnderTest
@@ -21,31 +20,14 @@ from tests.support.object_store import ENVIRONMENT, TARGET, ObjectStore
 from tests.support.requirements import Requirement
 from tests.support.waiting import POLL_SECONDS, until
 from wolfscale.api.models import BackupStatus
-from wolfscale.backup.store.catalog import shown_time
+from wolfscale.backup.times import shown_time
 from wolfscale.cli.exits import Exit
-from wolfscale.demo.plan import Settings
 
 pytestmark = pytest.mark.cluster
 
 NOTES = "CREATE TABLE demo.notes (id INT PRIMARY KEY, text LONGBLOB)"
 IDS = "SELECT id FROM demo.notes"
 MARKER = "a-row-in-clear"
-
-
-@asynccontextmanager
-async def planned(nodes: int, settings: Settings) -> AsyncIterator[ClusterUnderTest]:
-    cluster = ClusterUnderTest(nodes=nodes, settings=settings)
-    cluster.plan.write()
-    try:
-        yield cluster
-    except BaseException:
-        for number in cluster.numbers:
-            print(f"--- node-{number}\n{cluster.log_tail(number, 40)}")
-        raise
-    finally:
-        with trio.CancelScope(shield=True):
-            await cluster.stop()
-        cluster.remove_files()
 
 
 class Writer:
@@ -198,6 +180,10 @@ async def test_log_that_is_purged_before_its_upload_leads_to_a_new_backup(tmp_pa
             "backup_stale": 0,
             "backup_gaps": 1,
             "backup_failing": 0,
+            "backup_suspect": 0,
+            "backup_drill_timestamp_seconds": 0,
+            "backup_drill_duration_seconds": 0,
+            "backup_drill_failed": 0,
         }
         code, told, words = await wolfscale("archive", "find", str(target), "drop table", *config)
         assert code == Exit.OK, words

@@ -41,7 +41,7 @@ OWNERS = (
     "SELECT user, admin_option FROM mysql.roles_mapping WHERE role = 'cashier'",
     "SELECT body_utf8 FROM mysql.proc WHERE name = 'talk'",
 )
-USERS = "SELECT user FROM mysql.user WHERE user IN ('keeper', 'wolfscale-restore')"
+USERS = "SELECT user FROM mysql.user WHERE user = 'keeper'"
 
 
 @asynccontextmanager
@@ -122,8 +122,8 @@ async def test_dropped_table_is_back_as_it_was(cluster: ClusterUnderTest, tmp_pa
     async with archiving(cluster, other, archive):
         [dropped] = await find(archive, "drop table `kiosk`.`orders`")
     assert len(archive_files(archive)) > 1
-    moment, gtid = dropped[:19], dropped[19:].split()[0]
-    assert abs((datetime.now() - datetime.fromisoformat(moment)).total_seconds()) < PATIENCE
+    moment, gtid = dropped[:25], dropped.split()[2]
+    assert abs((datetime.now().astimezone() - datetime.fromisoformat(moment)).total_seconds()) < PATIENCE
     async with (
         running_service() as service,
         cluster_from(

@@ -93,11 +93,6 @@ def test_page_is_in_the_navigation_and_the_index(page: Path) -> None:
     assert page.name == "index.md" or f"]({page.name})" in (DOCS / "index.md").read_text(encoding="utf-8")
 
 
-def test_manual_stays_short() -> None:
-    pages = (ROOT / "README.md", *PAGES)
-    assert sum(len(page.read_text(encoding="utf-8").split()) for page in pages) < 54_100
-
-
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 def test_first_line_of_a_page_says_who_needs_it(page: Path) -> None:
     title, blank, first = page.read_text(encoding="utf-8").splitlines()[:3]

@@ -140,8 +140,8 @@ def test_node_takes_over_the_server_that_the_machine_has(machine: Machine, packa
     machine.put(package, "/tmp/wolfscale.deb")
     machine.shell("dpkg --install /tmp/wolfscale.deb")
     assert processes(machine) == []
-    units = "wolfscale-node.service wolfscale-proxy.service"
-    assert machine.shell(f"systemctl is-enabled {units} || true").split() == ["disabled"] * 2
+    units = "wolfscale-node.service wolfscale-proxy.service wolfscale-drill.timer"
+    assert machine.shell(f"systemctl is-enabled {units} || true").split() == ["disabled"] * 3
     assert machine.shell("ls -d /etc/wolfscale /var/lib/wolfscale || true") == ""
     assert machine.shell(f"systemd-analyze verify --man=no {units} 2>&1 | grep wolfscale || true") == ""
     completed = machine.shell(
@@ -178,6 +178,15 @@ def test_node_takes_over_the_server_that_the_machine_has(machine: Machine, packa
     assert "can be taken over" in machine.run("wolfscale", "validate").stdout
     machine.shell("wolfscale-setup node --bootstrap")
     assert machine.until("the restored node takes writes", rows.replace("(2)", "(3)")) == "3\n"
+
+    machine.shell(
+        "mkdir /var/lib/store\n"
+        "printf '[backup]\\ntarget = \"/var/lib/store\"\\n' >>/etc/wolfscale/wolfscale.toml\n"
+        "wolfscale-setup node; systemctl restart wolfscale-node"
+    )
+    machine.until("a backup", "wolfscale backup list")
+    machine.shell("systemctl start wolfscale-drill")
+    assert "-compared-" in machine.shell("ls /var/lib/store/*/drills")
 
 
 def test_node_runs_from_a_temporary_directory_with_a_space_and_keeps_its_data_there(machine: Machine) -> None:

@@ -1,9 +1,11 @@
 """The soak's cluster has a shape, a network that can be cut, a disk for each member, and a store."""
 
+import math
 import os
 import shutil
 import subprocess
 import sys
+import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import replace
@@ -38,6 +40,7 @@ class SoakCluster(NetworkCluster):
     Attributes:
         disks: These are the members' disks, by number.
         store: This is the target of the automatic backups.
+        store_outages: The store was down until each of these times.
     """
 
     def __init__(self, shape: Shape) -> None:
@@ -54,6 +57,7 @@ class SoakCluster(NetworkCluster):
         (self._mounted / "store").mkdir(parents=True)
         (self.plan.directory / "mount").symlink_to(self._mounted)
         self.store = self.plan.directory / "mount" / "store"
+        self.store_outages: list[float] = []
         settings = {
             "database": DATABASE,
             "proxy": {"workers": shape.workers},
@@ -102,7 +106,9 @@ class SoakCluster(NetworkCluster):
         away = self._mounted.with_name("store-away")
         if reachable:
             away.rename(self._mounted)
+            self.store_outages[-1] = time.time()
         else:
+            self.store_outages.append(math.inf)
             self._mounted.rename(away)
 
     def plays_its_part(self, number: int, status: NodeStatus | None) -> bool:

@@ -14,6 +14,7 @@ from tests.support.waiting import PATIENCE, until
 from wolfscale.api.errors import ApiError
 from wolfscale.api.verification import VerifyRequest
 from wolfscale.api.verify_client import VerifyClient, repair_plan
+from wolfscale.backup.store.names import Manifest
 from wolfscale.demo.conditions import writable_node
 
 TABLE = "prices"
@@ -34,18 +35,31 @@ _UNREACHABLE = (pymysql.MySQLError, OSError, ApiError)
 
 
 class Damage:
-    """The operator knows which rows are right, as one would from an invoice.
-
-    Attributes:
-        periods: Some member's rows were wrong from each of these times to the second.
-    """
+    """The operator knows which rows are right, as one would from an invoice."""
 
     def __init__(self, stage: Stage) -> None:
         self._cluster = stage.cluster
         self._timeline = stage.timeline
         self._since = 0.0
         self._victim = 0
-        self.periods: list[tuple[float, float]] = []
+        self._periods: list[tuple[float, float]] = []
+        """Some member's rows were wrong from each of these times to the second."""
+
+    @property
+    def has_happened(self) -> bool:
+        """Return whether any member's rows have been damaged so far."""
+        return bool(self._victim)
+
+    def may_be_unseen_in(self, backup: Manifest) -> bool:
+        """Return whether a backup may have damage that a clone has ended, or spread, before any verdict."""
+        lines = [line for name, path in self._cluster.logs().items() for line in log_events(name, path)]
+        against = re.compile(rf"the members' data differs.* members=(\"[^\"]*)?\b{backup.member}\b")
+        verdicts = [line.at for line in lines if against.search(line.text)]
+        return any(
+            backup.began_at < repaired and damaged < backup.ended_at
+            for damaged, repaired in self._periods
+            if not any(max(damaged, backup.began_at) < at < repaired for at in verdicts)
+        )
 
     async def do(self, number: int, chance: random.Random) -> None:
         """Damage a member's rows, as soon as its server runs."""
@@ -63,7 +77,7 @@ class Damage:
     async def repair(self) -> None:
         """Compare and repair the table until it is right and equal on all members."""
         await until(self._is_repaired, f"the repair of {TABLE}", seconds=RECOVERY_SECONDS, every=1)
-        self.periods.append((self._since, time.time()))
+        self._periods.append((self._since, time.time()))
 
     async def _is_repaired(self) -> bool:
         cluster = self._cluster

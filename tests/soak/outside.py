@@ -3,6 +3,7 @@
 import itertools
 from contextlib import closing
 from functools import partial
+from typing import NamedTuple
 
 import pymysql.cursors
 import trio
@@ -16,6 +17,13 @@ from tests.support.waiting import PATIENCE, until
 LOG_IS_GONE = "the log does not have"
 """Error 1236 has these words when the log has dropped what a replica needs next."""
 INCIDENT = 1590
+
+
+class Sample(NamedTuple):
+    """A sample is what a server held after the transaction with a sequence number."""
+
+    sequence: int
+    contents: Contents
 
 
 class OutsideReplica:
@@ -48,6 +56,18 @@ class OutsideReplica:
                 if status["Slave_IO_Running"] != "Yes" and not is_excused:
                     self._timeline.note("outside", status["Last_IO_Error"])
                     await self._follow()
+
+    async def sample(self) -> Sample:
+        """Return the contents at whichever position the replica has reached."""
+        with trio.CancelScope(shield=True):
+            async with self._in_use:
+                statements = ["STOP SLAVE SQL_THREAD", "SELECT @@gtid_slave_pos"]
+                is_running = (await in_thread(self._status))["Slave_SQL_Running"] == "Yes"
+                [_, [(position,)]] = await run_on_plain(self._server, statements)
+                found = await contents(partial(run_on_plain, self._server))
+                if is_running:
+                    await run_on_plain(self._server, ["START SLAVE SQL_THREAD"])
+        return Sample(int(position.rpartition("-")[2]), found)
 
     async def contents_at(self, sequence: int) -> Contents:
         """Return the contents once a transaction is applied. Only the manual's causes excuse a new copy."""

@@ -1,56 +1,113 @@
-"""Each automatic backup is restored, with the log after it, and compared with the cluster."""
+"""The store is restored to random points of what status has claimed, and compared with a plain MariaDB."""
 
+import random
 import re
-from collections.abc import Sequence
+import time
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
 from functools import partial
+from pathlib import Path
 
 import trio
 
 from tests.soak import damage
 from tests.soak.cluster import DATABASE
 from tests.soak.copies import differences_from
+from tests.soak.outside import OutsideReplica, Sample
 from tests.soak.workloads.base import Ledger, Stage
 from tests.support.cluster.commands import config_of, wolfscale
 from tests.support.cluster.under_test import ClusterUnderTest
-from tests.support.contents import Contents, contents
+from tests.support.contents import contents
+from tests.support.forked_nodes import run_command
 from tests.support.waiting import PATIENCE, until
 from wolfscale.backup.store.catalog import Catalog, Span
 from wolfscale.backup.store.names import MANIFESTS, Manifest
+from wolfscale.backup.times import shown_time
+from wolfscale.cli.exits import Exit
+from wolfscale.replication.mariadb.incident import LAST_RESORT
 
 AT_ONCE = 2
+SAMPLE_SECONDS = 12.0
+_PRICES = f"demo.{damage.TABLE}"
+_GAP = "its log has a gap"
 
 
 class Restores:
-    """A backup is restored at the end of the round in which it was taken.
+    """Each backup is restored at the end of the round in which it was taken, and so is each claimed range.
 
     Attributes:
         restored: These are the names of the backups that have been tried.
-        known_defects: These describe the restores that failed in a way that is known and not mended yet.
     """
 
-    def __init__(self, stage: Stage, damaged_periods: Sequence[tuple[float, float]]) -> None:
+    def __init__(self, stage: Stage, outside: OutsideReplica, damaged: damage.Damage) -> None:
         self._cluster = stage.cluster
         self._timeline = stage.timeline
-        self._damaged_periods = damaged_periods
+        self._outside = outside
+        self._damage = damaged
         self._turns = trio.Semaphore(AT_ONCE)
+        self._samples: list[Sample] = []
+        self._claims: dict[int, int] = {}
+        """Status has called each range restorable, from the key to the value."""
+        self._began = 0
         self.restored: set[str] = set()
-        self.known_defects: list[str] = []
 
-    async def check(self, sequence: int, wanted: Contents, calls: Ledger) -> None:
-        """Restore the new backups, once the store has the transaction after which no client has written."""
+    @asynccontextmanager
+    async def watching(self, chance: random.Random) -> AsyncIterator[None]:
+        """Note what status claims, take samples of the outside replica, and run a drill among the faults."""
+        self._samples, self._claims, self._began = [], {}, int(time.time()) + 1
+        async with trio.open_nursery() as drills, trio.open_nursery() as nursery:
+            drills.start_soon(self._drill, chance.choice(self._cluster.shape.servers), 60 * chance.random())
+            nursery.start_soon(self._watch, random.Random(chance.getrandbits(64)))
+            yield
+            nursery.cancel_scope.cancel()
+
+    async def _watch(self, chance: random.Random) -> None:
+        while True:
+            await trio.sleep(2 * SAMPLE_SECONDS * chance.random())
+            self._samples.append(await self._outside.sample())
+            await self._note_claims()
+
+    async def _note_claims(self) -> None:
+        for status in filter(None, (await self._cluster.statuses()).values()):
+            if status.backup is not None and status.backup.restorable_to is not None:
+                first, last = int(status.backup.restorable_from), int(status.backup.restorable_to)
+                self._claims[first] = max(last, self._claims.get(first, 0))
+
+    async def _drill(self, number: int, pause: float) -> None:
+        """Run a drill beside a member. It may meet a store that is down, and find what faults have done."""
+        await trio.sleep(pause)
+        node, began = self._cluster.node(number), time.time()
+        options = ("--directory", str(self._cluster.plan.directory), "--config", str(node.config_path))
+        network = Path(self._cluster.network_namespace(node))
+        code, told, words = await run_command(
+            "backup", "drill", "--buffer-pool-mb", "32", *options, network=network
+        )
+        self._timeline.tell("drill", " ".join(told.decode().split()))
+        failures = _flaws(words, "the drill has failed:") or [words]
+        is_down = any(end >= began for end in self._cluster.store_outages)
+        if code and not is_down and not all(self._is_excused(each) or _GAP in each for each in failures):
+            self._timeline.problem(f"a drill has failed: {words}")
+
+    async def check(self, end: Sample, calls: Ledger, chance: random.Random) -> None:
+        """Restore, once the store has the transaction after which no client has written."""
 
         def spans_that_reach_it() -> list[Span]:
             spans = self._catalog().spans()
-            return spans if spans and spans[-1].last.sequence >= sequence else []
+            return spans if spans and spans[-1].last.sequence > end.sequence else []
 
         spans = await until(spans_that_reach_it, "the store to have the log", seconds=3 * PATIENCE, every=0.5)
+        await self._note_claims()
         async with trio.open_nursery() as nursery:
             for span in spans:
-                for backup in span.backups:
-                    if backup.name not in self.restored:
+                for backup in (each for each in span.backups if each.name not in self.restored):
+                    reached = range(backup.last.sequence, span.last.sequence)
+                    if samples := [each for each in (*self._samples, end) if each.sequence in reached]:
                         self.restored.add(backup.name)
-                        gap_at = None if span is spans[-1] else span.times[1]
-                        nursery.start_soon(self._check, backup, gap_at, wanted, calls)
+                        nursery.start_soon(self._to_sample, backup, chance.choice(samples))
+            for first, last in self._claims.items():
+                # A range of a single second may be that of a backup alone, which `--until` does not reach.
+                if max(first, self._began) < last:
+                    nursery.start_soon(self._to_second, chance.randint(max(first, self._began), last), calls)
 
     def _catalog(self) -> Catalog:
         places = list(self._cluster.store.iterdir())
@@ -64,56 +121,63 @@ class Restores:
                 break
         return Catalog()
 
-    async def _check(self, backup: Manifest, gap_at: int | None, wanted: Contents, calls: Ledger) -> None:
+    async def _to_sample(self, backup: Manifest, sample: Sample) -> None:
+        options = ("--backup", backup.name, "--until", f"0-1-{sample.sequence + 1}")
+        async with self._restored(options) as (restored, flaws):
+            if restored is None or any(LAST_RESORT in each for each in flaws):
+                return
+            differing = differences_from(sample.contents, await contents(partial(restored.run_on, 1)))
+            if any(_PRICES in each for each in flaws) or self._damage.may_be_unseen_in(backup):
+                differing = [each for each in differing if each != f"checksum of `demo`.`{damage.TABLE}`"]
+            if differing:
+                self._timeline.problem(
+                    f"a restore with {' '.join(options)} differs in {', '.join(differing)}"
+                )
+
+    async def _to_second(self, second: int, calls: Ledger) -> None:
+        async with self._restored(("--until", shown_time(second))) as (restored, _):
+            if restored is None:
+                return
+            found = {token for (token,) in await restored.query(1, "SELECT token FROM programs.calls")}
+            lost = {token for token, at in calls.acknowledged.items() if at < second} - found
+            early = found - {token for token, at in calls.began.items() if at < second}
+            if lost or early:
+                self._timeline.problem(
+                    f"a restore to {second} lacks the calls {lost}, and has the later {early}"
+                )
+
+    @asynccontextmanager
+    async def _restored(
+        self, options: Sequence[str]
+    ) -> AsyncIterator[tuple[ClusterUnderTest | None, list[str]]]:
+        """Yield a restored node with the flaws that the restore has named, or None if that is a problem."""
         async with self._turns:
             restored = ClusterUnderTest(nodes=1, settings={"database": DATABASE})
             try:
-                failure = await self._failure(restored, backup, gap_at, wanted, calls)
+                restored.plan.write()
+                code, _, words = await wolfscale(
+                    "restore", str(self._cluster.store), *options, *config_of(restored, 1)
+                )
+                flaws = _flaws(words, "may not be what the cluster had:")
+                if code not in (Exit.OK, Exit.INEXACT) or not all(map(self._is_excused, flaws)):
+                    self._timeline.problem(f"a restore with {' '.join(options)} has failed: {words}")
+                    yield None, flaws
+                    return
+                restored.launch(1, bootstrap=True)
+                await restored.wait_writable()
+                yield restored, flaws
+                self._timeline.tell("restore", "; ".join([" ".join(options), *flaws]))
             finally:
                 restored.kill(1)
                 restored.remove_files()
-        if not failure:
-            self._timeline.tell("restore", f"{backup.name} is right{' up to a gap' if gap_at else ''}")
-        elif cause := self._known_cause(backup, failure):
-            self.known_defects.append(cause)
-            self._timeline.tell("KNOWN DEFECT", f"{cause}: {backup.name} {failure}")
-        else:
-            self._timeline.problem(f"the backup {backup.name} {failure}")
 
-    async def _failure(
-        self,
-        restored: ClusterUnderTest,
-        backup: Manifest,
-        gap_at: int | None,
-        wanted: Contents,
-        calls: Ledger,
-    ) -> str:
-        """Return what is wrong with a restore. One before a gap in the log must reach what status claims."""
-        restored.plan.write()
-        options = ("--backup", backup.name, *config_of(restored, 1))
-        code, _, words = await wolfscale("restore", str(self._cluster.store), *options)
-        if code:
-            return f"cannot be restored: {' '.join(words.split())}"
-        restored.launch(1, bootstrap=True)
-        await restored.wait_writable()
-        if gap_at is None:
-            differing = differences_from(wanted, await contents(partial(restored.run_on, 1)))
-            return f"differs from the cluster in {', '.join(differing)}" if differing else ""
-        lost = {token for token, at in calls.acknowledged.items() if at < gap_at}
-        if lost:
-            lost -= {token for (token,) in await restored.query(1, "SELECT token FROM programs.calls")}
-        return f"lacks the acknowledged calls {sorted(lost)}" if lost else ""
+    def _is_excused(self, flaw: str) -> bool:
+        """Return whether a fault explains what a restore or a drill says against the data."""
+        if re.match(rf"{_PRICES} (may differ|differs from)", flaw):
+            return self._damage.has_happened
+        return "differ" in flaw and self._cluster.last_resorts() != []
 
-    def _known_cause(self, backup: Manifest, failure: str) -> str | None:
-        if re.search(r"cannot be restored.*error 1005.*errno: 121", failure):
-            return "a backup that is taken while a foreign key is added cannot be restored"
-        if failure == f"differs from the cluster in checksum of `demo`.`{damage.TABLE}`" and any(
-            backup.began_at < repaired and damaged < backup.ended_at
-            for damaged, repaired in self._damaged_periods
-        ):
-            return "a backup of damaged rows stays restorable after their repair"
-        if failure.startswith(("differs", "cannot be restored")) and any(
-            backup.began_at < at for at in self._cluster.last_resorts()
-        ):
-            return "a backup stays restorable past the point at which the cluster kept data in doubt"
-        return None
+
+def _flaws(words: str, heading: str) -> list[str]:
+    """Return the lines that an error lists under a heading."""
+    return [line.strip() for line in words.partition(heading)[2].partition("  next:")[0].strip().splitlines()]

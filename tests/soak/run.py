@@ -12,7 +12,7 @@ from tests.soak import damage, node_logs, resources
 from tests.soak.cluster import soak_cluster
 from tests.soak.copies import differences_from
 from tests.soak.faults import Faults
-from tests.soak.outside import OutsideReplica
+from tests.soak.outside import OutsideReplica, Sample
 from tests.soak.restores import Restores
 from tests.soak.shape import Shape
 from tests.soak.timeline import Timeline, log_events
@@ -58,8 +58,9 @@ class Run:
         self._outside = outside
         self._chance = chance
         self._faults = Faults(stage, random.Random(chance.getrandbits(64)))
+        self._points = random.Random(repr(chance.getstate()))  # it leaves the seed its faults
         self._warm: resources.Levels = {}
-        self.restores = Restores(stage, self._faults.damage.periods)
+        self.restores = Restores(stage, outside, self._faults.damage)
 
     async def go(self, seconds: float) -> None:
         """Run rounds until the time is over, or one has had a problem."""
@@ -89,6 +90,7 @@ class Run:
                 await trio.sleep(WARM_UP_SECONDS)
                 await self._wait_served(workloads)
                 self._warm = resources.measure(self._cluster)
+            await running.enter_async_context(self.restores.watching(self._points))
             while trio.current_time() < end and not self._timeline.problems:
                 await self._faults.wave()
                 # Otherwise the next wave meets a cluster that is still recovering.
@@ -125,7 +127,7 @@ class Run:
                 problem(
                     f"{name} differs from node-{leader} in {label}: {copy.get(label)}, {wanted.get(label)}"
                 )
-        await self.restores.check(sequence, wanted, workloads[Calls].ledger)
+        await self.restores.check(Sample(sequence, wanted), workloads[Calls].ledger, self._points)
         levels = resources.measure(cluster)
         veteran = cluster.shape.veteran
         shown = (f"{self._warm[veteran][what]} to {level} {what}" for what, level in levels[veteran].items())

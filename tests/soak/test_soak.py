@@ -23,7 +23,3 @@ def test_every_copy_holds_the_acknowledged_writes_after_overlapping_faults():
     restores = trio.run(soak, seed, SECONDS)
     gc.collect()
     assert restores.restored
-    if restores.known_defects:
-        pytest.xfail(
-            f"seed {seed} has found known defects only: {'; '.join(sorted(set(restores.known_defects)))}"
-        )

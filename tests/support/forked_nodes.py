@@ -9,6 +9,7 @@ import os
 import signal
 import sys
 import tempfile
+import time
 import tomllib
 from collections.abc import Sequence
 from pathlib import Path
@@ -127,6 +128,7 @@ def _run(
                 raise OSError(ctypes.get_errno(), f"cannot enter the network namespace {network}")
     os.environ.clear()
     os.environ.update(environment)
+    time.tzset()
     retention.CHECK_SECONDS = CHECK_SECONDS
     if arguments[0] == "start":
         keep_workers_ready(_configured_workers(Path(arguments[arguments.index("--config") + 1])))

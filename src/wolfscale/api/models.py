@@ -351,6 +351,36 @@ class SchemaChangeStatus(Shown):
     members: tuple[SchemaProgressStatus, ...]
 
 
+class SuspectStatus(Shown):
+    """A restore to a time in this range may not have the data that the cluster had then.
+
+    Attributes:
+        first: the first such time, in seconds since 1970.
+        last: the last such time.
+        reason: the cause, in words.
+        tables: the tables that may differ; none if any may.
+    """
+
+    first: float
+    last: float
+    reason: str
+    tables: tuple[str, ...] = ()
+
+
+class DrillStatus(Shown):
+    """This status describes a run of `wolfscale backup drill`.
+
+    Attributes:
+        at: the time at which it ended, in seconds since 1970.
+        seconds: the time that its restore took.
+        outcome: `compared` with the leader, `checked` only, or `failed`.
+    """
+
+    at: float
+    seconds: float
+    outcome: str
+
+
 class BackupStatus(Shown):
     """This status describes the automatic backups; times are in seconds since 1970.
 
@@ -366,6 +396,10 @@ class BackupStatus(Shown):
         backup_at: the end of the newest backup; None while none is known.
         backup_stale_at: the time after which that backup is too old.
         gaps: the number of gaps in the archive of the log.
+        suspect: the newest ranges of times to which a restore is suspect.
+        proof: the newest drill that has passed; None if none has.
+        failed_drill: the newest drill, if it has failed.
+        undeleted: the reason why expired files have not been deleted; empty if they have.
     """
 
     targets: dict[str, str]
@@ -379,6 +413,10 @@ class BackupStatus(Shown):
     backup_at: float | None = None
     backup_stale_at: float = 0.0
     gaps: int = 0
+    suspect: tuple[SuspectStatus, ...] = ()
+    proof: DrillStatus | None = None
+    failed_drill: DrillStatus | None = None
+    undeleted: str = ""
 
 
 class ImportStatus(Shown):

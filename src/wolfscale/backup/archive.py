@@ -1,23 +1,28 @@
 """A binlog archive stores the committed log in MariaDB binlog files, each of which can be read by itself.
 
 A file begins with the format of its events and the GTID position before them. Whole groups follow. If a
-writer leaves a group half written, the next writer truncates it and continues from there. The functions of
-this module block.
+writer leaves a group half written, the next writer truncates it and continues from there. A store holds each
+file as an LZ4 frame. The functions of this module block.
 """
 
 import fcntl
+import io
 import os
+import shutil
 import time
-from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import BinaryIO, Final, cast
 
-from wolfscale.backup.errors import ArchiveUnusable
+import lz4.frame
+
+from wolfscale.backup.errors import ArchiveUnusable, LogBroken
 from wolfscale.host.durability import sync_directory, sync_file
 from wolfscale.host.process import allow_open_files
 from wolfscale.mysql.binlog.dump import EventPart
+from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.events import build_gtid_list, parse_gtid_list
 from wolfscale.mysql.binlog.files import MAGIC, scan_file
 from wolfscale.mysql.binlog.format import BinlogFormat, build_format_description
@@ -31,6 +36,8 @@ SERVER_ID: Final = 0x7FFFFFFE
 """An archive's writer reads the log under this server id, which no server of a cluster uses."""
 CLOCK_SECONDS: Final = 60
 """A transaction that claims to begin further in the future has set its `timestamp`."""
+_LZ4_MAGIC: Final = b"\x04\x22\x4d\x18"
+_READ_BYTES: Final = 1 << 20
 _OTHER_FILES: Final = 256
 """The process may have this many files open besides those of the archive."""
 _SERVER_ID: Final = 1
@@ -42,8 +49,9 @@ def archive_files(directory: Path) -> list[Path]:
     return sorted(directory.glob(f"{PREFIX}.{'[0-9]' * 6}"))
 
 
-def open_archive(directory: Path) -> AbstractContextManager[list[BinaryIO]]:
-    """Open all files of a binlog archive, in order.
+@contextmanager
+def open_archive(directory: Path) -> Iterator[list[BinaryIO]]:
+    """Open all files of a binlog archive in order, however many they are.
 
     Raises:
         ArchiveUnusable: the directory holds no archive files.
@@ -52,31 +60,55 @@ def open_archive(directory: Path) -> AbstractContextManager[list[BinaryIO]]:
     paths = archive_files(directory)
     if not paths:
         raise ArchiveUnusable(f"{directory} holds no archive")
-    return open_files(paths)
-
-
-@contextmanager
-def open_files(paths: Sequence[Path]) -> Iterator[list[BinaryIO]]:
-    """Open files of a binlog archive, however many they are.
-
-    Raises:
-        OSError: the files cannot be read.
-    """
     allow_open_files(len(paths) + _OTHER_FILES)
     with ExitStack() as stack:
         yield [stack.enter_context(path.open("rb")) for path in paths]
+
+
+def compress(path: Path) -> Path:
+    """Write an archive file as an LZ4 frame beside it, and return that file.
+
+    Raises:
+        OSError: a file cannot be read or written.
+    """
+    frame = path.with_name(f"{path.name}.lz4")
+    options = {"block_size": lz4.frame.BLOCKSIZE_MAX1MB, "block_checksum": True, "content_checksum": True}
+    with path.open("rb") as source, lz4.frame.open(frame, "wb", **options) as sink:
+        shutil.copyfileobj(source, sink, _READ_BYTES)
+    return frame
+
+
+@contextmanager
+def reading(file: BinaryIO) -> Iterator[BinaryIO]:
+    """Yield the binary log that an archive file holds, compressed or not.
+
+    Raises:
+        LogBroken: the block has found the file damaged; the error names it.
+    """
+    file.seek(0)
+    is_compressed = file.read(len(_LZ4_MAGIC)) == _LZ4_MAGIC
+    file.seek(0)
+    try:
+        if is_compressed:
+            with io.BufferedReader(lz4.frame.LZ4FrameFile(file), _READ_BYTES) as plain:
+                yield cast(BinaryIO, plain)
+        else:
+            yield file
+    # The library of LZ4 reports damage with the last two.
+    except (LogBroken, BinlogError, RuntimeError, EOFError) as error:
+        raise LogBroken(f"the file {Path(file.name).name} of the log is damaged: {error}") from error
 
 
 def position_before(file: BinaryIO) -> Gtid | None:
     """Return the GTID of the last transaction before an archive file, or None if no transaction precedes it.
 
     Raises:
-        ArchiveUnusable: the file does not belong to an archive.
+        LogBroken: the file does not belong to an archive.
     """
     for event in events_of(file):
         if parse_header(event).type == EventType.GTID_LIST:
             return next(iter(parse_gtid_list(event)), None)
-    raise ArchiveUnusable(f"{file.name} is no file that `wolfscale archive` wrote")
+    raise LogBroken("it is no file that `wolfscale archive` wrote")
 
 
 def events_of(file: BinaryIO, start: int | None = None) -> Iterator[bytes]:
@@ -87,11 +119,11 @@ def events_of(file: BinaryIO, start: int | None = None) -> Iterator[bytes]:
         start: the offset of the first event to yield; None for the beginning of the file.
 
     Raises:
-        ArchiveUnusable: the file is not a binary log.
+        LogBroken: the file is not a binary log.
     """
     file.seek(0)
     if file.read(len(MAGIC)) != MAGIC:
-        raise ArchiveUnusable(f"{file.name} is no binary log")
+        raise LogBroken("it is no binary log")
     if start is not None:
         file.seek(start)
     while len(head := file.read(HEADER_BYTES)) == HEADER_BYTES:
@@ -131,18 +163,22 @@ class ArchiveWriter:
         written: the files that this writer has made.
     """
 
-    def __init__(self, directory: Path, *, position: Gtid | None = None) -> None:
+    def __init__(
+        self, directory: Path, *, position: Gtid | None = None, clock: Callable[[], float] = time.time
+    ) -> None:
         """Open a binlog archive for writing, or create a new one.
 
         Args:
             directory: the archive's directory, which is created if it is missing.
             position: the GTID after which a new archive begins; None for wherever the first dump does.
+            clock: returns the time by which the cluster's transactions are dated.
 
         Raises:
             ArchiveUnusable: another process is writing to the archive, or the archive is damaged.
             OSError: the archive cannot be written.
         """
         self._directory = directory
+        self._clock = clock
         # The archive holds all of the cluster's data.
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._lock = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
@@ -224,7 +260,7 @@ class ArchiveWriter:
             self.written.append(WrittenFile(path=self._path, after=self.position, last=gtid))
         file = self.written[-1]
         file.last = gtid
-        if file.time < (began := parse_header(self._next_begin).timestamp) < time.time() + CLOCK_SECONDS:
+        if file.time < (began := parse_header(self._next_begin).timestamp) < self._clock() + CLOCK_SECONDS:
             file.time = began
 
     def _begin_group(self) -> None:

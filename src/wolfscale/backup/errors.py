@@ -22,9 +22,21 @@ class ArchiveUnusable(BackupError):
     """The directory is not a binlog archive, or the archive does not match the backup or the cluster."""
 
 
+class LogBroken(ArchiveUnusable):
+    """An archive is damaged or has a gap; the transactions before that place are good."""
+
+
 class StoreFailed(BackupError):
     """The store of the automatic backups cannot be reached, or has refused a request."""
 
 
 class RestoreRefused(BackupError):
     """A backup cannot be restored here; nothing was changed."""
+
+
+def first_error(group: BaseExceptionGroup[BaseException]) -> BaseException:
+    """Return a group's first error; a broken pipe is only the consequence of another."""
+    error: BaseException = group.split(BrokenPipeError)[1] or group
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    return error

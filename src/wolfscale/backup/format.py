@@ -28,6 +28,22 @@ class Kind(IntEnum):
     END = 3
 
 
+Zone = tuple[tuple[int, int], ...]
+"""A time zone is a list of Unix times, beginning with 0, and the UTC offset in seconds from each on."""
+
+
+class Settings(msgspec.Struct, frozen=True, kw_only=True):
+    """These settings of a server decide what the log's DDL does, and are in neither the data nor the log.
+
+    Attributes:
+        options: the values of system variables, except those that clients have set with SET GLOBAL.
+        zone: the time zone that the server calls SYSTEM.
+    """
+
+    options: dict[str, str]
+    zone: Zone
+
+
 class Header(msgspec.Struct, frozen=True, kw_only=True):
     """The header of a backup file holds the facts that are known when the backup begins.
 
@@ -37,6 +53,7 @@ class Header(msgspec.Struct, frozen=True, kw_only=True):
         wolfscale_version: the version of WolfScale that wrote the file.
         node_account: the name of the nodes' own account at localhost, which a new cluster has no use for.
         began_at: the time at which the backup began, in seconds since 1970.
+        settings: the settings of that member's MariaDB; None until release 0.4.0.
     """
 
     node: str
@@ -44,6 +61,7 @@ class Header(msgspec.Struct, frozen=True, kw_only=True):
     wolfscale_version: str
     node_account: str
     began_at: float
+    settings: Settings | None = None
 
 
 class End(msgspec.Struct, frozen=True, kw_only=True):

@@ -1,40 +1,140 @@
-"""This module restores a backup as the data with which the first node of a new cluster starts."""
+"""This module restores a backup and the log after it, for a drill or for the first node of a new cluster."""
 
-from collections.abc import Callable, Iterator, Sequence
-from datetime import datetime
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import BinaryIO
+from typing import BinaryIO, Final, Protocol
 
 import trio
 
-from wolfscale.backup.errors import ArchiveUnusable, RestoreRefused
+from wolfscale.backup.errors import ArchiveUnusable, LogBroken, RestoreRefused, first_error
+from wolfscale.backup.format import Header
 from wolfscale.backup.reader import BackupReader
-from wolfscale.backup.replay import Replay, Until, replay
+from wolfscale.backup.restored_server import RestoredServer
+from wolfscale.backup.selection import Selection, Until
+from wolfscale.backup.surprises import surprises
+from wolfscale.backup.times import shown_time
 from wolfscale.host.durability import sync_directory
 from wolfscale.mariadb_versions import is_newer, series_name
-from wolfscale.mysql.binlog.gtid import parse_gtid
+from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.mysql.literals import identifier
+from wolfscale.replication.lifecycle.replica_health import ReplicaBroken
 from wolfscale.replication.mariadb.data_directory import password_hash
 from wolfscale.replication.mariadb.filesystem import sync_file_system_now
+from wolfscale.replication.mariadb.incident import LAST_RESORT
 from wolfscale.replication.mariadb.managed import ManagedServer, find_program
 from wolfscale.replication.mariadb.process import program_version
 from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA, own_account_statements
-from wolfscale.replication.recovery.backup_programs import cannot_unpack, prepare_copy, unpacking
+from wolfscale.replication.recovery.backup_programs import beside, cannot_unpack, prepare_copy, unpacking
 from wolfscale.replication.recovery.clone_files import CLONE_DIRECTORY, begin, discard, finish, move_in
 from wolfscale.replication.recovery.system_tables import mark_tables
 
-UNFINISHED = "mysql.new"
+UNFINISHED: Final = "mysql.new"
 """A restore builds the data in this directory, next to the data directory, replacing whatever is there."""
+PROGRESS_SECONDS: Final = 0.5
 
-_TO_THE_END = Until()
-
-_FORGET_POSITIONS = (
+_FORGET_POSITIONS: Final = (
     "BEGIN NOT ATOMIC FOR t IN (SELECT table_name AS name FROM information_schema.tables "
     "WHERE table_schema = 'mysql' AND table_name LIKE 'gtid\\_slave\\_pos%') "
     "DO EXECUTE IMMEDIATE CONCAT('DELETE FROM mysql.`', t.name, '`'); END FOR; END;"
 )
 """This statement clears the replication position, which a server keeps in one table or in one per engine."""
+_DISABLE_EVENTS: Final = (
+    f"DELETE FROM {SCHEMA}.enabled_event;",
+    "UPDATE mysql.event SET status = 'DISABLED', modified = modified;",
+)
+
+
+class Observer(Protocol):
+    """An observer follows the steps of a restore."""
+
+    def step(self, what: str) -> None:
+        """Note that a step begins."""
+
+    def progress(self, done: int, total: int) -> None:
+        """Note how many bytes of the step are done; a total of 0 is unknown."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Log:
+    """A log is the part of an archive that follows a backup.
+
+    Attributes:
+        files: the archive's files in order; getting the next may block.
+        size: their total size.
+        reaches: the sequence number up to which their names say that they go; 0 if that is not known, as it
+            is not known then whether they are the backup's cluster's.
+    """
+
+    files: Iterable[BinaryIO]
+    size: int
+    reaches: int = 0
+
+    def batches(self, selection: Selection) -> Iterator[list[bytes]]:
+        """Yield the entries that a selection takes; see `Selection.batches`."""
+        yield from selection.batches(self.files)
+        if not selection.stopped and selection.last.sequence < self.reaches:
+            raise LogBroken(f"the last file of the log is damaged: it ends with {selection.last}")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Plan:
+    """A plan says what is restored, and how.
+
+    Attributes:
+        reader: the backup.
+        size: the backup's size; 0 if it is not known.
+        log_after: returns the log after the backup's last transaction, and may block; None without a log.
+        until: the point in the log at which to stop.
+        apply_threads: the number of worker threads that may apply the log.
+        disables_events: whether all scheduled events are disabled.
+    """
+
+    reader: BackupReader
+    size: int = 0
+    log_after: Callable[[Gtid], Log] | None = None
+    until: Until = field(default_factory=Until)
+    apply_threads: int = 1
+    disables_events: bool = False
+
+
+@dataclass(slots=True, kw_only=True)
+class Restored:
+    """This record says what restored data holds.
+
+    Attributes:
+        last: the GTID of its last transaction; None if that is unknown.
+        stopped: whether the log had the point at which to stop.
+        broken: why the log could not be read to its end; empty if it could.
+        has_incident: whether the log says that the cluster took data which it may not explain.
+        misfits: the tables that changes of the log have not fitted; an empty name stands for any.
+        notes: what the operator should know before the data is used.
+    """
+
+    last: Gtid | None
+    stopped: bool = False
+    broken: str = ""
+    has_incident: bool = False
+    misfits: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+
+    @property
+    def flaws(self) -> list[str]:
+        """Return why the data may not be what was asked for, as far as the log itself shows."""
+        flaws = [f"the restore ends with {self.last}, since {self.broken}"] if self.broken else []
+        if self.has_incident:
+            flaws.append(may_differ((), LAST_RESORT))
+        if self.misfits:
+            reason = "changes of the log did not fit the backup, and were applied as far as possible"
+            flaws.append(may_differ(() if "" in self.misfits else self.misfits, reason))
+        return flaws
+
+
+def may_differ(tables: Sequence[str], reason: str) -> str:
+    """Return the sentence on tables that may differ from the old cluster's; without any, all may."""
+    return f"{', '.join(tables) or 'any table'} may differ: {reason}"
 
 
 def forget_statements(node_account: str) -> list[str]:
@@ -55,104 +155,148 @@ def forget_statements(node_account: str) -> list[str]:
 
 
 async def restore(
-    reader: BackupReader,
-    server: ManagedServer,
-    *,
-    into: Path | None = None,
-    archive: Sequence[BinaryIO] = (),
-    until: Until = _TO_THE_END,
-    on_progress: Callable[[int], None],
-    on_step: Callable[[str], None],
-) -> str:
-    """Restore a backup's data for the node that bootstraps a new cluster; the caller updates the node record.
+    plan: Plan, server: ManagedServer, observer: Observer, *, into: Path | None = None
+) -> Restored:
+    """Restore data for the node that bootstraps a new cluster; the caller updates the node record.
 
     Args:
-        reader: the backup.
+        plan: what is restored.
         server: the server whose program and options are used on the data; it has no data and is not running.
+        observer: follows the steps.
         into: the empty data directory of another server, whose data also gets the account of `server`; None
             to restore the data for `server` itself.
-        archive: the binlog archive's files with the transactions after the backup; empty for the backup
-            alone.
-        until: the point in the archive at which to stop.
-        on_progress: a function that is called with the bytes read from the backup or the archive, perhaps
-            from another thread.
-        on_step: a function that is called with a description of each step before it begins.
-
-    Returns:
-        The GTID of the last transaction in the data; empty if it is unknown.
 
     Raises:
-        RestoreRefused: the local MariaDB is older than the backup's, or the backup is later than `until`.
-        BackupUnreadable: the backup is damaged or truncated.
-        ArchiveUnusable, BinlogError: the archive does not fit, is damaged, or could not be executed.
-        CloneFailed, ServerUnsupported, DataDirectoryUnusable: a program of MariaDB failed, or is missing.
-        OSError: the disk failed.
+        WolfScaleError, OSError: as for `restored_copy`.
     """
-    if until.moment is not None and until.moment.timestamp() < reader.header.began_at:
-        began = datetime.fromtimestamp(reader.header.began_at)
-        raise RestoreRefused(f"the backup was taken later, at {began:%Y-%m-%d %H:%M:%S}: use an earlier one")
-    version = await program_version(server.program)
-    if is_newer(reader.header.server_version, version):
-        series = series_name(reader.header.server_version)
-        raise RestoreRefused(
-            f"the backup is of MariaDB {series}, and {series_name(version)}, which is installed here, cannot "
-            f"open its data: install {series} or later"
-        )
-    mbstream = find_program("mbstream", server.program)
-    backup = find_program("mariadb-backup", server.program)
     # Another server's data directory may be a mount point, which cannot be the target of a rename.
     target = into / CLONE_DIRECTORY if into is not None else server.data_directory.with_name(UNFINISHED)
-    try:
-        await trio.to_thread.run_sync(begin, target)
-        await _unpack(reader, mbstream, target, on_progress)
-        on_step("making the data consistent")
-        await prepare_copy(backup, target)
-        await trio.to_thread.run_sync(mark_tables, target, reader.header.server_version)
-        await trio.to_thread.run_sync(finish, target, server.owner)
-        assert reader.end is not None
-        last = parse_gtid(reader.end.gtid) if reader.end.gtid else None
-        if archive and last is None:
-            raise ArchiveUnusable(
-                "the backup does not say up to which transaction it goes, since its cluster had lost its "
-                "majority: restore it without an archive"
-            )
-        if archive and last is not None:
-            on_step(f"carrying out what followed {last}")
-            find = partial(Replay, archive, last, until, on_read=on_progress)
-            found = await trio.to_thread.run_sync(find)
-            await replay(found, server, target)
-            last = found.last
-            if until != _TO_THE_END and not found.stopped:
-                on_step(f"the archive ends with {last}, before what --until names")
-        on_step("removing what was the old cluster's")
-        account = server.account
+    header, account = plan.reader.header, server.account
+    async with restored_copy(plan, server, target, observer) as (copy, restored):
+        restored.notes = await surprises(
+            copy.database,
+            header,
+            server.options,
+            has_log=plan.log_after is not None,
+            has_events=not plan.disables_events,
+        )
+        observer.step("removing what was the old cluster's")
+        await copy.stop()
         own = own_account_statements(account.user, password_hash(account)) if into is not None else []
-        await server.edit_data(target, [*forget_statements(reader.header.node_account), *own])
+        events = _DISABLE_EVENTS if plan.disables_events else ()
+        await copy.edit([*forget_statements(header.node_account), *own, *events])
         if into is not None:
             await trio.to_thread.run_sync(move_in, into, target, server.owner)
         else:
             await trio.to_thread.run_sync(_put_in_place, target, server.data_directory)
-        return str(last) if last is not None else ""
+    return restored
+
+
+@asynccontextmanager
+async def restored_copy(
+    plan: Plan, server: ManagedServer, target: Path, observer: Observer
+) -> AsyncIterator[tuple[RestoredServer, Restored]]:
+    """Yield a running server on restored data in a directory, which is removed afterwards.
+
+    Raises:
+        RestoreRefused: the local MariaDB is older than the backup's, or the backup is later than `until`.
+        BackupUnreadable: the backup is damaged or truncated.
+        ArchiveUnusable: the log does not belong to the backup, or only a repair would get past a transaction.
+        WolfScaleError: the store or a program of MariaDB failed.
+        OSError: the disk failed.
+    """
+    reader = plan.reader
+    await _check(reader.header, plan.until, server)
+    try:
+        await _unpack(plan, server, target, observer)
+        assert reader.end is not None
+        restored = Restored(last=parse_gtid(reader.end.gtid) if reader.end.gtid else None)
+        running = RestoredServer.running(server, target, reader.header, apply_threads=plan.apply_threads)
+        async with running as copy:
+            if plan.log_after is not None:
+                await apply_log(copy, plan.log_after, plan.until, restored, observer)
+            yield copy, restored
     finally:
         with trio.CancelScope(shield=True):
             await trio.to_thread.run_sync(discard, target)
 
 
-async def _unpack(
-    reader: BackupReader, mbstream: Path, target: Path, on_progress: Callable[[int], None]
-) -> None:
-    pieces = reader.pieces()
+async def _check(header: Header, until: Until, server: ManagedServer) -> None:
+    if until.moment is not None and until.moment.timestamp() < header.began_at:
+        raise RestoreRefused(
+            f"the backup was taken later, at {shown_time(header.began_at)}: use an earlier one"
+        )
+    version = await program_version(server.program)
+    if is_newer(header.server_version, version):
+        series = series_name(header.server_version)
+        raise RestoreRefused(
+            f"the backup is of MariaDB {series}, and {series_name(version)}, which is installed here, cannot "
+            f"open its data: install {series} or later"
+        )
+
+
+async def _unpack(plan: Plan, server: ManagedServer, target: Path, observer: Observer) -> None:
+    mbstream, backup = (find_program(name, server.program) for name in ("mbstream", "mariadb-backup"))
+    await trio.to_thread.run_sync(begin, target)
+    observer.step("unpacking the backup")
+    pieces = plan.reader.pieces()
     try:
         async with unpacking(mbstream, target) as sink:
-            while (piece := await trio.to_thread.run_sync(_next, pieces)) is not None:
-                on_progress(reader.stored_bytes)
+            while (piece := await trio.to_thread.run_sync(lambda: next(pieces, None))) is not None:
+                observer.progress(plan.reader.stored_bytes, plan.size)
                 await sink.send_all(piece)
     except trio.BrokenResourceError as error:
         raise cannot_unpack(target) from error
+    observer.step("making the data consistent")
+    await prepare_copy(backup, target, memory_mb=server.options.buffer_pool_mb)
+    await trio.to_thread.run_sync(mark_tables, target, plan.reader.header.server_version)
+    await trio.to_thread.run_sync(finish, target, server.owner)
 
 
-def _next(pieces: Iterator[bytes]) -> bytes | None:
-    return next(pieces, None)
+async def apply_log(
+    copy: RestoredServer,
+    log_after: Callable[[Gtid], Log],
+    until: Until,
+    restored: Restored,
+    observer: Observer,
+) -> None:
+    """Apply a log to restored data as far as it can be read, and note the outcome in `restored`.
+
+    Raises:
+        WolfScaleError, OSError: as for `restored_copy`.
+    """
+    if (first := restored.last) is None:
+        raise ArchiveUnusable(
+            "the backup does not say up to which transaction it goes, since its cluster had lost its "
+            "majority: restore it without an archive"
+        )
+    observer.step(f"applying the log after {first}")
+    log = await trio.to_thread.run_sync(log_after, first)
+    heartbeat = None if log.reaches else await copy.heartbeat_time()
+    selection = Selection(first, until, server_version=copy.database.version, heartbeat_time=heartbeat)
+    try:
+        async with copy.following(first) as replay, beside(partial(_tell, observer, selection, log.size)):
+            try:
+                await replay.add_all(log.batches(selection))
+            except LogBroken as error:
+                restored.broken = str(error)
+            await replay.wait_applied(selection.last.sequence)
+    except BaseExceptionGroup as group:
+        if isinstance(failure := first_error(group), ReplicaBroken):
+            raise ArchiveUnusable(
+                f"the log can be applied up to {await copy.database.position()} only (error {failure.errno}: "
+                f"{failure.message}): mend the cause, take another backup, or stop there with --until"
+            ) from group
+        raise failure from group
+    restored.last, restored.stopped = selection.last, selection.stopped
+    restored.has_incident |= selection.has_incident
+    restored.misfits = sorted(str(table or "") for table in copy.misfits)
+
+
+async def _tell(observer: Observer, selection: Selection, size: int) -> None:
+    while True:
+        await trio.sleep(PROGRESS_SECONDS)
+        observer.progress(selection.read_bytes, size)
 
 
 def _put_in_place(target: Path, data_directory: Path) -> None:

@@ -3,17 +3,14 @@
 import os
 import shlex
 import tempfile
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
-from typing import BinaryIO
 
 import trio
 
 from wolfscale.backup.errors import RestoreRefused
-from wolfscale.backup.reader import BackupReader
-from wolfscale.backup.replay import Until
-from wolfscale.backup.restore import restore
+from wolfscale.backup.restore import Observer, Plan, Restored, restore
 from wolfscale.replication.errors import ReplicationError
 from wolfscale.replication.mariadb.children import server_owner, servers_on
 from wolfscale.replication.mariadb.external import ExternalServer
@@ -33,32 +30,20 @@ _PLACES_OF_DATA = ("innodb_data_home_dir", "innodb_log_group_home_dir", "innodb_
 
 
 async def restore_into_service(
-    reader: BackupReader,
-    server: ExternalServer,
-    records: RecordStore,
-    *,
-    archive: Sequence[BinaryIO],
-    until: Until,
-    on_progress: Callable[[int], None],
-    on_step: Callable[[str], None],
-) -> tuple[str, Path | None]:
+    plan: Plan, server: ExternalServer, records: RecordStore, observer: Observer
+) -> tuple[Restored, Path | None]:
     """Put a backup's data into a server's data directory; afterwards the server runs if it ran before.
 
     If anything fails, the server gets its old data back, and is restarted if it was running.
 
     Args:
-        reader: the backup.
+        plan: what is restored.
         server: the server, which may hold the system tables of a new installation, but no databases.
         records: the store of the node's record.
-        archive: the binlog archive's files with the transactions after the backup; empty for the backup
-            alone.
-        until: the point in the archive at which to stop.
-        on_progress: a function that is called with the bytes read, as in `restore`.
-        on_step: a function that is called with a description of each step before it begins.
+        observer: follows the steps.
 
     Returns:
-        The GTID of the last transaction in the data (empty if it is unknown), and the directory that holds
-        the old data (None if there was none).
+        What the data holds, and the directory with the old data (None if there was none).
 
     Raises:
         RestoreRefused: the server has databases, or keeps data files outside its data directory.
@@ -73,23 +58,16 @@ async def restore_into_service(
     await trio.to_thread.run_sync(_check_no_databases, server)
     runs = bool(await trio.to_thread.run_sync(servers_on, directory))
     if runs:
-        on_step(f"stopping the MariaDB server on {directory}")
+        observer.step(f"stopping the MariaDB server on {directory}")
         await _stop(server)
     aside: Path | None = None
     try:
         aside = await trio.to_thread.run_sync(_clear_data_directory, directory)
         with tempfile.TemporaryDirectory(prefix="wolfscale-restore-") as scratch:
-            last = await restore(
-                reader,
-                offline_server(server, Path(scratch), files.values),
-                into=directory,
-                archive=archive,
-                until=until,
-                on_progress=on_progress,
-                on_step=on_step,
-            )
+            offline = offline_server(server, Path(scratch), files.values)
+            restored = await restore(plan, offline, observer, into=directory)
         if runs:
-            on_step("starting the MariaDB server with the restored data")
+            observer.step("starting the MariaDB server with the restored data")
             async with await server.start_service():
                 pass
         await records.update(data=DataState.RESTORED)
@@ -97,10 +75,10 @@ async def restore_into_service(
         with trio.CancelScope(shield=True):
             await _put_back(server, aside)
             if runs:
-                on_step("starting the MariaDB server as it was")
-                await _start_as_it_was(server, on_step)
+                observer.step("starting the MariaDB server as it was")
+                await _start_as_it_was(server, observer)
         raise
-    return last, aside
+    return restored, aside
 
 
 def _check_places(directory: Path, values: Mapping[str, str]) -> None:
@@ -159,18 +137,21 @@ def _clear_data_directory(directory: Path) -> Path | None:
 
 def offline_server(server: ExternalServer, scratch: Path, values: Mapping[str, str]) -> ManagedServer:
     """Return a server without networking that opens the data as the service's own server does."""
+    options = ServerOptions(
+        buffer_pool_mb=int(values["innodb_buffer_pool_size"]) >> 20, extra=options_of_data(values)
+    )
+    return ManagedServer(
+        scratch, account=server.account, options=options, program=server.program, owner=server.owner
+    )
+
+
+def options_of_data(values: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the options that open a server's data, given all of its variables; none names a shared file."""
     # The variables of key management plugins have such names, and exist only if the plugin is loaded.
     keys = [name for name in values if "key_management" in name]
     plugins = [f"--plugin-load-add={name}" for name in keys if name.endswith("key_management")]
     names = (*_FILES_OF_DATA, "lower_case_table_names", "plugin_dir", *keys)
-    options = (*plugins, *(f"--{name}={values[name]}" for name in names if values.get(name)))
-    return ManagedServer(
-        scratch,
-        account=server.account,
-        options=ServerOptions(extra=options),
-        program=server.program,
-        owner=server.owner,
-    )
+    return (*plugins, *(f"--{name}={values[name]}" for name in names if values.get(name)))
 
 
 async def _put_back(server: ExternalServer, aside: Path | None) -> None:
@@ -180,7 +161,7 @@ async def _put_back(server: ExternalServer, aside: Path | None) -> None:
     await trio.to_thread.run_sync(_move_back, directory, aside)
 
 
-async def _start_as_it_was(server: ExternalServer, on_step: Callable[[str], None]) -> None:
+async def _start_as_it_was(server: ExternalServer, observer: Observer) -> None:
     """Start the server on its old data and wait for it, without hiding why the restore failed."""
     try:
         async with await server.start_service():
@@ -188,7 +169,7 @@ async def _start_as_it_was(server: ExternalServer, on_step: Callable[[str], None
     except AccountRefused:
         return  # the old data never had the node's account
     except ReplicationError as error:
-        on_step(f"it does not start: {error}")
+        observer.step(f"it does not start: {error}")
 
 
 def _move_back(directory: Path, aside: Path | None) -> None:

@@ -13,7 +13,8 @@ import trio
 
 from wolfscale import __version__
 from wolfscale.backup.errors import BackupNotWritten
-from wolfscale.backup.format import End, Header
+from wolfscale.backup.format import End, Header, Settings
+from wolfscale.backup.server_settings import read_settings
 from wolfscale.backup.writer import BackupWriter
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.mariadb.process import Account, open_connection
@@ -56,12 +57,14 @@ class Taken:
         data_bytes: the uncompressed size of the data in the backup.
         stored_bytes: the size of the backup.
         checksum: the SHA-256 of the backup.
+        settings: the settings that the backup records.
     """
 
     gtid: str
     data_bytes: int
     stored_bytes: int
     checksum: str
+    settings: Settings
 
 
 async def ask(socket_path: str, account: Account) -> ServerResponse:
@@ -80,12 +83,23 @@ async def ask(socket_path: str, account: Account) -> ServerResponse:
     )
 
 
+async def settings_of(server: RunningServer) -> Settings:
+    """Return the settings that a backup of a server would record.
+
+    Raises:
+        ConnectionLost, ServerError: the server cannot be reached, or refuses the login.
+    """
+    async with await open_connection(server.socket_path, server.account) as connection:
+        return await read_settings(connection)
+
+
 async def take(
     server: RunningServer,
     file: BinaryIO,
     *,
     node: str,
     knows_position: bool = True,
+    clock: Callable[[], float] = time.time,
     on_progress: Callable[[BackupWriter], None],
 ) -> Taken:
     """Write a backup of a running server into a file, while the server keeps working.
@@ -98,6 +112,7 @@ async def take(
         file: the file whose descriptor receives the backup; it may be a pipe, and may stall at any time.
         node: the member's name.
         knows_position: whether the GTID position that the server reports can be trusted.
+        clock: returns the time by which the cluster's transactions are dated.
         on_progress: a function that is called after each write, from another thread.
 
     Raises:
@@ -107,12 +122,14 @@ async def take(
         OSError: the file cannot be written.
     """
     before = await ask(server.socket_path, server.account)
+    settings = await settings_of(server)
     header = Header(
         node=node,
         server_version=before.version,
         wolfscale_version=__version__,
         node_account=server.account.user,
-        began_at=time.time(),
+        began_at=clock(),
+        settings=settings,
     )
     with _duplicate(file) as output:
         writer = await trio.to_thread.run_sync(BackupWriter, output, header, abandon_on_cancel=True)
@@ -129,9 +146,15 @@ async def take(
             gtid = ""
         elif not gtid:
             raise BackupNotWritten("mariadb-backup did not say at which transaction its copy stands")
-        end = End(gtid=gtid, data_bytes=writer.data_bytes, ended_at=time.time())
+        end = End(gtid=gtid, data_bytes=writer.data_bytes, ended_at=clock())
         checksum = await trio.to_thread.run_sync(writer.finish, end, abandon_on_cancel=True)
-    return Taken(gtid=gtid, data_bytes=writer.data_bytes, stored_bytes=writer.stored_bytes, checksum=checksum)
+    return Taken(
+        gtid=gtid,
+        data_bytes=writer.data_bytes,
+        stored_bytes=writer.stored_bytes,
+        checksum=checksum,
+        settings=settings,
+    )
 
 
 @contextlib.contextmanager

@@ -3,9 +3,8 @@
 import itertools
 import signal
 from collections import Counter
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import closing, suppress
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated, BinaryIO, Final
 
@@ -16,13 +15,14 @@ import typer
 from wolfscale import logs
 from wolfscale.app.node.identity import peer_dialer
 from wolfscale.app.proxies.leader_session import open_log
-from wolfscale.backup.archive import SERVER_ID, ArchiveWriter, events_of, open_archive
+from wolfscale.backup.archive import SERVER_ID, ArchiveWriter, events_of, open_archive, reading
 from wolfscale.backup.errors import ArchiveUnusable
-from wolfscale.backup.store.download import one_by_one
+from wolfscale.backup.times import shown_time
 from wolfscale.cli.configuration import ConfigOption, read
 from wolfscale.cli.default_command import DefaultCommandGroup
 from wolfscale.cli.exits import CommandError, Exit
-from wolfscale.cli.store import is_store, only_cluster, open_store, parse_time
+from wolfscale.cli.store import is_store, only_cluster, open_store, read_time
+from wolfscale.cli.transfer import printable
 from wolfscale.config import Config, ConfigError, find_secret
 from wolfscale.mysql.binlog.commit_marker import is_marker
 from wolfscale.mysql.binlog.dump import DumpDecoder
@@ -30,6 +30,7 @@ from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.events import parse_gtid_event, parse_query
 from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, EventType, parse_header
 from wolfscale.mysql.binlog.log_request import LogRequest
+from wolfscale.mysql.binlog.row_changes import TABLE_ID
 from wolfscale.mysql.binlog.rows import changed_rows
 from wolfscale.mysql.errors import ServerError
 from wolfscale.node.peers.dialer import Dialer
@@ -172,7 +173,7 @@ def find(
     ] = "",
     since: Annotated[
         str | None,
-        typer.Option("--since", metavar="TIME", help="Begin at this local time, and download nothing older."),
+        typer.Option("--since", metavar="TIME", help="Begin at this time, and download nothing older."),
     ] = None,
     config: ConfigOption = None,
 ) -> None:
@@ -184,10 +185,10 @@ def find(
     """
     wanted, found, first = text.lower(), False, _first_time(since)
     with closing(_files(place, first, config)) as files:
-        for moment, gtid, statement in _statements(files):
-            if moment.timestamp() >= first and wanted in statement.lower():
+        for began, gtid, statement in itertools.chain.from_iterable(map(_statements, files)):
+            if began >= first and wanted in statement.lower():
                 found = True
-                typer.echo(f"{moment:%Y-%m-%d %H:%M:%S}  {gtid:<16} {statement[:_SHOWN_CHARACTERS]}")
+                typer.echo(f"{shown_time(began)}  {gtid:<16} {printable(statement[:_SHOWN_CHARACTERS])}")
     if not found:
         raise CommandError(f"no transaction in {place} has {text!r} in it")
 
@@ -195,7 +196,7 @@ def find(
 def _first_time(since: str | None) -> float:
     if since is None:
         return 0.0
-    if (moment := parse_time(since)) is None:
+    if (moment := read_time(since)) is None:
         raise CommandError(
             f"{since!r} is no time", exit_code=Exit.USAGE, next_step='write "2026-12-21 14:03"'
         )
@@ -209,46 +210,46 @@ def _files(place: str, first_time: float, config: Path | None) -> Generator[Bina
         return
     cluster = only_cluster(open_store(place, config))
     stored = (file for span in cluster.catalog.spans() for file in span.files)
-    sizes = {file.name: file.size for file in stored if file.time >= first_time}
-    with closing(one_by_one(cluster.directory, sizes, None)) as paths:
-        for path in paths:
-            with path.open("rb") as file:
-                yield file
+    with cluster.log([file for file in stored if file.time >= first_time], None) as found:
+        yield from found.files
 
 
-def _statements(files: Iterable[BinaryIO]) -> Iterator[tuple[datetime, str, str]]:
+def _statements(file: BinaryIO) -> Iterator[tuple[int, str, str]]:
     """Yield the time, GTID and SQL of each archived statement; summarize row events by table and count."""
-    moment, gtid, rows = datetime.now(UTC), "", bytearray()
-    for file in files:
-        for event in events_of(file):
+    began, gtid = 0, ""
+    table_maps: dict[bytes, bytes] = {}
+    counts: Counter[str] = Counter()
+    with reading(file) as events:
+        for event in events_of(events):
             header = parse_header(event)
+            # A group ends with one of several events, but the next always begins with its GTID.
             if header.type == EventType.GTID:
-                moment = datetime.fromtimestamp(header.timestamp).astimezone()
-                gtid = str(parse_gtid_event(event, header.server_id).gtid)
-                continue
-            ends = header.type == EventType.XID
-            if header.type in _STATEMENTS:
+                yield from ((began, gtid, text) for text in _changes(counts))
+                began, gtid = header.timestamp, str(parse_gtid_event(event, header.server_id).gtid)
+                table_maps, counts = {}, Counter()
+            elif header.type in _STATEMENTS:
                 compressed = header.type == EventType.QUERY_COMPRESSED
                 text = parse_query(event, end=len(event) - CHECKSUM_BYTES, compressed=compressed).sql
-                # Changes to non-transactional tables end with a COMMIT query instead of an XID event.
-                ends = text == "COMMIT"
                 if text not in ("BEGIN", "COMMIT") and not is_marker(event):
-                    yield moment, gtid, " ".join(text.split())
-            elif header.type != EventType.GTID_LIST:
-                rows += event
-            if ends:
-                for text in _changes(bytes(rows)):
-                    yield moment, gtid, text
-                rows.clear()
+                    yield began, gtid, " ".join(text.split())
+            elif header.type == EventType.TABLE_MAP:
+                table_maps[event[TABLE_ID]] = event
+            elif table_map := table_maps.get(event[TABLE_ID]) if header.type in _VERBS else None:
+                _count(table_map + event, counts)
+    yield from ((began, gtid, text) for text in _changes(counts))
 
 
-def _changes(events: bytes) -> list[str]:
-    """Summarize a transaction's row events as one line per table and operation."""
-    counts: Counter[str] = Counter()
+def _count(events: bytes, counts: Counter[str]) -> None:
     try:
         for change in changed_rows(events):
             if change.table.schema != SCHEMA:
                 counts[f"{_VERBS[change.type]} {change.table.schema}.{change.table.name}"] += change.count
     except BinlogError:
+        counts[""] += 1
+
+
+def _changes(counts: Counter[str]) -> list[str]:
+    """Summarize a transaction's row events as one line per table and operation."""
+    if "" in counts:
         return ["changes of rows"]
     return [f"{what}: {count} row{'s' if count > 1 else ''}" for what, count in counts.items()]

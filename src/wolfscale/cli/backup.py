@@ -2,27 +2,39 @@
 
 import sys
 from collections.abc import Iterator
-from contextlib import AbstractContextManager
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import Annotated, BinaryIO
 
 import trio
 import typer
 
 from wolfscale.backup import places
+from wolfscale.backup.errors import LogBroken
 from wolfscale.backup.reader import BackupReader
-from wolfscale.backup.replay import Until
-from wolfscale.backup.store.catalog import shown_time, size_of
-from wolfscale.backup.store.choice import choose
+from wolfscale.backup.restore import Restored, may_differ
+from wolfscale.backup.selection import Selection, Until
+from wolfscale.backup.store.catalog import size_of
+from wolfscale.backup.store.choice import Choice, choose
+from wolfscale.backup.store.stored_cluster import StoredCluster
+from wolfscale.backup.store.suspects import suspect_ranges
 from wolfscale.backup.take import OPEN_FILES, Taken, take
+from wolfscale.backup.times import shown_time
 from wolfscale.backup.writer import BackupWriter
+from wolfscale.cli import drill
 from wolfscale.cli.backup_source import Source, find_server
 from wolfscale.cli.configuration import ConfigOption, read
 from wolfscale.cli.default_command import DefaultCommandGroup
 from wolfscale.cli.exits import CommandError, Exit
-from wolfscale.cli.store import BackupNameOption, is_store, only_cluster, open_store, stored_clusters
-from wolfscale.cli.transfer import Progress, shown_size
+from wolfscale.cli.store import (
+    BackupNameOption,
+    TargetArgument,
+    is_store,
+    only_cluster,
+    open_store,
+    open_target,
+    stored_clusters,
+)
+from wolfscale.cli.transfer import Progress, Steps, printable, shown_size
 from wolfscale.host.process import allow_open_files
 
 
@@ -32,7 +44,7 @@ class _BackupGroup(DefaultCommandGroup):
 
 command = typer.Typer(
     cls=_BackupGroup,
-    help="Back up all of the cluster's data, list the automatic backups, or verify one. "
+    help="Back up all of the cluster's data, list the automatic backups, verify one, or try a restore. "
     "`wolfscale backup DIR` is short for `wolfscale backup create DIR`.",
     no_args_is_help=True,
     add_completion=False,
@@ -104,30 +116,23 @@ def _tell(line: str) -> None:
 
 
 @command.command("list", short_help="List the automatic backups, and the restorable times.")
-def list_backups(
-    target: Annotated[
-        str | None,
-        typer.Argument(metavar="TARGET", help="A directory or a remote of rclone. Default: [backup] target."),
-    ] = None,
-    config: ConfigOption = None,
-) -> None:
-    """List each cluster's complete backups in a target, and the local times to which it can be restored.
+def list_backups(target: TargetArgument = None, config: ConfigOption = None) -> None:
+    """List each cluster's complete backups in a target, and the times to which it can be restored.
 
     It needs no running node. Exits with 1 when there is no backup.
     """
-    target = target or read(config).backup.target
-    if target is None:
-        raise CommandError(
-            "the configuration has no [backup] target",
-            exit_code=Exit.USAGE,
-            next_step="name one: wolfscale backup list TARGET",
-        )
-    for cluster in stored_clusters(open_store(target, config)):
+    for cluster in stored_clusters(open_target(target, config)):
         typer.echo(str(cluster))
         for backup in cluster.catalog.backups:
             size, ended = shown_size(backup.stored_bytes), shown_time(backup.ended_at)
             typer.echo(f"  {backup.name}  ended {ended}, up to transaction {backup.last}, {size}")
         typer.echo(f"  {shown_size(size_of(cluster.catalog.files))} of log")
+        for each in suspect_ranges(cluster.catalog):
+            first, last = map(shown_time, each.times)
+            typer.echo(printable(f"  from {first} to {last}, {may_differ(each.tables, each.reason)}"))
+
+
+command.command("drill", short_help="Prove that the automatic backups can be restored.")(drill.command)
 
 
 @command.command("verify", short_help="Say whether a backup is whole, and what is in it.")
@@ -145,25 +150,55 @@ def verify(
 ) -> None:
     """Read a whole backup and say whether it is complete and undamaged, and what is in it; needs no server.
 
-    Exits with 1 when it is not; the message names the cause.
+    Of a target it reads the log after the backup too. Exits with 1 when either is not whole, or a restore
+    would be suspect; the message names the cause.
     """
-    progress = Progress("read")
-    try:
-        with _opened(backup, name, config) as file:
-            reader = BackupReader(file, places.shown(backup))
-            for _ in reader.pieces():
-                progress.tell(reader.stored_bytes)
-    finally:
-        progress.end()
-    for what, value in _described(reader):
+    with Steps() as steps:
+        if not is_store(backup, backup_name=name):
+            with places.existing(backup) as file:
+                facts = _read_backup(BackupReader(file, places.shown(backup)), 0, steps)
+        else:
+            cluster = only_cluster(open_store(backup, config))
+            chosen = choose(cluster.catalog, Until(), name)
+            with cluster.open(chosen.backup, None) as file:
+                facts = _read_backup(
+                    BackupReader(file, chosen.backup.name), chosen.backup.stored_bytes, steps
+                )
+            facts.append(("log", _read_log(cluster, chosen, steps)))
+    for what, value in facts:
         typer.echo(f"{what:<18}{value}")
 
 
-def _opened(backup: str, name: str | None, config: Path | None) -> AbstractContextManager[BinaryIO]:
-    if not is_store(backup, backup_name=name):
-        return places.existing(backup)
-    cluster = only_cluster(open_store(backup, config))
-    return cluster.open(choose(cluster.catalog, Until(), name).backup, None)
+def _read_backup(reader: BackupReader, size: int, steps: Steps) -> list[tuple[str, str]]:
+    for _ in reader.pieces():
+        steps.progress(reader.stored_bytes, size)
+    return list(_described(reader))
+
+
+def _read_log(cluster: StoredCluster, chosen: Choice, steps: Steps) -> str:
+    """Read the log after a backup as a restore does, and describe it.
+
+    Raises:
+        CommandError: the log is damaged or has a gap, or a restore would be suspect.
+    """
+    steps.step(f"reading the log after {chosen.backup.last}")
+    selection, broken = Selection(chosen.backup.last, Until()), ""
+    with cluster.log(chosen.files, None) as log:
+        try:
+            for _ in log.batches(selection):
+                steps.progress(selection.read_bytes, log.size)
+        except LogBroken as error:
+            broken = str(error)
+    restored = Restored(last=selection.last, broken=broken, has_incident=selection.has_incident)
+    if flaws := cluster.flaws(chosen, restored):
+        raise CommandError(
+            "\n  ".join(
+                [f"{chosen.backup.name} is whole, but not all that follows:", *map(printable, flaws)]
+            ),
+            next_step="delete a damaged file: within an hour a running cluster uploads its transactions "
+            "again, or takes a new backup",
+        )
+    return f"whole up to {selection.last}, {shown_size(size_of(chosen.files))}"
 
 
 def _described(reader: BackupReader) -> Iterator[tuple[str, str]]:

@@ -51,7 +51,7 @@ HELP: Final = (
 )
 EPILOG: Final = (
     "Exit codes: 0 done, 1 failed or not in order, 2 the command line or the configuration cannot be used, "
-    "3 no node answers, 4 the node wants a token, 130 ended by Ctrl-C."
+    "3 no node answers, 4 the node wants a token, 5 restored data is short or suspect, 130 ended by Ctrl-C."
 )
 _CONTEXT: Final = {"help_option_names": ["-h", "--help"]}
 

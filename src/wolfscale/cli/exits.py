@@ -22,6 +22,8 @@ class Exit(IntEnum):
     """No node responds to the command's request."""
     REFUSED = 4
     """A node responds, but requires a token or rejects the given one."""
+    INEXACT = 5
+    """A restore has put data in place, but that ends early or may differ from the old cluster's."""
     INTERRUPTED = 130
     """The user interrupted the command with Ctrl-C."""
 

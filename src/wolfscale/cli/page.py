@@ -44,6 +44,7 @@ _EXITS: Final = {
     "does not restart the service after it.",
     Exit.UNREACHABLE: "No node answers at the endpoint.",
     Exit.REFUSED: "A node answers, and needs a token or another one.",
+    Exit.INEXACT: "`restore`: the data is in place, but ends early or is suspect.",
     Exit.INTERRUPTED: "Ended by Ctrl-C, except `start`, `proxy`, `demo` and `status --watch`, which end so "
     "normally.",
 }

@@ -1,35 +1,39 @@
 """`wolfscale restore` restores a backup as the first node of a new cluster."""
 
+import logging
 import os
 import pwd
 from collections.abc import Sequence
-from contextlib import nullcontext, suppress
-from dataclasses import dataclass
+from contextlib import ExitStack, suppress
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Annotated, BinaryIO, Final
 
 import trio
 import typer
 
+from wolfscale import logs
 from wolfscale.app.node.database import build_external_server
 from wolfscale.app.node.identity import lock_data_directory, node_account
+from wolfscale.app.node.sizes import sizes_of
 from wolfscale.backup import places
-from wolfscale.backup.archive import open_archive, open_files
+from wolfscale.backup.archive import open_archive
 from wolfscale.backup.keeper.spool import SPOOL, emptied
 from wolfscale.backup.reader import BackupReader
-from wolfscale.backup.replay import Until
-from wolfscale.backup.restore import UNFINISHED, restore
+from wolfscale.backup.restore import UNFINISHED, Log, Plan, Restored, restore
+from wolfscale.backup.selection import Until, files_after
 from wolfscale.backup.service import restore_into_service
 from wolfscale.backup.store.catalog import size_of
 from wolfscale.backup.store.choice import choose
 from wolfscale.backup.store.rclone import Remote
 from wolfscale.cli.configuration import ConfigOption, locate, read
 from wolfscale.cli.exits import CommandError, Exit
-from wolfscale.cli.store import BackupNameOption, is_store, only_cluster, open_store, parse_time
-from wolfscale.cli.transfer import Progress, shown_size
+from wolfscale.cli.store import BackupNameOption, is_store, only_cluster, open_store, read_time
+from wolfscale.cli.transfer import Steps, printable, shown_size
 from wolfscale.config import Config, DatabaseMode, secret_path
 from wolfscale.mysql.binlog.errors import BinlogError
-from wolfscale.mysql.binlog.gtid import parse_gtid
+from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.replication.mariadb.managed import ManagedServer
 from wolfscale.replication.mariadb.process import Account
 from wolfscale.replication.mariadb.settings import ServerOptions
@@ -57,10 +61,14 @@ def command(
         typer.Option(
             "--until",
             metavar="TIME|GTID",
-            help='Stop before a local time such as "2026-12-21 14:03", or before a transaction: 0-3-4711.',
+            help='Stop before a time such as "2026-12-21 14:03" or "2026-12-21 14:03+01:00", or before a '
+            "transaction: 0-3-4711.",
         ),
     ] = None,
     name: BackupNameOption = None,
+    disables_events: Annotated[
+        bool, typer.Option("--disable-events", help="Disable all scheduled events, as a side copy needs it.")
+    ] = False,
     config: ConfigOption = None,
 ) -> None:
     """Put a backup into this node's empty data directory, as the beginning of a new cluster.
@@ -73,7 +81,8 @@ def command(
     A MariaDB with a service of its own must have no databases yet. It is stopped for the restore, and runs
     again afterwards.
 
-    Exits with 1 when the directory is in use or not empty, or the backup is damaged.
+    Exits with 1 when the directory is in use or not empty, or the backup is damaged. Exits with 5 when the
+    data is in place, but ends at a gap or damage in the log, or is suspect.
     """
     from_store = is_store(backup, backup_name=name)
     _check_options(from_store=from_store, has_archive=archive is not None, has_until=until is not None)
@@ -89,33 +98,45 @@ def command(
     if from_store:
         store = open_store(backup, path)
         _claim(settings, path)
-        restored = _restore_from(store, name, settings, stop)
+        flaws = _restore_from(store, name, settings, stop, disables_events=disables_events)
     else:
         # Open the backup and the archive before switching to a user who may not be able to read them.
-        with open_archive(archive) if archive else nullcontext([]) as files, places.existing(backup) as file:
-            reader = BackupReader(file, places.shown(backup))
+        with places.existing(backup) as file, ExitStack() as stack:
+            files = stack.enter_context(open_archive(archive)) if archive else []
+            plan = Plan(
+                reader=BackupReader(file, places.shown(backup)),
+                size=os.fstat(file.fileno()).st_size,
+                log_after=partial(_log_in, files) if files else None,
+                until=stop,
+                apply_threads=settings.database.apply_threads,
+                disables_events=disables_events,
+            )
             _claim(settings, path)
-            restored = _restore(reader, settings, files, stop)
-    upto = f" up to transaction {restored.last}" if restored.last else ""
-    typer.echo(f"restored{upto} into {restored.directory}")
-    if restored.aside is not None:
-        typer.echo(f"what the server had before is in {restored.aside}: delete it if you do not need it")
+            flaws = _restore(plan, settings).flaws
     typer.echo(f"next: make the new cluster with `wolfscale start --bootstrap --config {path}`")
     typer.echo("      or, as a service, with `wolfscale-setup node --bootstrap`")
+    if flaws:
+        raise CommandError(
+            "\n  ".join(
+                ["the data is in place, but may not be what the cluster had:", *map(printable, flaws)]
+            ),
+            exit_code=Exit.INEXACT,
+            next_step="start the node and check that, or empty its directory and restore to another time",
+        )
 
 
 def _claim(settings: Config, config: Path) -> None:
     """Take the node's data directory for this process, which continues as the directory's owner."""
-    _become_owner(settings.data_dir)
+    become_owner(settings.data_dir)
     lock_data_directory(settings.data_dir)
     _check_empty(settings, config)
 
 
-def _become_owner(data_dir: Path) -> None:
-    """Switch from root to the data directory's owner, since the service could not use files owned by root."""
-    if os.geteuid() != 0 or not data_dir.exists():
+def become_owner(directory: Path) -> None:
+    """Switch from root to a directory's owner, since the service could not use files owned by root."""
+    if os.geteuid() != 0 or not directory.exists():
         return
-    status = data_dir.stat()
+    status = directory.stat()
     if status.st_uid == 0:
         return
     try:
@@ -162,7 +183,7 @@ def _stop(until: str | None) -> Until:
         return Until()
     with suppress(BinlogError):
         return Until(gtid=parse_gtid(until))
-    if (moment := parse_time(until)) is None:
+    if (moment := read_time(until)) is None:
         raise CommandError(
             f"{until!r} is neither a time nor a transaction",
             exit_code=Exit.USAGE,
@@ -171,68 +192,58 @@ def _stop(until: str | None) -> Until:
     return Until(moment=moment)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _Restored:
-    """A finished restore reports its last transaction and the location of the data.
-
-    Attributes:
-        last: the GTID of the last transaction in the data; empty if unknown.
-        directory: the directory that holds the restored data.
-        aside: the directory that the server's old data was moved to; None if the server had no data.
-    """
-
-    last: str
-    directory: Path
-    aside: Path | None = None
-
-
-def _restore_from(store: Remote, name: str | None, settings: Config, until: Until) -> _Restored:
-    cluster = only_cluster(store)
-    chosen = choose(cluster.catalog, until, name)
-    backup, names, size = chosen.backup, [file.name for file in chosen.files], size_of(chosen.files)
-    typer.echo(f"{cluster}\nrestoring {backup.name}, and {shown_size(size)} of log", err=True)
-    with emptied(settings.data_dir / SPOOL) as spool:
-        if names:
-            cluster.directory.get(names, spool, size=size)
-        with cluster.open(backup, spool) as file, open_files([spool / each for each in names]) as files:
-            return _restore(BackupReader(file, backup.name), settings, files, chosen.until)
-
-
-def _restore(reader: BackupReader, settings: Config, archive: Sequence[BinaryIO], until: Until) -> _Restored:
+def _restore(plan: Plan, settings: Config) -> Restored:
     records = RecordStore.open(settings.data_dir / RECORD_FILE)
-    progress = Progress("read")
 
-    def on_step(what: str) -> None:
-        progress.end()
-        typer.echo(what, err=True)
-
-    async def run() -> _Restored:
+    async def run(steps: Steps) -> tuple[Restored, Path, Path | None]:
         if settings.database_mode is DatabaseMode.EXTERNAL:
             service = build_external_server(settings, node_account(settings, b""))
-            last, aside = await restore_into_service(
-                reader,
-                service,
-                records,
-                archive=archive,
-                until=until,
-                on_progress=progress.tell,
-                on_step=on_step,
-            )
-            return _Restored(last=last, directory=service.data_directory, aside=aside)
+            restored, aside = await restore_into_service(plan, service, records, steps)
+            return restored, service.data_directory, aside
         server = ManagedServer(
             settings.data_dir,
             # The node creates its account at startup, with a password from the new cluster's secret.
             account=Account(user=settings.database.user, password=""),
-            options=ServerOptions(extra=settings.database.options),
+            options=ServerOptions(
+                buffer_pool_mb=sizes_of(settings).buffer_pool_mb, extra=settings.database.options
+            ),
             program=settings.database.mariadbd,
         )
-        last = await restore(
-            reader, server, archive=archive, until=until, on_progress=progress.tell, on_step=on_step
-        )
+        restored = await restore(plan, server, steps)
         await records.update(data=DataState.RESTORED)
-        return _Restored(last=last, directory=settings.data_dir)
+        return restored, settings.data_dir, None
 
-    try:
-        return trio.run(run)
-    finally:
-        progress.end()
+    logs.configure(level=logging.WARNING)
+    with Steps() as steps:
+        restored, directory, aside = trio.run(run, steps)
+    if plan.until != Until() and not (restored.stopped or restored.broken):
+        typer.echo(f"the archive ends with {restored.last}, before what --until names", err=True)
+    typer.echo(f"restored{f' up to transaction {restored.last}' if restored.last else ''} into {directory}")
+    if aside is not None:
+        typer.echo(f"what the server had before is in {aside}: delete it if you do not need it")
+    for note in restored.notes:
+        typer.echo(f"note: {note}")
+    return restored
+
+
+def _restore_from(
+    store: Remote, name: str | None, settings: Config, until: Until, *, disables_events: bool
+) -> list[str]:
+    """Restore from a target, and return the flaws of the data."""
+    cluster = only_cluster(store)
+    chosen = choose(cluster.catalog, until, name)
+    typer.echo(
+        f"{cluster}\nrestoring {chosen.backup.name}, and {shown_size(size_of(chosen.files))} of log", err=True
+    )
+    for flaw in cluster.flaws(chosen, Restored(last=chosen.last, stopped=until != Until())):
+        typer.echo(f"warning: {printable(flaw)}", err=True)
+    with (
+        emptied(settings.data_dir / SPOOL) as spool,
+        cluster.plan(chosen, spool, apply_threads=settings.database.apply_threads) as plan,
+    ):
+        return cluster.flaws(chosen, _restore(replace(plan, disables_events=disables_events), settings))
+
+
+def _log_in(archive: Sequence[BinaryIO], after: Gtid) -> Log:
+    files = files_after(archive, after)
+    return Log(files=files, size=sum(os.fstat(file.fileno()).st_size for file in files))

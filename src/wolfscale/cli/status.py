@@ -18,7 +18,7 @@ from wolfscale.api.findings.imports import import_lines
 from wolfscale.api.findings.wording import duration, schema_progress, schema_tables
 from wolfscale.api.health import cluster_summary, health, spare_voters
 from wolfscale.api.models import NodeStatus
-from wolfscale.backup.store.catalog import shown_time
+from wolfscale.backup.times import shown_time
 from wolfscale.cli.configuration import ConfigOption
 from wolfscale.cli.endpoint import (
     AuthorityOption,
@@ -29,7 +29,7 @@ from wolfscale.cli.endpoint import (
 )
 from wolfscale.cli.exits import Exit, is_interrupt
 from wolfscale.cli.tables import member_table, wide_console
-from wolfscale.cli.transfer import shown_size
+from wolfscale.cli.transfer import shown_duration, shown_size
 
 _WATCH_SECONDS = 1.0
 _STYLES = {Severity.ERROR: "bold red", Severity.WARNING: "yellow", Severity.INFO: ""}
@@ -131,9 +131,15 @@ def _backup(status: NodeStatus) -> str:
     if backup.restorable_from is not None and backup.restorable_to is not None:
         times = f"from {shown_time(backup.restorable_from)} to {shown_time(backup.restorable_to)}"
         line = f"restorable {times}, in {backup.place}"
+    work = f"{backup.keeper or 'no member'} uploads"
     if backup.copied_bytes is not None:
-        return f"\n{line}; {backup.keeper} is taking a backup, {shown_size(backup.copied_bytes)} so far"
-    return f"\n{line}; {backup.keeper or 'no member'} uploads"
+        work = f"{backup.keeper} is taking a backup, {shown_size(backup.copied_bytes)} so far"
+    proof = "no restore has been proven yet: `wolfscale backup drill`"
+    if (drill := backup.proof) is not None:
+        compared = "" if drill.outcome == "compared" else ", without a comparison of all data"
+        ago = duration(max(0.0, time.time() - drill.at))
+        proof = f"a restore was last proven {ago} ago{compared}, and took {shown_duration(drill.seconds)}"
+    return f"\n{line}; {work}\n{proof}"
 
 
 def _failover(status: NodeStatus) -> str:

@@ -1,43 +1,30 @@
 """Commands that read a store of automatic backups find the cluster's directory in it here."""
 
 import os
-from contextlib import AbstractContextManager, suppress
-from dataclasses import dataclass
+from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
-from typing import Annotated, BinaryIO
+from typing import Annotated
 
 import typer
 
-from wolfscale.backup.store.catalog import Catalog
 from wolfscale.backup.store.clusters import cluster_directories, read_catalog
-from wolfscale.backup.store.download import joined
-from wolfscale.backup.store.names import CLUSTER_PREFIX, Manifest, term_marks
+from wolfscale.backup.store.names import CLUSTER_PREFIX, term_marks
 from wolfscale.backup.store.rclone import Remote
+from wolfscale.backup.store.stored_cluster import StoredCluster
+from wolfscale.backup.times import AmbiguousTime, parse_time
 from wolfscale.cli.configuration import read
 from wolfscale.cli.exits import CommandError, Exit
-from wolfscale.config import is_remote
+from wolfscale.config import Config, is_remote
 
 BackupNameOption = Annotated[
     str | None,
     typer.Option("--backup", metavar="NAME", help="Of a target's backups, use this one and not the newest."),
 ]
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class StoredCluster:
-    """A cluster has at least one complete backup in this directory of a store."""
-
-    directory: Remote
-    catalog: Catalog
-
-    def __str__(self) -> str:
-        members = ", ".join(self.catalog.backups[-1].members)
-        return f"{self.directory.path} ({members}): restorable {self.catalog.shown_times()}"
-
-    def open(self, backup: Manifest, scratch: Path | None) -> AbstractContextManager[BinaryIO]:
-        """Open one of the cluster's backups as a file, whose parts are downloaded to `scratch` in turn."""
-        return joined(self.directory, {name: self.catalog.sizes[name] for name in backup.part_names}, scratch)
+TargetArgument = Annotated[
+    str | None,
+    typer.Argument(metavar="TARGET", help="A directory or a remote of rclone. Default: [backup] target."),
+]
 
 
 def is_store(name: str, *, backup_name: str | None = None) -> bool:
@@ -56,12 +43,35 @@ def open_store(name: str, config: Path | None) -> Remote:
     """Return the store that an argument names; a node's configuration, if any, may name rclone's."""
     if os.path.exists(name) or not is_remote(name):
         return Remote(target=os.path.abspath(name))
+    settings = read_if_any(config)
+    return Remote(target=name, config=settings.backup.rclone_config if settings is not None else None)
+
+
+def open_target(target: str | None, config: Path | None) -> Remote:
+    """Return the store that an argument names, or else the configuration's.
+
+    Raises:
+        CommandError: neither names one.
+    """
+    if (target := target or read(config).backup.target) is None:
+        raise CommandError(
+            "the configuration has no [backup] target", exit_code=Exit.USAGE, next_step="name a TARGET"
+        )
+    return open_store(target, config)
+
+
+def read_if_any(config: Path | None) -> Config | None:
+    """Load the named configuration, or else the default one if it can be used.
+
+    Raises:
+        CommandError: the named configuration cannot be used.
+    """
     try:
-        return Remote(target=name, config=read(config).backup.rclone_config)
+        return read(config)
     except CommandError:
         if config is not None:
             raise
-        return Remote(target=name)
+        return None
 
 
 def stored_clusters(store: Remote) -> list[StoredCluster]:
@@ -97,11 +107,13 @@ def only_cluster(store: Remote) -> StoredCluster:
     return clusters[0]
 
 
-def parse_time(text: str) -> datetime | None:
-    """Parse a time, which is local unless it names a zone; return None for any other text."""
+def read_time(text: str) -> datetime | None:
+    """Parse a time, which is local unless it has a UTC offset; return None for any other text.
+
+    Raises:
+        CommandError: the local time does not name one moment.
+    """
     try:
-        moment = datetime.fromisoformat(text.strip())
-        moment.timestamp()
-    except (ValueError, OverflowError):
-        return None
-    return moment
+        return parse_time(text)
+    except AmbiguousTime as error:
+        raise CommandError(str(error), exit_code=Exit.USAGE) from error

@@ -15,7 +15,7 @@ from rich.text import Text
 from wolfscale.app.node.sites import TAKE_OVER, TakeOverCall
 from wolfscale.app.node.survey import Report, Survey, SurveyFailed, take_survey
 from wolfscale.app.node.takeover_plan import Plan, check_no_majority, plan_takeover
-from wolfscale.backup.store.catalog import shown_time
+from wolfscale.backup.times import shown_time
 from wolfscale.cli.as_owner import read_with_secret
 from wolfscale.cli.configuration import ConfigOption
 from wolfscale.cli.exits import CommandError, Exit

@@ -2,7 +2,7 @@
 
 import sys
 import time
-from typing import Final
+from typing import Final, Self
 
 _SECONDS_ON_TERMINAL: Final = 0.5
 _SECONDS_IN_LOG: Final = 30.0
@@ -17,6 +17,19 @@ def shown_size(count: int) -> str:
             break
         size /= 1024
     return f"{size:.1f} {unit}"
+
+
+def shown_duration(seconds: float) -> str:
+    """Format a duration in seconds, minutes, or hours and minutes."""
+    if seconds < 120:
+        return f"{max(1, seconds):.0f} s"
+    hours, minutes = divmod(round(seconds / 60), 60)
+    return f"{hours} h {minutes} min" if hours else f"{minutes} min"
+
+
+def printable(text: str) -> str:
+    """Escape the characters of a name or key that would control the terminal."""
+    return "".join(char if char.isprintable() else repr(char)[1:-1] for char in text)
 
 
 class Progress:
@@ -46,8 +59,36 @@ class Progress:
         else:
             print(line, file=sys.stderr, flush=True)
 
+    def tell_share(self, count: int, total: int) -> None:
+        """Report as `tell` does, with the time that the rest of a total would take; 0 is no total."""
+        left = (time.monotonic() - self._began) * (total - count) / count if 0 < count < total else 0
+        self.tell(count, f", {100 * count // total}%, about {shown_duration(left)} left" if left else "")
+
     def end(self) -> None:
         """Finish the progress line, so that later output starts on a new line."""
         if self._open:
             print(file=sys.stderr, flush=True)
             self._open = False
+
+
+class Steps:
+    """This context names the steps of a restore, and shows the progress of each."""
+
+    def __init__(self) -> None:
+        self._progress = Progress("read")
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._progress.end()
+
+    def step(self, what: str) -> None:
+        """Name the step that begins."""
+        self._progress.end()
+        self._progress = Progress("read")
+        print(what, file=sys.stderr, flush=True)
+
+    def progress(self, done: int, total: int) -> None:
+        """Show how many bytes of the step are done; a total of 0 is unknown."""
+        self._progress.tell_share(done, total)

@@ -14,7 +14,6 @@ from wolfscale.app.node.identity import certificate_files, given_certificates, n
 from wolfscale.app.node.option_effects import option_effects
 from wolfscale.app.node.sizes import sizes_of
 from wolfscale.backup.errors import StoreFailed
-from wolfscale.backup.store.clusters import cluster_directories
 from wolfscale.backup.store.rclone import Remote
 from wolfscale.cli.configuration import ConfigOption, locate, read
 from wolfscale.cli.exits import CommandError, Exit
@@ -41,8 +40,8 @@ def command(config: ConfigOption = None) -> None:
     limits of this shell; a service may have other limits.
 
     With an external MariaDB server that the node has not taken over yet, also show what the server lacks,
-    as commands for root; the exit code is 1 as long as it cannot be taken over. Nothing is changed or
-    started.
+    as commands for root; the exit code is 1 as long as it cannot be taken over. Nothing is started,
+    and nothing is changed but a small file that is written to the target of backups and deleted.
     """
     path = locate(config)
     settings = read(path)
@@ -82,7 +81,7 @@ def _check_certificates(settings: Config) -> None:
 def _show_options(settings: Config) -> None:
     """Print the options of MariaDB that the cluster does not fully honour."""
     try:
-        variables = _server_variables(settings)
+        variables = server_variables(settings)
     except (WolfScaleError, OSError) as error:
         typer.echo(f"warning: MariaDB's options were not checked: {error}")
         variables = {}
@@ -103,19 +102,21 @@ def _show_clear_files(settings: Config, variables: Mapping[str, str]) -> None:
 
 
 def _show_store(settings: Config) -> None:
-    """Print whether this user can list the target of the automatic backups."""
+    """Print whether this user can use the target of the automatic backups."""
     backup = settings.backup
     if backup.target is None or settings.node.witness:
         return
     try:
-        cluster_directories(Remote(target=backup.target, config=backup.rclone_config))
-    except StoreFailed as error:
-        typer.echo(f"warning: the target of backups cannot be read: {error}")
-    else:
-        typer.echo(f"the target of backups, {backup.target}, can be read")
+        undeleted = Remote(target=backup.target, config=backup.rclone_config).try_out()
+    except (StoreFailed, OSError) as error:
+        typer.echo(f"warning: the target of backups cannot be read and written: {error}")
+        return
+    typer.echo(f"the target of backups, {backup.target}, can be read and written")
+    if undeleted:
+        typer.echo(f"note: nothing can be deleted there, so the store's own rules must do that: {undeleted}")
 
 
-def _server_variables(settings: Config) -> Mapping[str, str]:
+def server_variables(settings: Config) -> Mapping[str, str]:
     """Ask mariadbd for the variables that it would start with, unless they are all defaults."""
     database, mode = settings.database, settings.database_mode
     if mode is DatabaseMode.NONE or (mode is DatabaseMode.MANAGED and not database.options):

@@ -14,6 +14,7 @@ from wolfscale.api.verify_client import VerifyClient, repair_plan
 from wolfscale.cli.configuration import ConfigOption
 from wolfscale.cli.endpoint import AuthorityOption, EndpointOption, TokenFileOption, ask_for_change, target
 from wolfscale.cli.exits import CommandError, Exit
+from wolfscale.cli.transfer import printable
 
 _PART = r"(`(?:[^`]|``)+`|[^.`]+)"
 _NAME = re.compile(rf"{_PART}(?:\.{_PART})?")
@@ -53,7 +54,7 @@ def command(
     client = VerifyClient(*target(endpoint, config, token_file, ca_file, right="admin"))
 
     def say(line: str) -> None:
-        typer.echo(_printable(line), err=as_json)
+        typer.echo(printable(line), err=as_json)
 
     async def run() -> VerifyReport:
         report = await _compare(client, request)
@@ -72,7 +73,7 @@ def command(
             say(line)
     if report.error:
         raise CommandError(
-            _printable(f"the comparison did not finish: {report.error}"),
+            printable(f"the comparison did not finish: {report.error}"),
             next_step="look with `wolfscale status`",
         )
     if report.differences:
@@ -118,7 +119,7 @@ async def _compare(client: VerifyClient, request: VerifyRequest) -> VerifyReport
                 task,
                 completed=report.rows + report.objects,
                 total=total or None,
-                description=_printable(report.current),
+                description=printable(report.current),
             )
 
         return await client.compare(request, show)
@@ -139,8 +140,3 @@ async def _compare_again(client: VerifyClient, first: VerifyReport, percent: int
             "left_out": tuple(dict.fromkeys(line for each in (first, *reports) for line in each.left_out)),
         }
     )
-
-
-def _printable(text: str) -> str:
-    """Escape the characters of a name or key that would control the terminal."""
-    return "".join(char if char.isprintable() else repr(char)[1:-1] for char in text)

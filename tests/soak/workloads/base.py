@@ -84,6 +84,7 @@ class Ledger:
     def __init__(self) -> None:
         self.acknowledged: dict[int, float] = {}
         """This maps each acknowledged key to the time of its OK."""
+        self.began: dict[int, float] = {}
         self._in_doubt: set[int] = set()
         self._keys = iter(range(1, 1 << 31))
 
@@ -91,6 +92,7 @@ class Ledger:
     def writing(self) -> Iterator[int]:
         """Yield a new key, and record how the block that writes it ends."""
         key = next(self._keys)
+        self.began[key] = time.time()
         try:
             yield key
         except pymysql.MySQLError as error:

@@ -1,7 +1,10 @@
 """These helpers configure a cluster's automatic backups, and wait for its uploads."""
 
 import time
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+
+import trio
 
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.waiting import PATIENCE, until
@@ -14,6 +17,23 @@ def backing_up(target: str, **more: object) -> Settings:
     # The schedule's time is hours away, so that only the test's events lead to a backup.
     at_utc = time.strftime("%H:%M", time.gmtime(time.time() + 12 * 3600))
     return {"backup": {"target": target, "archive_every_seconds": 1, "at_utc": at_utc, **more}}
+
+
+@asynccontextmanager
+async def planned(nodes: int, settings: Settings) -> AsyncIterator[ClusterUnderTest]:
+    """Yield a cluster whose configuration is written, and which is not started yet."""
+    cluster = ClusterUnderTest(nodes=nodes, settings=settings)
+    cluster.plan.write()
+    try:
+        yield cluster
+    except BaseException:
+        for number in cluster.numbers:
+            print(f"--- node-{number}\n{cluster.log_tail(number, 40)}")
+        raise
+    finally:
+        with trio.CancelScope(shield=True):
+            await cluster.stop()
+        cluster.remove_files()
 
 
 async def wait_backup(

@@ -5,6 +5,7 @@ const THREE_DIGITS = new Intl.NumberFormat("en", { maximumSignificantDigits: 3 }
 const CLOCK = new Intl.DateTimeFormat("en-GB", { hour: "2-digit", minute: "2-digit", second: "2-digit" });
 const SHORT_CLOCK = new Intl.DateTimeFormat("en-GB", { hour: "2-digit", minute: "2-digit" });
 const DAY = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short" });
+const ZONE = new Intl.DateTimeFormat("en-GB", { timeZoneName: "short" });
 const SIZES = ["B", "KiB", "MiB", "GiB", "TiB"];
 
 /** 12,345. */
@@ -63,6 +64,11 @@ export function moment(epochSeconds, nowSeconds) {
   const day = DAY.format(epochSeconds * 1000);
   const time = clock(epochSeconds);
   return day === DAY.format(nowSeconds * 1000) ? time : `${day} ${time}`;
+}
+
+/** The browser's time zone: CET. */
+export function zone(epochSeconds) {
+  return ZONE.formatToParts(epochSeconds * 1000).find((part) => part.type === "timeZoneName").value;
 }
 
 /** One word for one, another for more: 1 session, 2 sessions. */

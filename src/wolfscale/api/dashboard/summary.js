@@ -1,7 +1,7 @@
 /** The first thing to see: can the cluster take writes, who leads, what is wrong and what to do. */
 
 import { element, setAttribute, setText, shape, showList, showPairs } from "./dom.js";
-import { clock, counted, duration, moment, whole } from "./format.js";
+import { clock, counted, duration, moment, whole, zone } from "./format.js";
 
 const SEVERITIES = { error: "Error", warning: "Warning", info: "Note" };
 
@@ -21,6 +21,7 @@ export function showVerdict(data) {
     ["A failover now", failoverText(failover)],
     ["Data found equal", equalText(data.status.verification)],
     ["Restorable", restorableText(data.status.backup)],
+    ...(data.status.backup ? [["Restore proven", proofText(data.status.backup.proof)]] : []),
     ...(importing ? [["Import", importText(importing)]] : []),
     ["Committed log entries", whole(cluster.commit_index)],
   ]);
@@ -37,7 +38,12 @@ function restorableText(backup) {
   if (!backup) return "no automatic backups";
   if (backup.restorable_to === null) return "not yet";
   const now = Date.now() / 1000;
-  return `from ${moment(backup.restorable_from, now)} to ${moment(backup.restorable_to, now)}`;
+  return `from ${moment(backup.restorable_from, now)} to ${moment(backup.restorable_to, now)} ${zone(now)}`;
+}
+
+function proofText(proof) {
+  if (!proof) return "not yet";
+  return `${duration(Math.max(1, Math.round(Date.now() / 1000 - proof.at)))} ago, in ${duration(proof.seconds)}`;
 }
 
 function importText(status) {

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from wolfscale.api.dashboard_models import Finding
 from wolfscale.api.findings.seen import Seen
 from wolfscale.api.findings.wording import duration, error, info, listed, warning
+from wolfscale.security.expiry import shown_time
 
 _LOOK = "look at the store, and at the log of the member that uploads"
 
@@ -43,6 +44,42 @@ def gaps(seen: Seen) -> Iterator[Finding]:
         yield info(
             "the archive of the log has a gap, since the members had purged their logs before an upload",
             "`wolfscale backup list` shows which times are restorable; raise [wal] retention_hours",
+        )
+
+
+def suspect_times(seen: Seen) -> Iterator[Finding]:
+    """Report the times to which a restore may give other data than the cluster had."""
+    if (backup := seen.status.backup) is None:
+        return
+    for each in backup.suspect:
+        what = f"may differ in {', '.join(each.tables) or 'any table'}: {each.reason}"
+        if each.last >= (backup.restorable_to or 0):
+            yield warning(
+                f"a restore to any time since {shown_time(each.first)} {what}",
+                "wait for the next backup, which a sound member takes at once",
+            )
+        else:
+            yield info(
+                f"a restore to a time from {shown_time(each.first)} to {shown_time(each.last)} {what}",
+                "restore to another time, or check these tables afterwards",
+            )
+
+
+def failed_drill(seen: Seen) -> Iterator[Finding]:
+    """Report that the last drill has failed."""
+    if (backup := seen.status.backup) is not None and backup.failed_drill is not None:
+        yield warning(
+            f"the drill of a restore failed {duration(max(0.0, seen.now - backup.failed_drill.at))} ago",
+            f"read its report in {backup.place}/drills, mend the cause, and repeat the drill",
+        )
+
+
+def undeleted(seen: Seen) -> Iterator[Finding]:
+    """Report that the store keeps expired files."""
+    if (backup := seen.status.backup) is not None and backup.undeleted:
+        yield info(
+            f"expired backups are not deleted: {backup.undeleted}",
+            "let the key delete, or have the store's own rules delete old files (docs/backup.md)",
         )
 
 

@@ -24,6 +24,7 @@ from wolfscale.node.node import Node
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.members.backups import BackupNotice, KeeperReport
+from wolfscale.replication.members.candidates import newest_lineage
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.steps import DatabaseState
 
@@ -32,6 +33,8 @@ log = logs.logger("wolfscale.app.backups")
 TICK_SECONDS = 1.0
 LEADERLESS_SECONDS = 30.0
 """A keeper that has heard of no appointment for this long may have a successor, and only uploads the log."""
+CLOCK_SECONDS = 2.0
+"""A clock that differs by less counts as equal, since a notice takes time to arrive."""
 GIVE_UP_ROUNDS = 6
 """A keeper that fails for as long as this many uploads of the log take turns lets another follower try."""
 
@@ -63,6 +66,7 @@ class BackupDuty:
         self._server = server
         self._appointed_at = float("-inf")
         self._history_at = 0.0
+        self._leader_ahead = 0.0
         self._failing_since: float | None = None
         self._ends = logs.Repetition()
         target = config.backup.target if server is not None else None
@@ -195,6 +199,13 @@ class BackupDuty:
             spool=self._config.data_dir / SPOOL,
         )
 
+    def _clocks_ahead(self, peers: Sequence[Peer]) -> dict[str, float]:
+        """Return the seconds by which each peer's clock is ahead of this machine's, by id."""
+        ages = {str(id_): trio.current_time() - each.received_at for id_, each in self._node.notices.items()}
+        clocks = {peer.id: peer.notice.host.clock for peer in peers if peer.notice.host.clock}
+        ahead = {id_: clock + ages[id_] - time.time() for id_, clock in clocks.items()}
+        return {id_: seconds if abs(seconds) > CLOCK_SECONDS else 0.0 for id_, seconds in ahead.items()}
+
     def _orders(self) -> Orders:
         assert self._server is not None
         database, lifecycle = self._server
@@ -209,6 +220,9 @@ class BackupDuty:
                 data_directory=str(database.data_directory),
                 program=str(database.server.program),
             )
+        ahead = self._clocks_ahead(peers)
+        if (leader := self._node.leader) is not None:
+            self._leader_ahead = 0.0 if self._node.is_leader else ahead.get(leader.id, self._leader_ahead)
         return Orders(
             at=time.time(),
             history=self._history(),
@@ -220,4 +234,8 @@ class BackupDuty:
             applied_sequence=lifecycle.applied_sequence,
             lineage=own.notice.lineage or 0,
             source=source,
+            newest_lineage=newest_lineage([own, *peers]),
+            wrong=lifecycle.findings.current.wrong,
+            leader_ahead=self._leader_ahead,
+            others_ahead=min(ahead.values(), default=None),
         )

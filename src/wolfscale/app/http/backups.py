@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping
 
-from wolfscale.api.models import BackupStatus
-from wolfscale.replication.members.backups import KeeperReport
+from wolfscale.api.models import BackupStatus, DrillStatus, SuspectStatus
+from wolfscale.replication.members.backups import Drill, KeeperReport
 from wolfscale.replication.members.notice import MemberNotice
 from wolfscale.replication.members.steps import DatabaseState
 
@@ -23,6 +23,7 @@ def backup_status(own: MemberNotice, live: Mapping[str, MemberNotice]) -> Backup
         keeper=keeper,
         copied_bytes=report.copied_bytes,
         problem=report.problem,
+        undeleted=report.undeleted,
     )
     known = own.backups.report.restorable
     if known is None or known.times is None:
@@ -36,5 +37,15 @@ def backup_status(own: MemberNotice, live: Mapping[str, MemberNotice]) -> Backup
         "backup_at": known.backup_at,
         "backup_stale_at": known.stale_at,
         "gaps": known.gaps,
+        "suspect": tuple(
+            SuspectStatus(first=each.times[0], last=each.times[1], reason=each.reason, tables=each.tables)
+            for each in known.suspect
+        ),
+        "proof": _drill(known.proof),
+        "failed_drill": _drill(known.failed_drill),
     }
     return status.model_copy(update=found)
+
+
+def _drill(drill: Drill | None) -> DrillStatus | None:
+    return DrillStatus(at=drill.at, seconds=drill.seconds, outcome=drill.outcome) if drill else None

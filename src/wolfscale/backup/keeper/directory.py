@@ -1,22 +1,26 @@
 """The keeper reaches its cluster's directory in the store through one object, which owns the catalog."""
 
+import math
 import time
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 import trio
 
-from wolfscale.backup.archive import WrittenFile
-from wolfscale.backup.keeper.spool import put_bytes
+from wolfscale.backup.archive import WrittenFile, compress
 from wolfscale.backup.store.catalog import Catalog
 from wolfscale.backup.store.clusters import own_directory, read_catalog
 from wolfscale.backup.store.names import (
     CLUSTER_PREFIX,
+    DRILLS,
     MANIFESTS,
     LogFile,
     Manifest,
+    Suspicion,
     TermMark,
+    as_line,
     manifest_name,
 )
 from wolfscale.backup.store.rclone import Remote
@@ -44,7 +48,7 @@ class ClusterDirectory:
         self.catalog = Catalog()
         self._target = replace(target, poll=trio.from_thread.check_cancelled)
         self._spool = spool
-        self._listed_at = -LIST_SECONDS
+        self._listed_at = -math.inf
         # A listing that overlapped a change of the directory would lack that change.
         self._changing = trio.Lock()
 
@@ -52,7 +56,9 @@ class ClusterDirectory:
         """Find and list the directory, unless that was done recently, and mark it with the newest term."""
         async with self._changing:
             if now or self.remote is None or time.monotonic() > self._listed_at + LIST_SECONDS:
-                found = await trio.to_thread.run_sync(own_directory, self._target, frozenset(history))
+                found = await trio.to_thread.run_sync(
+                    own_directory, self._target, frozenset(history), self.remote
+                )
                 self.catalog = await trio.to_thread.run_sync(read_catalog, found) if found else Catalog()
                 self.remote, self._listed_at = found, time.monotonic()
             if self.remote is not None:
@@ -67,32 +73,47 @@ class ClusterDirectory:
                 self.remote = made
             return self.remote
 
+    async def list_drills(self) -> None:
+        """Look for the reports of drills; one that has failed may have left a suspicion too."""
+        if (remote := self.remote) is not None:
+            names = await trio.to_thread.run_sync(remote.within(DRILLS).names)
+            if any(f"{DRILLS}/{name}" not in self.catalog.sizes for name in names):
+                self._listed_at = -math.inf
+
     async def add_log(self, written: WrittenFile) -> None:
-        """Upload a file of the log's archive."""
+        """Compress and upload a file of the log's archive."""
         assert self.remote is not None
         assert written.after is not None
-        size = written.path.stat().st_size
+        path = await trio.to_thread.run_sync(compress, written.path)
+        size = path.stat().st_size
         file = LogFile(after=written.after.sequence, last=written.last, time=written.time, size=size)
         async with self._changing:
-            await trio.to_thread.run_sync(self.remote.put, written.path, file.name)
+            await trio.to_thread.run_sync(self.remote.put, path, file.name)
             self.catalog.add_file(file)
 
     async def add_backup(self, directory: Remote, backup: Manifest) -> None:
         """Upload the manifest of a backup whose parts are in a directory."""
-        name = manifest_name(backup.name)
-        await trio.to_thread.run_sync(put_bytes, directory, name, backup.encoded(), self._spool)
+        await trio.to_thread.run_sync(
+            directory.put_bytes, as_line(backup), manifest_name(backup.name), self._spool
+        )
 
-    async def expire(self, before: float) -> int:
-        """Delete what no restore to this time or a later one needs, and return the number of files."""
-        remote, names = self.remote, self.catalog.expired(before)
-        if remote is None or not names:
-            return 0
+    async def add_suspicion(self, suspicion: Suspicion) -> None:
+        """Upload a suspicion."""
+        assert self.remote is not None
+        async with self._changing:
+            await trio.to_thread.run_sync(
+                self.remote.put_bytes, as_line(suspicion), suspicion.name, self._spool
+            )
+            self.catalog.suspicions.append(suspicion)
+
+    async def delete(self, names: Sequence[str]) -> None:
+        """Delete files; manifests go first, so that no backup counts without its parts."""
+        assert self.remote is not None
         manifests = [name for name in names if name.startswith(MANIFESTS)]
-        await trio.to_thread.run_sync(remote.delete, manifests)
-        await trio.to_thread.run_sync(remote.delete, sorted(set(names).difference(manifests)))
-        return len(names)
+        await trio.to_thread.run_sync(self.remote.delete, manifests)
+        await trio.to_thread.run_sync(self.remote.delete, sorted(set(names).difference(manifests)))
 
     async def _mark(self, directory: Remote, mark: TermMark) -> None:
         if mark.name not in self.catalog.sizes:
-            await trio.to_thread.run_sync(put_bytes, directory, mark.name, b"\n", self._spool)
+            await trio.to_thread.run_sync(directory.put_bytes, b"\n", mark.name, self._spool)
             self.catalog.sizes[mark.name] = 1

@@ -1,23 +1,32 @@
 """The keeper uploads the log in one task, and takes backups and deletes expired ones in another."""
 
+import itertools
 import time
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
+import msgspec
 import trio
 
 from wolfscale import logs
-from wolfscale.backup.errors import BackupNotWritten
+from wolfscale.backup.errors import BackupNotWritten, StoreFailed, first_error
+from wolfscale.backup.format import Settings
+from wolfscale.backup.keeper import suspicions
 from wolfscale.backup.keeper.directory import LIST_SECONDS, ClusterDirectory
 from wolfscale.backup.keeper.log_copy import OpenLog, copy_log
 from wolfscale.backup.keeper.orders import Orders, Schedule, Source
 from wolfscale.backup.keeper.parts import uploading
 from wolfscale.backup.keeper.spool import scratch_directory
-from wolfscale.backup.store.catalog import size_of
-from wolfscale.backup.store.names import VERSION, Manifest, backup_name
+from wolfscale.backup.server_settings import differences
+from wolfscale.backup.store.catalog import Catalog, size_of
+from wolfscale.backup.store.expiry import expired
+from wolfscale.backup.store.names import VERSION, Manifest, Suspicion, backup_name
 from wolfscale.backup.store.rclone import Remote
-from wolfscale.backup.take import take
+from wolfscale.backup.store.suspects import against, suspect_ranges
+from wolfscale.backup.take import settings_of, take
 from wolfscale.backup.writer import BackupWriter
 from wolfscale.changes import Changes
 from wolfscale.errors import InvariantError, WolfScaleError
@@ -26,15 +35,19 @@ from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.mariadb.children import data_owner
 from wolfscale.replication.mariadb.process import Account
-from wolfscale.replication.members.backups import KeeperReport, Restorable
+from wolfscale.replication.members.backups import KeeperReport, Outcome, Restorable, WrongData
 from wolfscale.replication.recovery.backup_programs import RunningServer
 
 log = logs.logger("wolfscale.backup.keeper")
 
-LARGE_LOG_BYTES: Final = 4 << 30
-"""A backup is due early when the log since the last one exceeds both this size and that backup's."""
+LARGE_LOG_BYTES: Final = 1 << 30
+"""A backup is due early when the stored log since the last one exceeds this size and that backup's."""
 PART_PATIENCE_ROUNDS: Final = 10
 """A part of a backup is tried again for as long as this many uploads of the log take turns."""
+DRILL_ROUNDS: Final = 3
+"""The keeper looks for the reports of drills once in so many uploads of the log."""
+SHOWN_RANGES, SHOWN_TABLES = 3, 10
+"""A notice has no more suspect ranges than this, each with so many tables."""
 MAX_PAUSE_SECONDS: Final = 3600.0
 MAX_DOUBLINGS: Final = 12
 """The pause after a failed backup doubles, since each attempt may load the member for hours."""
@@ -72,6 +85,11 @@ class Keeper:
         self._problems = {"log": "", "backup": ""}
         self._repetitions = {job: logs.Repetition() for job in self._problems}
         self._has_new_backup = False
+        self._undeleted = ""
+        self._settings: tuple[Settings, int] | None = None
+        """The node's server has had these settings from some point after this sequence number on."""
+        self._settings_known_at: int | None = None
+        self._recording = trio.Lock()  # a suspicion must not miss a backup whose manifest is on its way
 
     def obey(self, orders: Orders) -> None:
         """Take the node's newest orders."""
@@ -81,7 +99,12 @@ class Keeper:
     def report(self) -> KeeperReport:
         """Return what the node shows of the keeper's work."""
         problem = self._problems["log"] or self._problems["backup"]
-        return KeeperReport(restorable=self._restorable, copied_bytes=self._copied_bytes, problem=problem)
+        return KeeperReport(
+            restorable=self._restorable,
+            copied_bytes=self._copied_bytes,
+            problem=problem,
+            undeleted=self._undeleted,
+        )
 
     async def run(self) -> None:
         """Do the keeper's work until cancelled."""
@@ -97,24 +120,36 @@ class Keeper:
         except* InvariantError:
             raise
         except* (WolfScaleError, OSError) as group:
-            problem = _first_cause(group)
+            error = first_error(group)
+            problem = " ".join(str(error).split()) or type(error).__name__
         self._problems[job] = problem
         if problem and (times := self._repetitions[job].times(job)):
             log.warning("an upload failed", of=job, reason=problem, times=times)
         return not problem
 
-    async def _keep_archiving(self) -> None:
-        while True:
-            next_round = trio.current_time() + self._schedule.archive_every
-            self._has_new_backup = False
-            await self._attempt("log", self._archive)
-            with trio.move_on_at(next_round):
-                await self._changes.wait_until(lambda: self._has_new_backup)
+    def _now(self) -> float:
+        """Return the time by the leader's clock, which dates the transactions."""
+        return time.time() + self._orders.leader_ahead
 
-    async def _archive(self) -> None:
+    async def _keep_archiving(self) -> None:
+        for number in itertools.count(1):
+            next_round = trio.current_time() + self._schedule.archive_every
+            self._has_new_backup, wrong = False, self._orders.wrong
+            await self._attempt("log", partial(self._archive, lists_drills=number % DRILL_ROUNDS == 0))
+            with trio.move_on_at(next_round):
+                await self._changes.wait_until(partial(self._has_news, wrong))
+
+    def _has_news(self, wrong: tuple[WrongData, ...]) -> bool:
+        return self._has_new_backup or self._orders.wrong != wrong
+
+    async def _archive(self, *, lists_drills: bool) -> None:
         """Upload all of the log that continues a span, beginning with the oldest."""
         has_ended = False
         await self._directory.refresh(self._orders.history)
+        self._review()
+        await self._record_suspicions()
+        if lists_drills:
+            await self._directory.list_drills()
         while (position := self._review()) is not None and not has_ended:
             has_ended = await self._archive_after(position)
             await self._directory.refresh(self._orders.history)
@@ -127,7 +162,9 @@ class Keeper:
         for address in self._orders.addresses:
             with scratch_directory(self._spool) as place:
                 try:
-                    files, ended = await copy_log(self._open_log, address, position, place, seconds=seconds)
+                    files, ended = await copy_log(
+                        self._open_log, address, position, place, seconds=seconds, clock=self._now
+                    )
                 except ServerError:
                     continue
                 except (OSError, BinlogError) as error:
@@ -144,27 +181,59 @@ class Keeper:
         self._lost.add(position)
         return False
 
+    def _unrecorded(self) -> list[Suspicion]:
+        catalog = self._directory.catalog
+        found = suspicions.of_orders(catalog, self._orders)
+        if self._settings is not None:
+            found += suspicions.of_settings(catalog, *self._settings)
+        recorded = {each.id for each in catalog.suspicions}
+        return [each for each in found if each.id not in recorded]
+
+    async def _record_suspicions(self) -> None:
+        async with self._recording:
+            if self._directory.remote is not None and self._unrecorded():
+                await self._list()
+                for suspicion in self._unrecorded():
+                    if suspicion.backups:
+                        log.warning(
+                            "backups are suspect", reason=suspicion.reason, backups=len(suspicion.backups)
+                        )
+                    await self._directory.add_suspicion(suspicion)
+
     def _review(self) -> Gtid | None:
         """Note what the catalog means, and return the oldest position that the log may continue."""
         catalog, schedule = self._directory.catalog, self._schedule
+        catalog = replace(catalog, suspicions=[*catalog.suspicions, *self._unrecorded()])
         spans = catalog.spans()
         lost = [span for span in spans if span.last in self._lost]
         continued = next((span for span in spans if span.last not in self._lost), None)
         # A backup that is ahead of the archive is not shown as a gap, since the log to it is on its way.
         shown = spans[: spans.index(continued) + 1] if continued is not None else spans
         newest = catalog.backups[-1] if spans else None
+        if self._settings_known_at is None:
+            self._settings_known_at = _end_of(catalog)
         self._needs_backup = (
             newest is None
+            or newest.settings is None
+            or bool(against(catalog, newest))
             or spans[-1].last in self._lost
-            or size_of(catalog.log_after(newest)) > max(LARGE_LOG_BYTES, newest.stored_bytes)
+            or size_of(catalog.log_after(newest.last)) > max(LARGE_LOG_BYTES, newest.stored_bytes)
         )
+        drills = catalog.drills()
+        suspect = suspect_ranges(catalog)[-SHOWN_RANGES:]
         self._restorable = Restorable(
-            at=time.time(),
+            at=self._now(),
             place=(self._directory.remote or self._target).path,
             times=shown[-1].times if shown else None,
             gaps=len(lost),
             backup_at=newest.ended_at if newest else 0.0,
             stale_at=schedule.next_after(newest.began_at) + schedule.every if newest else 0.0,
+            suspect=tuple(
+                each if len(each.tables) <= SHOWN_TABLES else msgspec.structs.replace(each, tables=())
+                for each in suspect
+            ),
+            proof=next((each for each in reversed(drills) if each.outcome != Outcome.FAILED), None),
+            failed_drill=drills[-1] if drills and drills[-1].outcome == Outcome.FAILED else None,
         )
         self._changes.notify()
         return continued.last if continued is not None else None
@@ -173,9 +242,7 @@ class Keeper:
         backups = self._directory.catalog.backups
         if self._needs_backup or not backups:
             return self._has_asked
-        is_time = self._schedule.is_due(backups[-1].began_at, time.time())
-        # After a last resort, the data is no longer what the log makes of an older backup.
-        return self._has_asked and (is_time or backups[-1].lineage != self._orders.lineage)
+        return self._has_asked and self._schedule.is_due(backups[-1].began_at, self._now())
 
     async def _keep_backing_up(self) -> None:
         while True:
@@ -189,8 +256,9 @@ class Keeper:
                     await trio.sleep(min(self._schedule.archive_every * 2**doublings, MAX_PAUSE_SECONDS))
 
     async def _tidy_and_back_up(self) -> None:
-        # Expiry comes first, since the store may be full.
         await self._list()
+        await self._check_settings()
+        # Expiry comes before the backup, since the store may be full.
         await self._expire()
         if self._is_due():
             self._failed_backups += 1
@@ -202,10 +270,34 @@ class Keeper:
         await self._directory.refresh(self._orders.history, now=True)
         self._review()
 
+    async def _check_settings(self) -> None:
+        assert self._orders.source is not None
+        end = _end_of(self._directory.catalog)
+        settings = await settings_of(_server(self._orders.source))
+        if self._settings is None or differences(settings, self._settings[0]):
+            self._settings = settings, self._settings_known_at or 0
+            self._review()
+        self._settings_known_at = end
+
     async def _expire(self) -> None:
-        if count := await self._directory.expire(time.time() - self._schedule.keep):
-            log.info("deleted expired files", files=count)
-            await self._list()
+        """Delete what has expired by every member's clock; a store that forbids it still gets backups."""
+        catalog, schedule, ahead = self._directory.catalog, self._schedule, self._orders.others_ahead
+        names = expired(
+            catalog,
+            now=time.time() + min(0.0, ahead or 0.0),
+            keep=schedule.keep,
+            # Without a second clock, only their number shows that the backups cover the retention.
+            spare=int(schedule.keep // schedule.every) if ahead is None else 0,
+            wanted={each.id for each in suspicions.of_orders(catalog, self._orders)},
+        )
+        try:
+            if names:
+                await self._directory.delete(names)
+                log.info("deleted expired files", files=len(names))
+                await self._list()
+            self._undeleted = ""
+        except StoreFailed as error:
+            self._undeleted = str(error)
 
     async def _find_or_make_directory(self) -> Remote:
         """Return the cluster's directory; a history that lacks a later keeper's term would not find it."""
@@ -222,9 +314,10 @@ class Keeper:
         await self._changes.wait_until(lambda: self._orders.history_at > now)
 
     async def _back_up(self) -> None:
-        orders, began_at = self._orders, time.time()
+        orders, began_at = self._orders, self._now()
         assert orders.source is not None
         directory = await self._find_or_make_directory()
+        await self._record_suspicions()
         ends = self._lost.intersection(span.last for span in self._directory.catalog.spans())
         if any(end.sequence >= orders.applied_sequence for end in ends):
             raise BackupNotWritten(
@@ -243,10 +336,13 @@ class Keeper:
         try:
             async with uploading(directory, name, self._spool, patience_seconds=patience) as upload:
                 server = _server(orders.source)
-                taken = await take(server, upload.pipe, node=self._node, on_progress=on_progress)
-                ended_at = time.time()
+                taken = await take(
+                    server, upload.pipe, node=self._node, clock=self._now, on_progress=on_progress
+                )
+                copied_at = time.time()
             # The node may learn only now that the data was in doubt, and then cancels this.
-            await self._changes.wait_until(lambda: self._orders.at > ended_at)
+            await self._changes.wait_until(lambda: self._orders.at > copied_at)
+            ended_at = copied_at + max(orders.leader_ahead, self._orders.leader_ahead)
             manifest = Manifest(
                 format=VERSION,
                 name=name,
@@ -258,9 +354,10 @@ class Keeper:
                 parts=upload.parts,
                 stored_bytes=taken.stored_bytes,
                 checksum=taken.checksum,
+                data_bytes=taken.data_bytes,
+                settings=taken.settings,
             )
-            await self._directory.add_backup(directory, manifest)
-            await self._list()
+            await self._complete(directory, manifest, orders)
         finally:
             self._copied_bytes = None
         if manifest not in self._directory.catalog.backups:
@@ -268,6 +365,18 @@ class Keeper:
         log.info("took a backup", name=name, bytes=taken.stored_bytes, seconds=round(ended_at - began_at))
         self._has_new_backup = True
         self._changes.notify()
+
+    async def _complete(self, directory: Remote, manifest: Manifest, began_with: Orders) -> None:
+        async with self._recording:
+            if any(each.member == self._node and each not in began_with.wrong for each in self._orders.wrong):
+                raise BackupNotWritten(f"the data of {self._node} was found to differ during the backup")
+            await self._directory.add_backup(directory, manifest)
+            await self._list()
+
+
+def _end_of(catalog: Catalog) -> int:
+    """Return the sequence number of the newest transaction that can be restored."""
+    return catalog.spans()[-1].last.sequence if catalog.backups else 0
 
 
 def _server(source: Source) -> RunningServer:
@@ -279,12 +388,3 @@ def _server(source: Source) -> RunningServer:
         owner=data_owner(directory),
         program=Path(source.program) if source.program else None,
     )
-
-
-def _first_cause(group: BaseExceptionGroup[BaseException]) -> str:
-    """Return the text of a group's first error; a broken pipe is only the consequence of another."""
-    rest = group.split(BrokenPipeError)[1] or group
-    error: BaseException = rest
-    while isinstance(error, BaseExceptionGroup):
-        error = error.exceptions[0]
-    return " ".join(str(error).split()) or type(error).__name__

@@ -20,7 +20,13 @@ SILENCE_SECONDS: Final = 20.0
 
 
 async def copy_log(
-    open_log: OpenLog, address: str, position: Gtid, directory: Path, *, seconds: float
+    open_log: OpenLog,
+    address: str,
+    position: Gtid,
+    directory: Path,
+    *,
+    seconds: float,
+    clock: Callable[[], float],
 ) -> tuple[list[WrittenFile], bool]:
     """Write whole transactions into an empty directory, until the log ends or size or time suffice.
 
@@ -40,7 +46,7 @@ async def copy_log(
         periodic=True,
     )
     decoder, enough = DumpDecoder(semi_sync=False), trio.current_time() + seconds
-    writer = ArchiveWriter(directory, position=position)
+    writer = ArchiveWriter(directory, position=position, clock=clock)
     try:
         with trio.fail_after(SILENCE_SECONDS) as silence:
             async with await open_log(address, msgspec.msgpack.encode(request)) as stream:

@@ -3,6 +3,7 @@
 import msgspec
 
 from wolfscale.backup.store.names import TermMark
+from wolfscale.replication.members.backups import WrongData
 
 DAY_SECONDS = 86_400
 
@@ -53,6 +54,10 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True):
         applied_sequence: the GTID sequence number that the node's server has applied.
         lineage: the term in which the cluster last continued from doubtful data; 0 if it never has.
         source: the node's server; None while no backup may be taken from it.
+        newest_lineage: the greatest `lineage` of any live member.
+        wrong: the cases of wrong data that the cluster remembers.
+        leader_ahead: the seconds by which the leader's clock, which dates the transactions, is ahead.
+        others_ahead: the same for the slowest clock of the other live members; None if there are none.
     """
 
     at: float
@@ -63,3 +68,7 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True):
     applied_sequence: int
     lineage: int
     source: Source | None
+    newest_lineage: int = 0
+    wrong: tuple[WrongData, ...] = ()
+    leader_ahead: float = 0.0
+    others_ahead: float | None = None

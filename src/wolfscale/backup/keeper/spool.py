@@ -8,8 +8,6 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from wolfscale.backup.store.rclone import Remote
-
 SPOOL: Final = "backup"
 """The directory has this name within the node's data directory."""
 RESERVE_BYTES: Final = 256 << 20
@@ -42,16 +40,3 @@ def scratch_directory(spool: Path) -> Iterator[Path]:
     """Make a directory in the spool, which is removed with its files after the block."""
     with tempfile.TemporaryDirectory(dir=spool, ignore_cleanup_errors=True) as directory:
         yield Path(directory)
-
-
-def put_bytes(directory: Remote, name: str, data: bytes, spool: Path) -> None:
-    """Upload a small file. The call blocks.
-
-    Raises:
-        StoreFailed, OSError: the upload failed.
-    """
-    # A NamedTemporaryFile that cannot be written stays until it is collected, and may then log a traceback.
-    with scratch_directory(spool) as place:
-        file = place / "upload"
-        file.write_bytes(data)
-        directory.put(file, name)

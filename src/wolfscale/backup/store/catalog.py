@@ -1,10 +1,9 @@
-"""A catalog says what can be restored from a cluster's directory, and what has expired; it does no I/O."""
+"""A catalog says what can be restored from a cluster's directory; it does no I/O."""
 
-from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import datetime
 from operator import attrgetter
+from typing import TypeVar
 
 import msgspec
 
@@ -12,17 +11,16 @@ from wolfscale.backup.store.names import (
     VERSION,
     LogFile,
     Manifest,
-    backup_of,
+    Suspicion,
+    drill_of,
     log_file,
     manifest_name,
-    term_marks,
 )
+from wolfscale.backup.times import shown_time
 from wolfscale.mysql.binlog.gtid import Gtid
+from wolfscale.replication.members.backups import Drill
 
-
-def shown_time(seconds: float) -> str:
-    """Format a time in this machine's time zone, as `--until` takes it."""
-    return f"{datetime.fromtimestamp(seconds):%Y-%m-%d %H:%M:%S}"
+_Record = TypeVar("_Record", Manifest, Suspicion)
 
 
 def first_second(backup: Manifest) -> int:
@@ -57,19 +55,20 @@ class Catalog:
         sizes: the size of each file, by its path.
         backups: the complete backups, in the order of their last transactions.
         files: the complete files of the log's archive, in the order of their first transactions.
+        suspicions: what is recorded against the backups.
     """
 
     sizes: dict[str, int] = field(default_factory=dict)
     backups: list[Manifest] = field(default_factory=list)
     files: list[LogFile] = field(default_factory=list)
+    suspicions: list[Suspicion] = field(default_factory=list)
 
     @classmethod
-    def of(cls, sizes: Mapping[str, int], manifests: str) -> "Catalog":
-        """Return the catalog for a listing and the joined manifests; what is incomplete is left out."""
-        catalog = cls(sizes=dict(sizes))
-        for line in manifests.split("\n"):
-            with suppress(msgspec.MsgspecError):
-                catalog.add_backup(msgspec.json.decode(line, type=Manifest))
+    def of(cls, sizes: Mapping[str, int], manifests: str, suspicions: str = "") -> "Catalog":
+        """Return the catalog for a listing and the joined records; what is incomplete is left out."""
+        catalog = cls(sizes=dict(sizes), suspicions=list(_records(suspicions, Suspicion)))
+        for manifest in _records(manifests, Manifest):
+            catalog.add_backup(manifest)
         files = (file for name, size in sizes.items() if (file := log_file(name)) and file.size == size)
         catalog.files = sorted(files, key=attrgetter("after"))
         return catalog
@@ -89,9 +88,9 @@ class Catalog:
         self.files.append(file)
         self.files.sort(key=attrgetter("after"))
 
-    def log_after(self, backup: Manifest) -> list[LogFile]:
-        """Return the fewest files that have all transactions from a backup to the first gap, in order."""
-        return _chain(self.files, backup.last.sequence)
+    def log_after(self, last: Gtid) -> list[LogFile]:
+        """Return the fewest files that have all transactions from a position to the first gap, in order."""
+        return _chain(self.files, last.sequence)
 
     def spans(self) -> list[Span]:
         """Return the spans, oldest first; the log between two of them is missing."""
@@ -100,7 +99,7 @@ class Catalog:
             if spans and backup.last.sequence <= spans[-1].last.sequence:
                 spans[-1].backups.append(backup)
             else:
-                spans.append(Span(backups=[backup], files=self.log_after(backup)))
+                spans.append(Span(backups=[backup], files=self.log_after(backup.last)))
         return spans
 
     def shown_times(self) -> str:
@@ -108,25 +107,17 @@ class Catalog:
         times = (map(shown_time, span.times) for span in self.spans())
         return ", and ".join(f"from {first} to {last}" for first, last in times)
 
-    def expired(self, before: float) -> list[str]:
-        """Return the files that no restore to `before` or later needs; no backup may be under way.
+    def drills(self) -> list[Drill]:
+        """Return the drills that have left a report, oldest first."""
+        return sorted(filter(None, map(drill_of, self.sizes)))
 
-        The newest backup that ended before that time stays, with all that follows it. So does every file
-        that has another name than ours.
-        """
-        names = [mark.name for mark in term_marks(self.sizes)[:-1]]
-        old = [backup for backup in self.backups if first_second(backup) <= before]
-        first = old[-1] if old else next(iter(self.backups), None)
-        kept = {each.name for each in self.backups[self.backups.index(first) :]} if first else set()
-        aged_before = min(kept) if old else ""
-        for name in self.sizes:
-            if (backup := backup_of(name)) is not None and backup not in kept:
-                # A manifest that cannot be read may be a later release's, so its backup expires by age.
-                if backup < aged_before or manifest_name(backup) not in self.sizes:
-                    names.append(name)
-            elif first is not None and (file := log_file(name)) and file.last.sequence <= first.last.sequence:
-                names.append(name)
-        return names
+
+def _records(text: str, kind: type[_Record]) -> Iterator[_Record]:
+    for line in text.split("\n"):
+        try:
+            yield msgspec.json.decode(line, type=kind)
+        except msgspec.MsgspecError:
+            continue
 
 
 def _chain(files: Iterable[LogFile], reached: int) -> list[LogFile]:

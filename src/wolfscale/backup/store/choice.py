@@ -4,9 +4,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from wolfscale.backup.errors import RestoreRefused
-from wolfscale.backup.replay import Until
+from wolfscale.backup.selection import Until
 from wolfscale.backup.store.catalog import Catalog, first_second
 from wolfscale.backup.store.names import LogFile, Manifest
+from wolfscale.backup.store.suspects import of_restore
+from wolfscale.backup.times import shown_time
+from wolfscale.mysql.binlog.gtid import Gtid
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -17,9 +20,16 @@ class Choice:
     files: Sequence[LogFile]
     until: Until
 
+    @property
+    def last(self) -> Gtid:
+        """Return the GTID of the last transaction that the backup and the files hold."""
+        return self.files[-1].last if self.files else self.backup.last
+
 
 def choose(catalog: Catalog, until: Until, name: str | None = None) -> Choice:
-    """Return the newest backup before the point at which a restore stops, and the log up to that point.
+    """Return a backup before the point at which a restore stops, and the log up to that point.
+
+    It is the newest such backup, unless that restore is suspect and one from an older backup is not.
 
     Args:
         catalog: the cluster's backups, of which there is at least one.
@@ -32,22 +42,43 @@ def choose(catalog: Catalog, until: Until, name: str | None = None) -> Choice:
     backups = [backup for backup in catalog.backups if name in (None, backup.name)]
     if not backups:
         raise RestoreRefused(f"there is no complete backup {name}: `wolfscale backup list` shows the names")
-    if until == Until():
-        return Choice(backup=backups[-1], files=catalog.log_after(backups[-1]), until=until)
-    if earlier := [backup for backup in backups if _is_before(backup, until)]:
-        files = catalog.log_after(earlier[-1])
-        for count, file in enumerate(files, 1):
-            if until.is_reached(file.last, file.time):
-                stop = replace(until, not_before=file.after + 1)
-                return Choice(backup=earlier[-1], files=files[:count], until=stop)
-    point = until.gtid or f"{until.moment:%Y-%m-%d %H:%M:%S}"
+    newest: Choice | None = None
+    for backup in reversed([backup for backup in backups if _is_before(backup, until)]):
+        choice = _from(catalog, backup, until)
+        if choice is None or (newest is not None and choice.last.sequence < newest.backup.last.sequence):
+            break
+        if not of_restore(catalog, backup, choice.last.sequence):
+            return choice
+        newest = newest or choice
+    if newest is not None:
+        return newest
+    point = shown_time(until.moment.timestamp()) if until.moment is not None else until.gtid
     raise RestoreRefused(
         f"{f'{name} and the log after it do' if name else 'the store does'} not reach {point}: the cluster "
         f"is restorable {catalog.shown_times()}. Without --until, the newest state is restored"
     )
 
 
+def gap_after(catalog: Catalog, last: Gtid) -> str:
+    """Describe what the store holds beyond the end of a log, or return an empty string if it is nothing."""
+    held = [*(each.last for each in catalog.backups), *(each.last for each in catalog.files)]
+    newest = max(held, key=lambda gtid: gtid.sequence)
+    if newest.sequence <= last.sequence:
+        return ""
+    return f"the store has transactions up to {newest}, but its log has a gap after {last}"
+
+
+def _from(catalog: Catalog, backup: Manifest, until: Until) -> Choice | None:
+    files = catalog.log_after(backup.last)
+    if until == Until():
+        return Choice(backup=backup, files=files, until=until)
+    for count, file in enumerate(files, 1):
+        if until.is_reached(file.last, file.time):
+            return Choice(backup=backup, files=files[:count], until=replace(until, not_before=file.after + 1))
+    return None
+
+
 def _is_before(backup: Manifest, until: Until) -> bool:
     if until.moment is not None:
         return first_second(backup) <= until.moment.timestamp()
-    return until.gtid is not None and backup.last.sequence < until.gtid.sequence
+    return until.gtid is None or backup.last.sequence < until.gtid.sequence

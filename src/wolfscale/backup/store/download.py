@@ -53,6 +53,16 @@ def one_by_one(
             ended.set()
 
 
+def opened(
+    directory: Remote, sizes: Mapping[str, int], scratch: Path | None
+) -> Generator[BinaryIO, None, None]:
+    """Yield downloaded files in order, each open until the next is wanted; see `one_by_one`."""
+    with closing(one_by_one(directory, sizes, scratch)) as paths:
+        for path in paths:
+            with path.open("rb") as file:
+                yield file
+
+
 def _batches(sizes: Mapping[str, int]) -> Iterator[list[str]]:
     names, total = [], 0
     for name, size in sizes.items():

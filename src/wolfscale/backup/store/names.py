@@ -1,4 +1,4 @@
-"""This module names the files of a cluster's directory in a store, and defines a manifest; it does no I/O."""
+"""This module names and defines the files of a cluster's directory in a store; it does no I/O."""
 
 import re
 import secrets
@@ -9,10 +9,14 @@ from typing import Final
 
 import msgspec
 
+from wolfscale.backup.format import Settings
 from wolfscale.mysql.binlog.gtid import Gtid
+from wolfscale.replication.members.backups import Drill
 
 CLUSTER_PREFIX: Final = "cluster-"
 MANIFESTS: Final = "manifests"
+SUSPICIONS: Final = "suspect"
+DRILLS: Final = "drills"
 VERSION: Final = 1
 """The format version rises when an older WolfScale would misread a manifest or its backup's files."""
 
@@ -20,6 +24,9 @@ _TERM = re.compile(r"term-(\d{1,10})-([0-9a-f]+)", re.ASCII)
 _LOG = re.compile(r"log/(\d{1,20})-(\d{1,20})-(\d{1,10})-(\d{1,10})-(\d{1,20})-([0-9a-f]+)", re.ASCII)
 _PART = re.compile(r"backups/([\w.-]+)\.(\d{6,9})", re.ASCII)
 _MANIFEST = re.compile(rf"{MANIFESTS}/([\w.-]+)\.json", re.ASCII)
+_DRILL = re.compile(rf"{DRILLS}/(\d{{1,11}})-(\d{{1,10}})-([a-z]+)-[0-9a-f]+", re.ASCII)
+_PARTIAL = re.compile(r"\.[0-9a-z]{8}\.partial$")
+"""Since 1.63 rclone uploads to a directory or over SFTP under a name with this ending, and then renames."""
 
 
 class TermMark(msgspec.Struct, frozen=True, order=True, array_like=True):
@@ -88,6 +95,8 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
         parts: the number of files that make up the backup file when they are joined.
         stored_bytes: their total size.
         checksum: the SHA-256 of the backup file.
+        data_bytes: the uncompressed size of the data; 0 until release 0.4.0.
+        settings: the settings that the backup records; None until release 0.4.0.
     """
 
     format: int
@@ -100,15 +109,62 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     parts: int
     stored_bytes: int
     checksum: str
+    data_bytes: int = 0
+    settings: Settings | None = None
+
+    @property
+    def member(self) -> str:
+        """Return the name of the member that the backup was taken from."""
+        return self.name.partition("-")[2]
 
     @property
     def part_names(self) -> list[str]:
         """Return the paths of the backup's parts within its cluster's directory, in order."""
         return [part_name(self.name, number) for number in range(1, self.parts + 1)]
 
-    def encoded(self) -> bytes:
-        """Return the manifest's file, whose line stays a line of its own when it follows a truncated one."""
-        return b"\n%b\n" % msgspec.json.encode(self)
+
+class Suspicion(msgspec.Struct, frozen=True, kw_only=True):
+    """A suspicion says that some backups and the log may not give the data that the cluster had.
+
+    Attributes:
+        id: the name of its cause, so that each is recorded once.
+        reason: the cause, in words.
+        backups: the names of the backups.
+        after: the sequence number of the last transaction to which they restore rightly; 0 for none.
+        tables: the tables that may differ; none if any may.
+    """
+
+    id: str
+    reason: str
+    backups: tuple[str, ...]
+    after: int = 0
+    tables: tuple[str, ...] = ()
+
+    @property
+    def name(self) -> str:
+        """Return the path of its file within its cluster's directory."""
+        return f"{SUSPICIONS}/{self.id}.json"
+
+
+def as_line(record: Manifest | Suspicion) -> bytes:
+    """Return a record's file, whose line stays a line of its own when it follows a truncated one."""
+    return b"\n%b\n" % msgspec.json.encode(record)
+
+
+def drill_name(drill: Drill) -> str:
+    """Return a path for a drill's report, which says all that status shows."""
+    return f"{DRILLS}/{drill.at}-{drill.seconds}-{drill.outcome}-{secrets.token_hex(4)}"
+
+
+def drill_of(name: str) -> Drill | None:
+    """Parse the name of a drill's report; return None for any other name."""
+    found = _DRILL.fullmatch(name)
+    return Drill(at=int(found[1]), seconds=int(found[2]), outcome=found[3]) if found else None
+
+
+def upload_of(name: str) -> str:
+    """Return the name that a file has when its upload is complete."""
+    return _PARTIAL.sub("", name)
 
 
 def backup_name(began_at: float, node: str) -> str:

@@ -2,11 +2,13 @@
 
 import os
 import re
+import secrets
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -27,6 +29,11 @@ _POLL_SECONDS: Final = 0.2
 _STOP_SECONDS: Final = 3.0
 _NOT_FOUND: Final = 3
 """This exit code of rclone says that a directory does not exist."""
+_WITHOUT_BUCKET_CHECK: Final = dict.fromkeys(
+    ("RCLONE_S3_NO_CHECK_BUCKET", "RCLONE_GCS_NO_CHECK_BUCKET", "RCLONE_AZUREBLOB_NO_CHECK_CONTAINER"), "true"
+)
+"""Otherwise rclone tries to create the bucket before each upload, which a key for one bucket may not."""
+_NO_BUCKET = re.compile(r"NoSuchBucket|bucket does not exist|ContainerNotFound")
 _LOG_PREFIX = re.compile(r"^[\d/]+ [\d:]+ (?:[A-Z]+ ?: )?", re.MULTILINE)
 _REASON_CHARACTERS: Final = 400
 
@@ -96,12 +103,43 @@ class Remote:
             OSError: the file is missing, or its copy in a directory cannot be synced.
         """
         copy = self.within(name).path
-        self._run("copyto", "--no-check-dest", str(file), copy, size=file.stat().st_size)
+        upload = partial(self._run, "copyto", "--no-check-dest", str(file), copy, size=file.stat().st_size)
+        try:
+            upload(variables=_WITHOUT_BUCKET_CHECK)
+        except StoreFailed as error:
+            if not _NO_BUCKET.search(str(error)):
+                raise
+            upload()
         if self.is_directory:
             with open(copy, "r+b") as written:
                 sync_file(written.fileno())
             for directory in Path(copy).parents[: name.count("/") + 2]:
                 sync_directory(directory)
+
+    def put_bytes(self, data: bytes, name: str, scratch: Path | None = None) -> None:
+        """Upload a small file, which waits in a scratch directory meanwhile; see `put`."""
+        # A NamedTemporaryFile that cannot be written stays until it is collected, and may log a traceback.
+        with tempfile.TemporaryDirectory(dir=scratch, ignore_cleanup_errors=True) as place:
+            file = Path(place, "upload")
+            file.write_bytes(data)
+            self.put(file, name)
+
+    def try_out(self) -> str:
+        """Write a file and read it back; return why it cannot be deleted, or else an empty string.
+
+        Raises:
+            StoreFailed, OSError: the remote cannot be listed, written or read.
+        """
+        name, text = f"write-test-{secrets.token_hex(4)}", "wolfscale validate has written this file.\n"
+        self.names()
+        self.put_bytes(text.encode(), name)
+        if self.within(name).text() != text:
+            raise StoreFailed(f"{self.within(name).path} does not hold what was written to it")
+        try:
+            self.delete([name])
+        except StoreFailed as error:
+            return str(error)
+        return ""
 
     def get(self, names: Collection[str], directory: Path, *, size: int) -> None:
         """Copy files of this total size into a directory, under their paths within the remote.
@@ -124,7 +162,12 @@ class Remote:
             self._run("delete", "--no-traverse", self.path, names=names)
 
     def _run(
-        self, *arguments: str, names: Collection[str] = (), size: int = 0, may_be_missing: bool = False
+        self,
+        *arguments: str,
+        names: Collection[str] = (),
+        size: int = 0,
+        may_be_missing: bool = False,
+        variables: Mapping[str, str] | None = None,
     ) -> str:
         # rclone would replace a mount that is missing by a directory on the machine's own disk.
         if self.is_directory and not os.path.isdir(self.target):
@@ -143,6 +186,7 @@ class Remote:
                     stdout=subprocess.PIPE,
                     stderr=subprocess.PIPE,
                     cwd="/",
+                    env={**(variables or {}), **os.environ},
                     umask=0o077,  # the files hold all data and password hashes
                     preexec_fn=die_with_parent(os.getpid()),  # noqa: PLW1509 - it takes no lock
                 )

@@ -14,9 +14,7 @@ from wolfscale.mysql.binlog.dump import DumpDecoder
 from wolfscale.mysql.binlog.groups import GroupAssembler, GroupEnd, GroupSlice, is_transactional
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, CRC32_RESIDUE, HEADER_BYTES, EventType
-
-SMALL_BYTES = 1 << 16
-"""The fast path takes transactions up to this size, since it rereads an incomplete one on each feed."""
+from wolfscale.mysql.binlog.small_transactions import ROW_EVENTS, SMALL_BYTES
 
 _PACKET = struct.Struct("<I3s4xB4xI")
 """This layout covers a packet's header, its semi-sync prefix, and its event's type and length."""
@@ -30,18 +28,6 @@ _LAST_BEGIN = (1 << 32) - SMALL_BYTES
 """A group that begins at this offset or later may have positions that overflow an event header's 32 bits."""
 _XID = int(EventType.XID)
 _FIRST = frozenset({int(EventType.GTID)})
-_ROW_EVENTS = frozenset(
-    map(
-        int,
-        (
-            EventType.ANNOTATE_ROWS,
-            EventType.TABLE_MAP,
-            EventType.WRITE_ROWS,
-            EventType.UPDATE_ROWS,
-            EventType.DELETE_ROWS,
-        ),
-    )
-)
 _CHECKPOINT = int(EventType.BINLOG_CHECKPOINT)
 
 
@@ -117,15 +103,15 @@ class PrimaryDump:
                 return began, False
             events.append(data[start:at])
             if prefix == _UNFLAGGED and kind in expected:
-                expected = _ROW_EVENTS
+                expected = ROW_EVENTS
                 continue
-            if prefix == _UNFLAGGED and expected is _ROW_EVENTS and is_marker(events[-1]):
+            if prefix == _UNFLAGGED and expected is ROW_EVENTS and is_marker(events[-1]):
                 continue
             if kind != _XID or prefix not in (_UNFLAGGED, _FLAGGED) or at - began > SMALL_BYTES:
                 return began, False
             if at > size:
                 return began, True
-            piece = self._slice_of(events, prefix == _FLAGGED) if expected is _ROW_EVENTS else None
+            piece = self._slice_of(events, prefix == _FLAGGED) if expected is ROW_EVENTS else None
             if piece is None:
                 return began, False
             slices.append(piece)

@@ -3,6 +3,8 @@
 Only the leader changes the findings. They travel in the notices, and the greatest version wins.
 """
 
+import secrets
+import time
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -19,12 +21,15 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.net.timers import next_aligned
 from wolfscale.replication.log.positions import CommittedSequence
 from wolfscale.replication.log.table_history import later_names
+from wolfscale.replication.members.backups import WrongData
 from wolfscale.replication.members.cluster import Cluster
-from wolfscale.replication.members.notice import Concern, Differing, Verification
+from wolfscale.replication.members.notice import Cause, Concern, Differing, Verification
 
 VERIFICATION_FILE = "verification"
 MAX_VERDICT_BYTES = 24 << 10
 """The verdicts take no more of a notice than this, which is enough for some hundred tables."""
+MAX_WRONG, MAX_WRONG_TABLES = 8, 10
+"""The findings remember so many cases of wrong data for the backups' sake, each with so many names."""
 _SAVE_SECONDS = 5.0
 
 
@@ -49,6 +54,8 @@ class Findings:
         self.changes = Changes()
         self._cluster = cluster
         self._path = directory / VERIFICATION_FILE
+        self._corruptions: set[int] = set()
+        """These concerns about corruption are remembered as wrong data already."""
 
     def concerns(self) -> dict[str, Sequence[Concern]]:
         """Return the open concerns of the members that are heard from, by name."""
@@ -67,10 +74,30 @@ class Findings:
         """Replace or remove the verdict on an object; those that lead to a repair get room first."""
         if verdict is not None and not self.current.differing:
             self.note(followed=CommittedSequence(self._cluster.log).value)
+        earlier = self.current.verdict_on(name)
+        for member in verdict.members if verdict is not None else ():
+            if earlier is None or member not in earlier.members:
+                self._remember(member, name)
         verdicts = {each.name: each for each in self.current.differing} | {name: verdict}
         ordered = sorted(filter(None, verdicts.values()), key=lambda each: not each.repair)
         sizes = accumulate(len(msgspec.msgpack.encode(each)) for each in ordered)
         self.note(differing=tuple(ordered[: sum(size <= MAX_VERDICT_BYTES for size in sizes)]))
+
+    def _remember(self, member: str, name: TableName | None) -> None:
+        """Add a table to what has been wrong on a member since all data was last found equal."""
+        known, since = self.current.wrong, self.current.equal_at
+        others = [each for each in known if (each.member, each.since) != (member, since)]
+        earlier = [each.tables for each in known if each not in others]
+        tables = sorted({str(name)}.union(*earlier))
+        is_all = name is None or () in earlier or len(tables) > MAX_WRONG_TABLES
+        new = WrongData(
+            id=secrets.randbits(48),
+            member=member,
+            tables=() if is_all else tuple(tables),
+            since=since,
+            until=time.time(),
+        )
+        self.note(wrong=(*others, new)[-MAX_WRONG:])
 
     async def follow_ddl(self) -> set[TableName]:
         """Extend each verdict to the names that DDL may have given its table, and return these names."""
@@ -114,8 +141,16 @@ class Findings:
         return self.current.differing != earlier.differing
 
     def _learn(self) -> None:
-        known = filter(None, (peer.notice.verification for peer in self._cluster.peers()))
+        peers = self._cluster.peers()
+        known = filter(None, (peer.notice.verification for peer in peers))
         self._take(max([self.current, *known], key=Verification.rank))
+        if self._cluster.is_leader:
+            # A member fetches a corrupt table at once, perhaps before any comparison sees it.
+            for peer in peers:
+                for each in peer.notice.concerns:
+                    if each.cause == Cause.CORRUPTION and each.id not in self._corruptions:
+                        self._corruptions.add(each.id)
+                        self._remember(peer.name, each.table)
 
     def _take(self, newer: Verification) -> None:
         before, self.current = self.current, newer

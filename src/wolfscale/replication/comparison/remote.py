@@ -1,11 +1,13 @@
 """A member reads a peer's MariaDB over a stream of the kind `compare`, on which the peer serves a reader.
 
 The stream's header is an `Opening`. Then each request gets one response; the rows of a scan come before it,
-in responses of their own. All are frames (`net.frames`) of MessagePack, compressed with LZ4.
+in responses of their own. All are frames (`net.frames`) of MessagePack, compressed with LZ4. A guest, which
+has the cluster's secret but is no member, reads the primary in the same way.
 """
 
+import math
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
 from typing import TypeVar
 
 import lz4.frame
@@ -29,6 +31,8 @@ COMPARE_STREAM = "compare"
 BATCH_BYTES = 1 << 18
 _MAX_FRAME_BYTES = (1 << 30) + (1 << 24)
 """A frame has room for the largest row that MariaDB sends."""
+GUEST_SECONDS = 10.0
+"""A guest loses its stream if it is silent for so long while it has a snapshot or a lock."""
 _POLL_SECONDS = 0.25
 _UNKNOWN_REQUEST = "its WolfScale does not know the request {}"
 """Every release responds with these words, and goes on serving the stream."""
@@ -38,8 +42,8 @@ class Opening(msgspec.Struct, frozen=True, kw_only=True):
     """A member that opens the stream says who it is and what it expects of the peer.
 
     Attributes:
-        member: the member's id; the stream ends when the peer no longer hears from it.
-        term: the term in which the stream was opened, and with which it ends.
+        member: the member's id; the stream ends when the peer no longer hears from it. Empty for a guest.
+        term: the term in which the stream was opened, and with which it ends; ignored for a guest.
         primary: whether the peer must be the primary; otherwise it must be a replica.
         yields: whether a long statement is interrupted when another session waits for a table.
         copies_files: whether the member's repairs copy definitions as files; until 0.2.0 they used the text.
@@ -85,15 +89,20 @@ def _decode(frame: bytes, kind: type[_Message]) -> _Message:
 class RemoteReader:
     """This reader sends its work to a peer; see `Reader`.
 
+    Args:
+        stream: the stream to the peer.
+        patience: returns a scope for each wait, which is cancelled when the peer counts as gone.
+
     Attributes:
         received_bytes: the bytes that the peer has sent.
     """
 
-    def __init__(self, stream: trio.abc.Stream, is_present: Callable[[], bool], cluster: Cluster) -> None:
+    def __init__(
+        self, stream: trio.abc.Stream, patience: Callable[[], AbstractContextManager[trio.CancelScope]]
+    ) -> None:
         self.received_bytes = 0
         self._stream = stream
-        self._is_present = is_present
-        self._cluster = cluster
+        self._patience = patience
 
     @classmethod
     @asynccontextmanager
@@ -110,7 +119,9 @@ class RemoteReader:
         except (WolfScaleError, OSError) as error:
             raise ReaderLost(f"it cannot be reached: {error}") from error
         try:
-            yield cls(stream, lambda: _hears(cluster, peer.id, term), cluster)
+            yield cls(
+                stream, lambda: cluster.changes.move_on_when(lambda: not _hears(cluster, peer.id, term))
+            )
         finally:
             await trio.aclose_forcefully(stream)
 
@@ -167,7 +178,7 @@ class RemoteReader:
     @contextmanager
     def _while_present(self) -> Iterator[None]:
         try:
-            with self._cluster.changes.move_on_when(lambda: not self._is_present()) as scope:
+            with self._patience() as scope:
                 yield
         except (trio.BrokenResourceError, trio.ClosedResourceError, FrameError) as error:
             raise ReaderLost("the connection to it broke, or its role changed") from error
@@ -194,10 +205,12 @@ async def serve_reader(
     """
     opening = msgspec.msgpack.decode(header, type=Opening)
     role = DatabaseState.PRIMARY if opening.primary else DatabaseState.REPLICA
+    is_guest = not opening.member
+    term = cluster.term if is_guest else opening.term
 
     async def end_when_invalid(scope: trio.CancelScope) -> None:
-        with cluster.changes.move_on_when(lambda: cluster.term != opening.term):
-            while state() is role and _hears(cluster, opening.member, opening.term):
+        with cluster.changes.move_on_when(lambda: cluster.term != term):
+            while state() is role and (is_guest or _hears(cluster, opening.member, term)):
                 await trio.sleep(_POLL_SECONDS)
         scope.cancel()
 
@@ -205,14 +218,26 @@ async def serve_reader(
         async with trio.open_nursery() as nursery:
             nursery.start_soon(end_when_invalid, nursery.cancel_scope)
             async with LocalReader.open(database, cluster.log, feed, yields=opening.yields) as reader:
+                is_frozen = False
                 while True:
-                    request = _decode(await read_frame(stream, _MAX_FRAME_BYTES), _Request)
+                    with trio.fail_after(GUEST_SECONDS if is_guest and is_frozen else math.inf):
+                        request = _decode(await read_frame(stream, _MAX_FRAME_BYTES), _Request)
+                    is_frozen = request.method in {"hold", "freeze"} or (
+                        is_frozen and request.method != "release"
+                    )
                     response = await _respond(reader, opening, request, stream)
                     if state() is not role:
                         break
                     await _send(stream, response)
             nursery.cancel_scope.cancel()
-    except* (trio.BrokenResourceError, trio.ClosedResourceError, FrameError, ReaderLost, ServerError):
+    except* (
+        trio.BrokenResourceError,
+        trio.ClosedResourceError,
+        FrameError,
+        ReaderLost,
+        ServerError,
+        trio.TooSlowError,
+    ):
         pass  # the peer has closed the stream, or sees it end
     finally:
         await trio.aclose_forcefully(stream)

@@ -6,7 +6,7 @@ import re
 import shutil
 import signal
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -111,6 +111,9 @@ class ManagedServer:
         program: Path | None = None,
         tls_pem: bytes | None = None,
         owner: Owner | None = None,
+        data_directory: Path | None = None,
+        log_name: str = "mysql.err",
+        variables: Mapping[str, str] | None = None,
     ) -> None:
         """Store the managed server's configuration without touching any file.
 
@@ -122,6 +125,9 @@ class ManagedServer:
             tls_pem: a private key and its certificate, with which the server offers TLS, as accounts with
                 REQUIRE SSL need. They stay in memory and are never written to disk.
             owner: the system account that runs the server when the node is root; None for `mysql`.
+            data_directory: the server's data, unless it is in its usual place.
+            log_name: the name of the server's error log.
+            variables: additional environment variables of the running server.
 
         Raises:
             ServerUnsupported: there is no mariadbd, or the node is root and the user `mysql` is missing.
@@ -137,9 +143,9 @@ class ManagedServer:
                 f"the node runs as root, MariaDB must not, and the user {_ACCOUNT_NAME!r} that would run it "
                 "does not exist. Install mariadb-server, or run the node as another user."
             ) from error
-        self.data_directory = directory / DATA_NAME
+        self.data_directory = data_directory or directory / DATA_NAME
         self.run_directory = directory / RUN_NAME
-        self.error_log = self.run_directory / "mysql.err"
+        self.error_log = self.run_directory / log_name
         self.recovery_log = self.run_directory / "recovery.err"
         self.temporary_directory = self.run_directory / TEMPORARY_NAME
         self.socket_path = _socket_path(self.run_directory)
@@ -148,6 +154,7 @@ class ManagedServer:
         self.waits = Waits()
         self._child: Child | None = None
         self._tls_pem = tls_pem
+        self._variables = variables
 
     @property
     def process_id(self) -> int:
@@ -329,6 +336,7 @@ class ManagedServer:
                 stderr=early,
                 working_directory="/",
                 pass_descriptors=descriptors[1:],
+                variables=self._variables,
             )
         except OSError as error:
             raise ServerHindered(f"cannot start {self.program}: {error}") from error

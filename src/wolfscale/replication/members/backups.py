@@ -1,6 +1,64 @@
 """Members tell each other in their notices who uploads backups, and what the store can restore."""
 
+from enum import StrEnum
+
 import msgspec
+
+
+class WrongData(msgspec.Struct, frozen=True, kw_only=True):
+    """The cluster remembers that a member's tables were in question, since its backups outlast the repair.
+
+    Attributes:
+        id: a random number, which changes whenever a further table is found.
+        member: the member's name.
+        tables: the tables; none if they are too many.
+        since: the time at which all data had last been found equal, in seconds since 1970; 0 if never.
+        until: the time at which the last of the tables was found.
+    """
+
+    id: int
+    member: str
+    tables: tuple[str, ...]
+    since: float
+    until: float
+
+
+class SuspectRange(msgspec.Struct, frozen=True, kw_only=True):
+    """A restore to a time in this range may not have the data that the cluster had then.
+
+    Attributes:
+        times: the first and the last time, in seconds since 1970.
+        reason: the cause, in words.
+        tables: the tables that may differ; none if any may.
+    """
+
+    times: tuple[int, int]
+    reason: str
+    tables: tuple[str, ...] = ()
+
+
+class Outcome(StrEnum):
+    """A drill ends with one of these outcomes."""
+
+    COMPARED = "compared"
+    """The restored tables are intact, and equal the leader's."""
+    CHECKED = "checked"
+    """The restored tables are intact, and not all of them could be compared."""
+    FAILED = "failed"
+
+
+class Drill(msgspec.Struct, frozen=True, kw_only=True, order=True):
+    """A drill has tried a restore from the store.
+
+    Attributes:
+        at: the time at which it ended, in seconds since 1970.
+        seconds: the time that the restore took, without the checks.
+        outcome: an `Outcome`; later releases may have others.
+    """
+
+    at: int
+    seconds: int
+    outcome: str
 
 
 class Restorable(msgspec.Struct, frozen=True, kw_only=True):
@@ -13,6 +71,9 @@ class Restorable(msgspec.Struct, frozen=True, kw_only=True):
         gaps: the number of places at which the log's archive has broken off for good.
         backup_at: the end of the newest backup; 0 without any.
         stale_at: the time after which that backup counts as stale; 0 without any.
+        suspect: the newest ranges of times that are suspect.
+        proof: the newest drill that has passed.
+        failed_drill: the newest drill, if it has failed.
     """
 
     at: float
@@ -21,6 +82,9 @@ class Restorable(msgspec.Struct, frozen=True, kw_only=True):
     gaps: int = 0
     backup_at: float = 0.0
     stale_at: float = 0.0
+    suspect: tuple[SuspectRange, ...] = ()
+    proof: Drill | None = None
+    failed_drill: Drill | None = None
 
 
 class KeeperReport(msgspec.Struct, frozen=True, kw_only=True):
@@ -30,11 +94,13 @@ class KeeperReport(msgspec.Struct, frozen=True, kw_only=True):
         restorable: what the store has; None until it has been listed.
         copied_bytes: the data that the running backup has copied; None if none runs.
         problem: why the last upload of the log, or else the last backup, has failed; empty if it has not.
+        undeleted: why the expired files have not been deleted; empty if they have.
     """
 
     restorable: Restorable | None = None
     copied_bytes: int | None = None
     problem: str = ""
+    undeleted: str = ""
 
 
 class BackupNotice(msgspec.Struct, frozen=True, kw_only=True):

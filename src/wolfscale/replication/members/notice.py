@@ -7,7 +7,7 @@ import msgspec
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.redaction import shorten
-from wolfscale.replication.members.backups import BackupNotice
+from wolfscale.replication.members.backups import BackupNotice, WrongData
 from wolfscale.replication.members.steps import DatabaseState
 
 
@@ -259,6 +259,7 @@ class Verification(msgspec.Struct, frozen=True, kw_only=True):
         followed: the GTID sequence number up to which the verdicts have followed their tables through DDL.
         cleared: the ids of the concerns that are over, until their members have dropped them.
         clones: the ids of the concerns about clones that were there when the newest pass began.
+        wrong: what verdicts and corruption have said against members, repaired or not, oldest first.
     """
 
     version: tuple[int, int] = (0, 0)
@@ -271,6 +272,7 @@ class Verification(msgspec.Struct, frozen=True, kw_only=True):
     followed: int = 0
     cleared: tuple[int, ...] = ()
     clones: tuple[int, ...] = ()
+    wrong: tuple[WrongData, ...] = ()
 
     def verdict_on(self, name: TableName) -> Differing | None:
         """Return the verdict on an object, or None if it is not known to differ."""

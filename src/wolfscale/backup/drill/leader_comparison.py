@@ -1,0 +1,145 @@
+"""A restored copy follows the cluster's log as a guest, and is compared with the leader as a member is."""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final
+
+import msgspec
+import trio
+
+from wolfscale.backup.archive import SERVER_ID
+from wolfscale.backup.errors import ArchiveUnusable, first_error
+from wolfscale.backup.restored_server import Replay, RestoredServer
+from wolfscale.backup.selection import Selection, Until
+from wolfscale.errors import InvariantError, WolfScaleError
+from wolfscale.mysql.binlog.dump import DumpDecoder
+from wolfscale.mysql.binlog.gtid import Gtid
+from wolfscale.mysql.binlog.log_request import LogRequest
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.errors import ServerError
+from wolfscale.replication.comparison.comparison import Bookmarks, Comparison, Member
+from wolfscale.replication.comparison.reader import LocalReader, Reader, rows_of
+from wolfscale.replication.comparison.remote import COMPARE_STREAM, Opening, RemoteReader
+from wolfscale.replication.comparison.report import Report
+from wolfscale.replication.lifecycle.lost_rows import MEMORY_TABLES
+from wolfscale.replication.mariadb.local_changes import is_table
+from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA
+from wolfscale.replication.recovery.backup_programs import beside
+
+OpenLeader = Callable[[str, bytes], Awaitable[trio.abc.Stream]]
+"""The function opens a stream of some kind, with a header, to the leader; or it raises `NoCluster`."""
+
+SHARE: Final = 0.5
+"""The leader is read for this share of the time, as by `wolfscale verify`."""
+ATTEMPTS: Final = 6
+"""The comparison ends after so many attempts in a row that have compared no row."""
+RETRY_SECONDS: Final = 1.0
+SILENCE_SECONDS: Final = 20.0
+"""The leader counts as gone when its log, which has a heartbeat each second, is silent for so long."""
+_HEARTBEAT: Final = TableName(SCHEMA, MARKER_TABLE)
+
+
+class NoCluster(WolfScaleError):
+    """The cluster of a backup cannot be reached, or no longer has the log that follows the store's."""
+
+
+@dataclass(slots=True, kw_only=True)
+class _Progress:
+    """A comparison continues with this state after the leader has changed, or the copy has lagged."""
+
+    report: Report = field(default_factory=Report)
+    done: set[TableName] = field(default_factory=set)
+    bookmarks: Bookmarks = field(default_factory=dict)
+
+
+async def compare_with_leader(copy: RestoredServer, position: Gtid, open_leader: OpenLeader) -> Report:
+    """Compare all objects, each at one position of the log; `error` says why the comparison ended early.
+
+    Raises:
+        WolfScaleError, OSError: the copy's server has failed; raised in an exception group.
+    """
+    progress, misfits = _Progress(), set(copy.misfits)
+    report, failures = progress.report, 0
+    heartbeat = await copy.heartbeat_time()
+    selection = Selection(position, Until(), server_version=copy.database.version, heartbeat_time=heartbeat)
+    async with copy.following(position) as replay:
+        while failures < ATTEMPTS:
+            rows = report.rows
+            try:
+                async with beside(partial(_follow, open_leader, selection, replay)):
+                    await _compare(copy, replay, open_leader, progress)
+            except (WolfScaleError, OSError, ExceptionGroup) as raised:
+                error = first_error(raised) if isinstance(raised, ExceptionGroup) else raised
+                if isinstance(error, InvariantError) or not isinstance(error, WolfScaleError | OSError):
+                    raise
+                report.error, failures = str(error), failures + 1 if report.rows == rows else 0
+                if isinstance(error, NoCluster | ArchiveUnusable):
+                    break
+                await trio.sleep(RETRY_SECONDS)
+            else:
+                report.error = ""
+                break
+    if _HEARTBEAT not in progress.done:  # nothing shows that the log was this cluster's
+        copy.misfits = misfits
+        report.differences.clear()
+    return report
+
+
+async def _follow(open_leader: OpenLeader, selection: Selection, replay: Replay) -> None:
+    """Add the leader's log to the copy's, until cancelled."""
+    position, decoder = str(selection.last), DumpDecoder(semi_sync=False)
+    request = LogRequest(server_id=SERVER_ID, position=position, heartbeat_seconds=1.0, non_blocking=False)
+    selection.begin()
+    try:
+        async with await open_leader("binlog", msgspec.msgpack.encode(request)) as stream:
+            while True:
+                with trio.fail_after(SILENCE_SECONDS):
+                    data = await stream.receive_some()
+                if not data:
+                    raise ConnectionError("the leader has ended the stream of its log")
+                for part in decoder.feed(data):
+                    replay.log.propose(selection.take(part.data, first=part.first, last=part.last))
+                await replay.wait_for_room()
+    except (trio.TooSlowError, trio.BrokenResourceError) as error:
+        raise ConnectionError("the leader does not send its log") from error
+    except ServerError as error:
+        raise NoCluster(f"the leader's log does not continue the store's after {position}") from error
+
+
+async def _compare(
+    copy: RestoredServer, replay: Replay, open_leader: OpenLeader, progress: _Progress
+) -> None:
+    database, report = copy.database, progress.report
+    opening = Opening(member="", term=0, primary=True, yields=True, copies_files=True)
+    async with (
+        await open_leader(COMPARE_STREAM, msgspec.msgpack.encode(opening)) as stream,
+        LocalReader.open(database, replay.log, replay.feed) as local,
+    ):
+        leader = RemoteReader(stream, trio.CancelScope)
+        for _ in range(2):  # the second time only for what was committed during the first
+            await replay.wait_applied(await leader.newest())
+        members = [await _member("the leader", leader), await _member("the copy", local)]
+        comparison = Comparison(members, replay.log, report, node_user=database.account.user, share=SHARE)
+        comparison.bookmarks = progress.bookmarks
+        if _HEARTBEAT not in progress.done:
+            await _check_cluster(comparison, report)
+            progress.done.add(_HEARTBEAT)
+        # A backup has no rows of MEMORY tables, as a server has none after its start.
+        for name in await comparison.objects(None):
+            if name not in progress.done and not await database.tables(
+                f"{is_table(name)} AND {MEMORY_TABLES}"
+            ):
+                await comparison.compare(name)
+            progress.done.add(name)
+
+
+async def _member(name: str, reader: Reader) -> Member:
+    [(version,)] = await rows_of(reader, "SELECT VERSION()")
+    return Member(name=name, version=version or "", reader=reader)
+
+
+async def _check_cluster(comparison: Comparison, report: Report) -> None:
+    """Tell clusters apart by the heartbeat row, since each counts its GTIDs from 1."""
+    if not await comparison.compare(_HEARTBEAT) or report.differences:
+        raise NoCluster("the configuration names another cluster than the one that was backed up")

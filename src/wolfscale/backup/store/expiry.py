@@ -1,0 +1,81 @@
+"""These pure functions say which files of a cluster's directory no restore needs any more."""
+
+from collections.abc import Collection
+from itertools import accumulate
+
+from wolfscale.backup.store.catalog import Catalog, first_second
+from wolfscale.backup.store.names import (
+    Manifest,
+    backup_of,
+    drill_of,
+    log_file,
+    manifest_name,
+    term_marks,
+    upload_of,
+)
+from wolfscale.replication.members.backups import Outcome
+
+
+def expired(
+    catalog: Catalog, *, now: float, keep: float, spare: int = 0, wanted: Collection[str] = ()
+) -> list[str]:
+    """Return the files that no restore within the retention needs; no backup may be under way.
+
+    The newest backup that ended before the retention stays, with all that follows it. So does every file
+    that has another name than ours.
+
+    Args:
+        catalog: the directory's files.
+        now: the time, in seconds since 1970.
+        keep: the retention in seconds.
+        spare: the number of backups after that one which stay, whatever the time.
+        wanted: the ids of the suspicions that stay, since they would be recorded again.
+    """
+    old = _old_backups(catalog.backups[: max(0, len(catalog.backups) - spare)], now, keep)
+    first = old[-1] if old else next(iter(catalog.backups), None)
+    kept = {each.name for each in catalog.backups[catalog.backups.index(first) :]} if first else set()
+    aged_before = min(kept) if old else ""
+    readable = {each.name for each in catalog.backups}
+    needed = [(span.backups[0].last.sequence, span.last.sequence) for span in catalog.spans()]
+    names = []
+    for name, size in catalog.sizes.items():
+        intended = upload_of(name)
+        if (backup := backup_of(intended)) is not None:
+            # A manifest that cannot be read may be a later release's, so its backup expires by age.
+            is_unfinished = name != intended or manifest_name(backup) not in catalog.sizes
+            if is_unfinished or (backup not in kept and (backup in readable or backup < aged_before)):
+                names.append(name)
+        elif first is not None and (file := log_file(intended)) is not None:
+            is_partial = name != intended or size != file.size
+            is_replaced = any(after <= file.after and file.last.sequence <= last for after, last in needed)
+            if file.last.sequence <= first.last.sequence or (is_partial and is_replaced):
+                names.append(name)
+    # A store that forbids deletions is not asked for the sake of a few bytes.
+    return [*names, *_small_files(catalog, kept, now - keep, wanted)] if names else []
+
+
+def _old_backups(backups: list[Manifest], now: float, keep: float) -> list[Manifest]:
+    """Return the backups before the retention; one that is dated before its predecessor had a wrong clock."""
+    past = [each for each in backups if each.ended_at <= now]
+    latest = accumulate((each.ended_at for each in past), max)
+    dated = (each for each, time in zip(past, latest, strict=True) if each.ended_at == time)
+    return [each for each in dated if first_second(each) <= now - keep]
+
+
+def _small_files(
+    catalog: Catalog, kept: Collection[str], before: float, wanted: Collection[str]
+) -> list[str]:
+    marks = [mark.name for mark in term_marks(catalog.sizes)]
+    drills = {name: drill for name in catalog.sizes if (drill := drill_of(name)) is not None}
+    proof = max((each for each in drills.values() if each.outcome != Outcome.FAILED), default=None)
+    newest = proof, max(drills.values(), default=None)
+    return [
+        *marks[:-1],
+        *(name for name in catalog.sizes if name != upload_of(name) and term_marks([upload_of(name)])),
+        *(name for name, drill in drills.items() if drill.at < before and drill not in newest),
+        *(
+            each.name
+            for each in catalog.suspicions
+            if each.id not in wanted and not any(backup in kept for backup in each.backups)
+        ),
+    ]
