@@ -30,15 +30,15 @@ MIGRATIONS = (
     "CREATE TABLE paid (at TIMESTAMP NULL, n INT)",
     "INSERT INTO paid VALUES ('2024-05-01 12:00:00', 1), ('2024-12-01 12:00:00', 2)",
     "ALTER TABLE paid MODIFY at DATETIME, ADD third VARCHAR(30) DEFAULT (n / 3)",
-    "SET GLOBAL innodb_compression_default = ON",
+    "SET GLOBAL innodb_default_row_format = compact",
     "CREATE TABLE packed (n INT)",
-    "SET GLOBAL innodb_compression_default = DEFAULT",
+    "SET GLOBAL innodb_default_row_format = DEFAULT",
     "CREATE TABLE usual (n INT)",
 )
 """Each statement runs in a session of its own, and depends on a setting that the binary log lacks."""
 RESULTS = (
     "SELECT * FROM paid ORDER BY n",
-    "SELECT create_options FROM information_schema.tables WHERE table_schema = 'demo' "
+    "SELECT row_format FROM information_schema.tables WHERE table_schema = 'demo' "
     "AND table_name IN ('packed', 'usual') ORDER BY table_name",
 )
 

@@ -21,15 +21,22 @@ _DECIDING: Final = (
     *("default_storage_engine", "enforce_storage_engine", "explicit_defaults_for_timestamp"),
     *("mysql56_temporal_format", "system_versioning_alter_history", "alter_algorithm"),
     *("div_precision_increment", "default_week_format", "default_regex_flags", "block_encryption_mode"),
-    *("group_concat_max_len", "max_sort_length", "character_set_collations"),
+    *("group_concat_max_len", "max_sort_length"),
     *("slave_ddl_exec_mode", "slave_run_triggers_for_rbr", "slave_type_conversions"),
     *("innodb_page_size", "innodb_default_row_format", "innodb_file_per_table", "innodb_force_primary_key"),
     *("innodb_compression_default", "innodb_encrypt_tables", "innodb_default_encryption_key_id"),
     *("innodb_ft_min_token_size", "innodb_ft_max_token_size", "innodb_ft_enable_stopword"),
     *("ft_min_word_len", "ft_max_word_len", "myisam_data_pointer_size"),
     *("aria_page_checksum", "aria_encrypt_tables"),
+    *("innodb_ft_server_stopword_table", "mhnsw_default_distance", "mhnsw_default_m"),
 )
 """A restore sets no other variable, whatever a backup says: others name files, ports and memory."""
+_NOT_GIVEN: Final = {
+    ("enforce_storage_engine", ""),
+    ("innodb_ft_server_stopword_table", ""),
+    ("time_zone", "SYSTEM"),
+}
+"""A server shows these values if the option is not given."""
 _OPTION_NAMES: Final = {"time_zone": "default_time_zone"}
 _VARIABLES: Final = (
     "SELECT LOWER(variable_name), global_value FROM information_schema.system_variables "
@@ -52,7 +59,8 @@ async def read_settings(connection: Connection) -> Settings:
 async def read_zone(connection: Connection) -> Zone:
     """Find a server's time zone SYSTEM by bisection; the machine's files may have changed since its start."""
     await connection.query("SET SESSION time_zone = 'SYSTEM'")
-    offsets = await _offsets(connection, range(0, _LAST_SECOND, _STEP_SECONDS))
+    # For MariaDB 11.8 the time 0 is no timestamp.
+    offsets = await _offsets(connection, range(1, _LAST_SECOND, _STEP_SECONDS))
     steps = [(low, high) for low, high in pairwise(sorted(offsets)) if offsets[low] != offsets[high]]
     while any(high - low > 1 for low, high in steps):
         middles = [(low + high) // 2 for low, high in steps]
@@ -61,7 +69,7 @@ async def read_zone(connection: Connection) -> Zone:
             (middle, high) if offsets[middle] == offsets[low] else (low, middle)
             for (low, high), middle in zip(steps, middles, strict=True)
         ]
-    return (0, offsets[0]), *((high, offsets[high]) for _, high in steps)
+    return (0, offsets[1]), *((high, offsets[high]) for _, high in steps)
 
 
 async def _offsets(connection: Connection, times: Sequence[int]) -> dict[int, int]:
@@ -107,8 +115,7 @@ def as_arguments(options: Mapping[str, str]) -> list[str]:
     return [
         f"--loose-{_OPTION_NAMES.get(name, name).replace('_', '-')}={value}"
         for name, value in options.items()
-        if name in _DECIDING
-        and (name, value) not in {("enforce_storage_engine", ""), ("time_zone", "SYSTEM")}
+        if name in _DECIDING and (name, value) not in _NOT_GIVEN
     ]
 
 

@@ -6,6 +6,9 @@ from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.schema import SCHEMA
 from wolfscale.replication.mariadb.settings import ServerOptions, variable_of
 
+_DEFAULTS = {"time_zone": "SYSTEM", "default_storage_engine": "InnoDB", "enforce_storage_engine": ""}
+"""For these variables a server shows the value that it was started with as the default."""
+
 
 async def surprises(
     database: Database, header: Header, options: ServerOptions, *, has_log: bool, has_events: bool
@@ -45,10 +48,10 @@ async def _other_settings(database: Database, settings: Settings, options: Serve
             "the new one that zone, or NOW() and TIMESTAMP columns show other times"
         )
     result = await database.query(
-        "SELECT LOWER(variable_name) FROM information_schema.system_variables "
-        "WHERE NOT IFNULL(global_value, '') <=> IFNULL(default_value, '')"
+        "SELECT LOWER(variable_name), default_value FROM information_schema.system_variables"
     )
-    unusual = {name: settings.options[name] for (name,) in result.rows if name in settings.options}
+    defaults = {name: value or "" for name, value in result.rows} | _DEFAULTS
+    unusual = {name: value for name, value in settings.options.items() if defaults.get(name, value) != value}
     given = set(map(variable_of, options.extra))
     if missing := [
         each.replace("loose-", "", 1) for each in as_arguments(unusual) if variable_of(each) not in given

@@ -72,6 +72,9 @@ async def test_every_loss_of_a_copy_during_generated_ddl_is_foreseen(seed, monke
     histories |= {name: ([], during) for name, during in HARMLESS.items()}
     made = "CREATE TABLE {0}.t (a INT) ENGINE=Aria SELECT 1 AS a"
     histories |= {name: ([made.format(name)], [f"TRUNCATE {name}.t"]) for name in ("early", "late")}
+    bulk = "INSERT INTO {0}.t SELECT seq FROM {0}.seq_1_to_500"
+    for name in ("early_bulk", "late_bulk"):
+        histories[name] = [made.format(name), f"TRUNCATE {name}.t"], [bulk.format(name)]
     scripts = [during for _, during in histories.values()]
     due = {"started": scripts[::2], "locking": scripts[1::2]}
     token, foreseen = trio.lowlevel.current_trio_token(), set()

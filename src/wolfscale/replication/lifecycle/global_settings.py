@@ -77,7 +77,6 @@ class GlobalSettings:
     Attributes:
         hardening: the server's security variables that are in effect; None until they have been read.
         hardening_changes: the broadcast for each change of `hardening`.
-        version: a number that rises whenever a client's setting takes effect on the server, or ends.
     """
 
     def __init__(self, database: Database, intents: OpenIntents, *, keeps_buffer_pool: bool = False) -> None:
@@ -90,7 +89,6 @@ class GlobalSettings:
         """
         self.hardening: dict[str, str] | None = None
         self.hardening_changes = Changes()
-        self.version = 0
         self._database = database
         self._intents = intents
         self._lock = trio.Lock()
@@ -119,12 +117,10 @@ class GlobalSettings:
             for name in sorted(self._applied.keys() - rows.keys()):
                 await self._reset(name)
                 del self._applied[name]
-                self.version += 1
             for name, value in rows.items():
                 if self._applied.get(name) != value:
                     await self._set(name, value)
                     self._applied[name] = value
-                    self.version += 1
             if self._hardening_is_stale:
                 await self._read_hardening()
 
@@ -206,7 +202,6 @@ class GlobalSettings:
                 await self._intents.run(GLOBAL_SETTINGS)
                 await self._write(present, defaults, user)
             self._applied |= present
-            self.version += 1
             if "time_zone" in present:
                 await self._database.read_time_zone()
             for name in _gone(present, defaults):

@@ -6,7 +6,7 @@ Such a group cannot be rolled back and tried again, so what it needs must be the
   opened it after a restart, which may have been a client's.
 * A table without a key needs an index if many of its rows are searched for; see `row_searches`.
 * ANALYZE TABLE must not have the applier's size limit; see `applier_limits`.
-* DDL needs the global settings that were made before it. The SQL thread takes them only when it starts.
+* DDL needs the global settings that clients have made before it, such as `innodb_default_row_format`.
 """
 
 import trio
@@ -36,10 +36,8 @@ class TablePreparation:
         self._database = database
         self._row_searches = row_searches
         self._settings = settings
-        self._thread_settings = settings.version
-        """The SQL thread is known to have this version of the settings."""
         self._settings_hold_at = 0
-        """The group with this GTID sequence number has those settings: no transaction lies in between."""
+        """The group with this GTID sequence number needs no new settings: no transaction has come since."""
         self._with_room: set[tuple[str, str]] = set()
         self._lifted: dict[tuple[str, str], object] = {}
         """Each MEMORY table showed this limit after the node had rebuilt it."""
@@ -82,7 +80,7 @@ class TablePreparation:
                 await self._database.replica.wait_applied(previous.sequence)
             await self._row_searches.drop_used_indexes()
             if found.defines:
-                await self._pass_settings_on()
+                await self._settings.apply()
                 self._settings_hold_at = previous.sequence + 2 if previous is not None else 0
             await self._database.applier.set_limits(analyzes=is_analyze(found.statement))
             for table, searches in found.tables.items():
@@ -94,12 +92,6 @@ class TablePreparation:
             raise ReplicaGone(str(error)) from error
         if found.defines:
             self._with_room.clear()
-
-    async def _pass_settings_on(self) -> None:
-        await self._settings.apply()
-        if (version := self._settings.version) != self._thread_settings:
-            await self._database.applier.restart_sql_thread()
-            self._thread_settings = version
 
     async def _make_room(self, table: tuple[str, str]) -> None:
         database, condition = self._database, is_table(table)

@@ -106,11 +106,6 @@ class Applier:
             self._state.set_limits(analyzes=analyzes)
             await self._reach()
 
-    async def restart_sql_thread(self) -> None:
-        """Have an idle SQL thread take the present global variables, and leave the I/O thread alone."""
-        self._state.restart_sql_thread()
-        await self._reach()
-
     @asynccontextmanager
     async def stopped(self) -> AsyncIterator[None]:
         """Keep the threads stopped inside the context; they start serially when the last such one ends."""

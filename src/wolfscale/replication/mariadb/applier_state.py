@@ -27,7 +27,7 @@ class Action(Enum):
     LIMITS_FOR_ROWS = auto()
     LIMITS_FOR_ANALYZE = auto()
     RESTART_SQL_THREAD = auto()
-    """A running SQL thread takes new limits and variables, while the I/O thread stays connected."""
+    """A running SQL thread takes its new limits, while the I/O thread stays connected."""
     START = auto()
 
 
@@ -82,10 +82,6 @@ class ApplierState:
     def set_limits(self, *, analyzes: bool) -> None:
         """Have the SQL thread run with the limits for ANALYZE TABLE, or with the usual ones."""
         self._limits = _limits(analyzes)
-        self.restart_sql_thread()
-
-    def restart_sql_thread(self) -> None:
-        """Have the SQL thread begin a new session."""
         self._due.add(Action.STOP if self.may_be_parallel else Action.RESTART_SQL_THREAD)
 
     @contextmanager

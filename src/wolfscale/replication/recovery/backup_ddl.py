@@ -4,7 +4,8 @@ The server logs that DDL to `ddl.log` in its data directory, which it starts ane
 files are copied, mariadb-backup repeats the drops and renames on the copy. It goes by name, and so also
 removes what has got that name since. InnoDB's files are told apart by their ids, unless their database goes.
 
-TRUNCATE of an Aria table is not logged there, and the copy keeps the rows. It shows in the table's header.
+The copy of an Aria table also misses a TRUNCATE, which is not logged there, and a bulk insert into an empty
+table. Both show in the table's header.
 """
 
 import os
@@ -71,7 +72,6 @@ class DdlLog:
         _, action, engine, partitioned, database, table, _, *result = *line.split("\t"), *[""] * 11
         new_engine, now_partitioned, new_database, new_table = result[:4]
         name = f"{database}.{table}"
-        self._aria_tables.pop((database, table), None)  # it is copied anew, or judged below
         if engine == "DATABASE" and action == "DROP":
             self._at_risk[database] = database
         elif engine == "Aria" and action == "RENAME":
@@ -98,7 +98,8 @@ class DdlLog:
             }
             for (database, table), created_at in self._aria_tables.items():
                 if self._created_at(database, table) not in (created_at, b""):
-                    self.losses[f"{database}.{table}"] = f"the Aria table {database}.{table} was truncated"
+                    name = f"{database}.{table}"
+                    self.losses.setdefault(name, f"the Aria table {name} was truncated or filled anew")
 
     def finish(self) -> None:
         """Count the files at risk as losses; a scratch table that was dropped again in time is none."""
