@@ -160,6 +160,7 @@ def test_restore_takes_an_older_backup_in_place_of_a_suspect_one_if_the_log_allo
         catalog = Catalog.of(*listing([backup(1), backup(5)], files))
         catalog.suspicions.append(Suspicion(id="a", reason="why", backups=(backup(5).name,)))
         assert choose(catalog, Until()).backup == backup(wanted)
+        assert choose(catalog, Until()).instead_of == (backup(5) if wanted == 1 else None)
         assert [each.times for each in suspect_ranges(catalog)] == [(START + 56, START + 90)] * (wanted == 5)
 
 

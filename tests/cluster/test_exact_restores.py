@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+import msgspec
 import pymysql
 import pytest
 import trio
@@ -14,9 +15,16 @@ from tests.support.cluster.writing import writers_running
 from tests.support.held_alters import PROCESSES
 from tests.support.mariadb import ScratchMariaDB, scratch_directory
 from tests.support.waiting import until
+from wolfscale.app.drill import reaching_leader
+from wolfscale.app.node.identity import peer_dialer
+from wolfscale.app.standalone_proxy.as_owner import known_addresses
 from wolfscale.backup.store.clusters import cluster_directories, read_catalog
 from wolfscale.backup.store.rclone import Remote
 from wolfscale.cli.exits import Exit
+from wolfscale.config import find_secret, load
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.replication.comparison.reader import ReaderLost
+from wolfscale.replication.comparison.remote import COMPARE_STREAM, Opening, RemoteReader
 
 pytestmark = pytest.mark.cluster
 
@@ -200,3 +208,21 @@ async def test_restore_gets_past_what_a_follower_would_and_stops_at_damage_with_
     path.unlink()
     code, _, words = await wolfscale("backup", "verify", str(store))
     assert (code, f"has a gap after {catalog.files[good - 1].last}" in words) == (Exit.FAILED, True), words
+
+
+async def test_guest_that_falls_silent_with_a_lock_loses_it(cluster):
+    leader = await cluster.wait_writable()
+    await run(cluster, leader, ["CREATE TABLE locked_by_guest (n INT) ENGINE=MyISAM"])
+    config = load(cluster.node(leader).config_path)
+    opening = msgspec.msgpack.encode(Opening(member="", term=0, primary=True, yields=True))
+    async with (
+        reaching_leader(
+            peer_dialer(config, find_secret(config), "drill"), known_addresses(config)
+        ) as open_leader,
+        await open_leader(COMPARE_STREAM, opening) as stream,
+    ):
+        reader = RemoteReader(stream, trio.CancelScope)
+        await reader.freeze(0, [TableName("demo", "locked_by_guest")])
+        await run(cluster, leader, ["INSERT INTO locked_by_guest VALUES (1)", "DROP TABLE locked_by_guest"])
+        with pytest.raises(ReaderLost):
+            await reader.newest()

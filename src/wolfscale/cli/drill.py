@@ -31,7 +31,7 @@ from wolfscale.config.models import DatabaseConfig
 from wolfscale.host.resources import own_resources
 from wolfscale.replication.mariadb.managed import ManagedServer
 from wolfscale.replication.mariadb.process import Account
-from wolfscale.replication.mariadb.settings import ServerOptions
+from wolfscale.replication.mariadb.settings import ServerOptions, variable_of
 
 NAME: Final = "drill"
 _MEMORY_SHARE: Final = 16
@@ -61,7 +61,12 @@ def command(
     settings, store = read_if_any(config), open_target(target, config)
     database = settings.database if settings is not None else DatabaseConfig()
     # Other options may name files of the node's own server, and DATA DIRECTORY may name its tables' place.
-    extra = (*options_of_data(server_variables(settings) if settings else {}), "--skip-symbolic-links")
+    plugins = [option for option in database.options if variable_of(option).startswith("plugin_load")]
+    extra = (
+        *plugins,
+        *options_of_data(server_variables(settings) if settings else {}),
+        "--skip-symbolic-links",
+    )
     pool_mb = buffer_pool_mb or max(_LEAST_POOL_MB, own_resources().memory_mb // _MEMORY_SHARE)
     leader, cluster = _leader(settings), only_cluster(store)
     # The keeper must be able to read the report, and the server the keys of encrypted tables.
@@ -72,6 +77,8 @@ def command(
     choice = choose(cluster.catalog, Until(), name)
     typer.echo(str(cluster), err=True)
     logs.configure(level=logging.WARNING)
+    # The copy must be removed, also where a shell has made SIGINT ignored.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT))
 
     async def run(server: ManagedServer, steps: Steps) -> Result:

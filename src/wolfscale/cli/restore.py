@@ -235,6 +235,8 @@ def _restore_from(
     typer.echo(
         f"{cluster}\nrestoring {chosen.backup.name}, and {shown_size(size_of(chosen.files))} of log", err=True
     )
+    if chosen.instead_of is not None:
+        typer.echo(f"{chosen.instead_of.name} is newer but suspect; --backup takes it all the same", err=True)
     for flaw in cluster.flaws(chosen, Restored(last=chosen.last, stopped=until != Until())):
         typer.echo(f"warning: {printable(flaw)}", err=True)
     with (

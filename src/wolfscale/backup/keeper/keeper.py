@@ -8,7 +8,6 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-import msgspec
 import trio
 
 from wolfscale import logs
@@ -20,12 +19,13 @@ from wolfscale.backup.keeper.log_copy import OpenLog, copy_log
 from wolfscale.backup.keeper.orders import Orders, Schedule, Source
 from wolfscale.backup.keeper.parts import uploading
 from wolfscale.backup.keeper.spool import scratch_directory
+from wolfscale.backup.keeper.summary import summary
 from wolfscale.backup.server_settings import differences
 from wolfscale.backup.store.catalog import Catalog, size_of
 from wolfscale.backup.store.expiry import expired
 from wolfscale.backup.store.names import VERSION, Manifest, Suspicion, backup_name
 from wolfscale.backup.store.rclone import Remote
-from wolfscale.backup.store.suspects import against, suspect_ranges
+from wolfscale.backup.store.suspects import against
 from wolfscale.backup.take import settings_of, take
 from wolfscale.backup.writer import BackupWriter
 from wolfscale.changes import Changes
@@ -35,7 +35,7 @@ from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.mariadb.children import data_owner
 from wolfscale.replication.mariadb.process import Account
-from wolfscale.replication.members.backups import KeeperReport, Outcome, Restorable, WrongData
+from wolfscale.replication.members.backups import KeeperReport, Restorable, WrongData
 from wolfscale.replication.recovery.backup_programs import RunningServer
 
 log = logs.logger("wolfscale.backup.keeper")
@@ -46,8 +46,6 @@ PART_PATIENCE_ROUNDS: Final = 10
 """A part of a backup is tried again for as long as this many uploads of the log take turns."""
 DRILL_ROUNDS: Final = 3
 """The keeper looks for the reports of drills once in so many uploads of the log."""
-SHOWN_RANGES, SHOWN_TABLES = 3, 10
-"""A notice has no more suspect ranges than this, each with so many tables."""
 MAX_PAUSE_SECONDS: Final = 3600.0
 MAX_DOUBLINGS: Final = 12
 """The pause after a failed backup doubles, since each attempt may load the member for hours."""
@@ -202,13 +200,9 @@ class Keeper:
 
     def _review(self) -> Gtid | None:
         """Note what the catalog means, and return the oldest position that the log may continue."""
-        catalog, schedule = self._directory.catalog, self._schedule
+        catalog = self._directory.catalog
         catalog = replace(catalog, suspicions=[*catalog.suspicions, *self._unrecorded()])
         spans = catalog.spans()
-        lost = [span for span in spans if span.last in self._lost]
-        continued = next((span for span in spans if span.last not in self._lost), None)
-        # A backup that is ahead of the archive is not shown as a gap, since the log to it is on its way.
-        shown = spans[: spans.index(continued) + 1] if continued is not None else spans
         newest = catalog.backups[-1] if spans else None
         if self._settings_known_at is None:
             self._settings_known_at = _end_of(catalog)
@@ -219,24 +213,10 @@ class Keeper:
             or spans[-1].last in self._lost
             or size_of(catalog.log_after(newest.last)) > max(LARGE_LOG_BYTES, newest.stored_bytes)
         )
-        drills = catalog.drills()
-        suspect = suspect_ranges(catalog)[-SHOWN_RANGES:]
-        self._restorable = Restorable(
-            at=self._now(),
-            place=(self._directory.remote or self._target).path,
-            times=shown[-1].times if shown else None,
-            gaps=len(lost),
-            backup_at=newest.ended_at if newest else 0.0,
-            stale_at=schedule.next_after(newest.began_at) + schedule.every if newest else 0.0,
-            suspect=tuple(
-                each if len(each.tables) <= SHOWN_TABLES else msgspec.structs.replace(each, tables=())
-                for each in suspect
-            ),
-            proof=next((each for each in reversed(drills) if each.outcome != Outcome.FAILED), None),
-            failed_drill=drills[-1] if drills and drills[-1].outcome == Outcome.FAILED else None,
-        )
+        place = (self._directory.remote or self._target).path
+        self._restorable = summary(catalog, self._schedule, self._lost, place=place, now=self._now())
         self._changes.notify()
-        return continued.last if continued is not None else None
+        return next((span.last for span in spans if span.last not in self._lost), None)
 
     def _is_due(self) -> bool:
         backups = self._directory.catalog.backups
@@ -247,22 +227,24 @@ class Keeper:
     async def _keep_backing_up(self) -> None:
         while True:
             await self._changes.wait_until(lambda: self._orders.source is not None)
+            assert self._orders.source is not None
+            work = partial(self._tidy_and_back_up, self._orders.source)
             with self._changes.move_on_when(lambda: self._orders.source is None):
-                if await self._attempt("backup", self._tidy_and_back_up):
+                if await self._attempt("backup", work):
                     with trio.move_on_after(LIST_SECONDS):
                         await self._changes.wait_until(self._is_due)
                 else:
                     doublings = min(self._failed_backups, MAX_DOUBLINGS)
                     await trio.sleep(min(self._schedule.archive_every * 2**doublings, MAX_PAUSE_SECONDS))
 
-    async def _tidy_and_back_up(self) -> None:
+    async def _tidy_and_back_up(self, source: Source) -> None:
         await self._list()
-        await self._check_settings()
+        await self._check_settings(source)
         # Expiry comes before the backup, since the store may be full.
         await self._expire()
         if self._is_due():
             self._failed_backups += 1
-            await self._back_up()
+            await self._back_up(source)
             self._failed_backups = 0
             await self._expire()
 
@@ -270,10 +252,9 @@ class Keeper:
         await self._directory.refresh(self._orders.history, now=True)
         self._review()
 
-    async def _check_settings(self) -> None:
-        assert self._orders.source is not None
+    async def _check_settings(self, source: Source) -> None:
         end = _end_of(self._directory.catalog)
-        settings = await settings_of(_server(self._orders.source))
+        settings = await settings_of(_server(source))
         if self._settings is None or differences(settings, self._settings[0]):
             self._settings = settings, self._settings_known_at or 0
             self._review()
@@ -313,9 +294,8 @@ class Keeper:
         now = time.time()
         await self._changes.wait_until(lambda: self._orders.history_at > now)
 
-    async def _back_up(self) -> None:
+    async def _back_up(self, source: Source) -> None:
         orders, began_at = self._orders, self._now()
-        assert orders.source is not None
         directory = await self._find_or_make_directory()
         await self._record_suspicions()
         ends = self._lost.intersection(span.last for span in self._directory.catalog.spans())
@@ -335,7 +315,7 @@ class Keeper:
         self._copied_bytes = 0
         try:
             async with uploading(directory, name, self._spool, patience_seconds=patience) as upload:
-                server = _server(orders.source)
+                server = _server(source)
                 taken = await take(
                     server, upload.pipe, node=self._node, clock=self._now, on_progress=on_progress
                 )

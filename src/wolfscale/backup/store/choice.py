@@ -14,11 +14,16 @@ from wolfscale.mysql.binlog.gtid import Gtid
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Choice:
-    """A restore reads this backup, and applies these files of the log up to `until`."""
+    """A restore reads this backup, and applies these files of the log up to `until`.
+
+    Attributes:
+        instead_of: the newer backup that is not read because it is suspect; None if there is none.
+    """
 
     backup: Manifest
     files: Sequence[LogFile]
     until: Until
+    instead_of: Manifest | None = None
 
     @property
     def last(self) -> Gtid:
@@ -48,7 +53,7 @@ def choose(catalog: Catalog, until: Until, name: str | None = None) -> Choice:
         if choice is None or (newest is not None and choice.last.sequence < newest.backup.last.sequence):
             break
         if not of_restore(catalog, backup, choice.last.sequence):
-            return choice
+            return replace(choice, instead_of=newest.backup if newest else None)
         newest = newest or choice
     if newest is not None:
         return newest

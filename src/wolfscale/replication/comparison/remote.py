@@ -55,6 +55,11 @@ class Opening(msgspec.Struct, frozen=True, kw_only=True):
     yields: bool
     copies_files: bool = False
 
+    @property
+    def patience(self) -> float:
+        """Return how long the peer waits with a snapshot or a lock; a member is watched by its notices."""
+        return math.inf if self.member else GUEST_SECONDS
+
 
 class _Request(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     method: str
@@ -220,7 +225,7 @@ async def serve_reader(
             async with LocalReader.open(database, cluster.log, feed, yields=opening.yields) as reader:
                 is_frozen = False
                 while True:
-                    with trio.fail_after(GUEST_SECONDS if is_guest and is_frozen else math.inf):
+                    with trio.fail_after(opening.patience if is_frozen else math.inf):
                         request = _decode(await read_frame(stream, _MAX_FRAME_BYTES), _Request)
                     is_frozen = request.method in {"hold", "freeze"} or (
                         is_frozen and request.method != "release"
@@ -262,7 +267,7 @@ async def _respond(
                 sql = request.sql.decode(errors="surrogateescape")
                 if opening.primary and not opening.copies_files:
                     await _refuse_inexact_text(reader, sql)
-                await _send_rows(reader, sql, stream)
+                await _send_rows(reader, sql, stream, opening.patience)
             case _:
                 return _Response(error=_UNKNOWN_REQUEST.format(request.method))
     except ServerError as error:
@@ -282,19 +287,23 @@ async def _refuse_inexact_text(reader: Reader, sql: str) -> None:
         raise ServerError(Errno.NOT_SUPPORTED_YET, "42000", "upgrade WolfScale to repair this table")
 
 
-async def _send_rows(reader: Reader, sql: str, stream: trio.abc.Stream) -> None:
+async def _send_rows(reader: Reader, sql: str, stream: trio.abc.Stream, patience: float) -> None:
     batch: list[list[bytes | None]] = []
     size = 0
+
+    async def flush() -> None:
+        with trio.fail_after(patience):
+            await _send(stream, _Response(rows=batch))
+        batch.clear()
 
     async def take(row: Row) -> None:
         nonlocal size
         batch.append([None if value is None else value.encode(errors="surrogateescape") for value in row])
         size += sum(1 + len(value or "") for value in row)
         if size >= BATCH_BYTES:
-            await _send(stream, _Response(rows=batch))
-            batch.clear()
+            await flush()
             size = 0
 
     await reader.scan(sql, take)
     if batch:
-        await _send(stream, _Response(rows=batch))
+        await flush()
