@@ -1,6 +1,6 @@
 """This benchmark gives one log to a follower that was stopped and to a restore, on 2 GB of data.
 
-Both have the same buffer pool, and run one after the other while no client writes.
+Both have the same buffer pool and the same disk, and run one after the other while no client writes.
 """
 
 import re
@@ -10,6 +10,7 @@ import sys
 import tempfile
 import time
 from pathlib import Path
+from unittest.mock import patch
 
 import trio
 
@@ -146,4 +147,6 @@ async def main() -> None:
 
 
 if __name__ == "__main__":
-    trio.run(main)
+    # Tests keep their data in memory while there is room, which would hold for only one of the two.
+    with patch("tests.support.cluster.under_test.roomy_place", tempfile.gettempdir):
+        trio.run(main)
