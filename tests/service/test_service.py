@@ -181,7 +181,7 @@ def test_node_takes_over_the_server_that_the_machine_has(machine: Machine, packa
 
     machine.shell(
         "mkdir /var/lib/store\n"
-        "printf '[backup]\\ntarget = \"/var/lib/store\"\\n' >>/etc/wolfscale/wolfscale.toml\n"
+        "sed -i '/^.backup.$/a target = \"/var/lib/store\"' /etc/wolfscale/wolfscale.toml\n"
         "wolfscale-setup node; systemctl restart wolfscale-node"
     )
     machine.until("a backup", "wolfscale backup list")
