@@ -202,8 +202,8 @@ class BackupDuty:
     def _clocks_ahead(self, peers: Sequence[Peer]) -> dict[str, float]:
         """Return the seconds by which each peer's clock is ahead of this machine's, by id."""
         ages = {str(id_): trio.current_time() - each.received_at for id_, each in self._node.notices.items()}
-        clocks = {peer.id: peer.notice.host.clock for peer in peers if peer.notice.host.clock}
-        ahead = {id_: clock + ages[id_] - time.time() for id_, clock in clocks.items()}
+        hosts = {peer.id: peer.notice.host for peer in peers if peer.notice.host.clock}
+        ahead = {id_: host.clock_offset(time.time() - ages[id_]) for id_, host in hosts.items()}
         return {id_: seconds if abs(seconds) > CLOCK_SECONDS else 0.0 for id_, seconds in ahead.items()}
 
     def _orders(self) -> Orders:

@@ -176,7 +176,7 @@ def _verification(notices: Iterable[MemberNotice]) -> VerificationStatus | None:
 
 
 def _host(host: HostNotice, age: float | None) -> HostStatus:
-    offset = host.clock - (time.time() - age) if host.clock and age is not None else 0.0
+    offset = host.clock_offset(time.time() - age) if age is not None else 0.0
     return HostStatus(
         version=host.version,
         disk_total_bytes=host.disk_total_bytes,

@@ -97,6 +97,14 @@ class HostNotice(msgspec.Struct, frozen=True, kw_only=True):
     process_load: Load = Load()
     worker_loads: tuple[Load, ...] = ()
 
+    def clock_offset(self, own_clock: float) -> float:
+        """Return the seconds by which the member's clock is ahead, or 0 when it is unknown.
+
+        Args:
+            own_clock: this machine's clock when the notice arrived, in seconds since 1970.
+        """
+        return self.clock - own_clock if self.clock else 0.0
+
 
 class OptionEffect(msgspec.Struct, frozen=True, kw_only=True):
     """An option of a member's MariaDB acts otherwise than on a single server.
