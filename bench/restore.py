@@ -136,7 +136,7 @@ async def main() -> None:
         try:
             await cluster.start()
             await _fill(cluster)
-            print("| transactions | stored log | follower | restore | ratio | memory |")
+            print("| transactions | stored log | follower | restore | times as fast | memory |")
             print("|---|--:|--:|--:|--:|--:|")
             for name, transactions, statements in LOGS:
                 cells = await _measure(cluster, store, transactions, statements)
