@@ -418,6 +418,10 @@ class BackupStatus(Shown):
     failed_drill: DrillStatus | None = None
     undeleted: str = ""
 
+    def reaches_the_end(self, suspect: SuspectStatus) -> bool:
+        """Return whether a suspect range includes the last restorable time."""
+        return suspect.last >= (self.restorable_to or 0)
+
 
 class ImportStatus(Shown):
     """This status describes an import; a share is between 0 and 1, and None stands for a step not under way.

@@ -290,7 +290,7 @@ async def apply_log(
         raise failure from group
     restored.last, restored.stopped = selection.last, selection.stopped
     restored.has_incident |= selection.has_incident
-    restored.misfits = sorted(str(table or "") for table in copy.misfits)
+    restored.misfits = sorted(copy.misfits)
 
 
 async def _tell(observer: Observer, selection: Selection, size: int) -> None:

@@ -1,8 +1,4 @@
-"""A server without networking runs on restored data, and applies the log as a member's follower does.
-
-The statements that mariadb-binlog makes from the same events do not say which account ran them. So the
-restore's own account would get all that goes to the invoker (`ALTER EVENT`, `CREATE ROLE`, `CURRENT_USER`).
-"""
+"""A server without networking runs on restored data, and applies the log as a member's follower does."""
 
 import secrets
 from collections.abc import AsyncIterator, Collection, Iterator, Sequence
@@ -98,13 +94,13 @@ class RestoredServer:
 
     Attributes:
         database: the server.
-        misfits: the tables that changes of the log have not fitted; None stands for any.
+        misfits: the tables that changes of the log have not fitted; an empty name stands for any.
     """
 
     def __init__(self, server: ManagedServer, database: Database, records: RecordStore) -> None:
         self.database = database
         self._server = server
-        self.misfits: set[TableName | None] = set()
+        self.misfits: set[str] = set()
         self._records = records
         intents = OpenIntents(database, DurableIntentMark(records))
         self._settings = GlobalSettings(database, intents, keeps_buffer_pool=True)
@@ -212,7 +208,7 @@ class RestoredServer:
         )
 
     async def _note_misfit(self, _cause: Cause, tables: Collection[TableName] | None, _sequence: int) -> None:
-        self.misfits.update([None] if tables is None else (each if each.schema else None for each in tables))
+        self.misfits.update([""] if tables is None else (str(each) if each.schema else "" for each in tables))
         await trio.lowlevel.checkpoint()
 
 

@@ -34,7 +34,7 @@ from wolfscale.cli.store import (
     open_target,
     stored_clusters,
 )
-from wolfscale.cli.transfer import Progress, Steps, printable, shown_size
+from wolfscale.cli.transfer import Progress, Steps, headed, printable, shown_size
 from wolfscale.host.process import allow_open_files
 
 
@@ -192,9 +192,7 @@ def _read_log(cluster: StoredCluster, chosen: Choice, steps: Steps) -> str:
     restored = Restored(last=selection.last, broken=broken, has_incident=selection.has_incident)
     if flaws := cluster.flaws(chosen, restored):
         raise CommandError(
-            "\n  ".join(
-                [f"{chosen.backup.name} is whole, but not all that follows:", *map(printable, flaws)]
-            ),
+            headed(f"{chosen.backup.name} is whole, but not all that follows:", flaws),
             next_step="delete a damaged file: within an hour a running cluster uploads its transactions "
             "again, or takes a new backup",
         )

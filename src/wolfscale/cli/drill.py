@@ -24,7 +24,7 @@ from wolfscale.cli.configuration import ConfigOption
 from wolfscale.cli.exits import CommandError
 from wolfscale.cli.restore import become_owner
 from wolfscale.cli.store import BackupNameOption, TargetArgument, only_cluster, open_target, read_if_any
-from wolfscale.cli.transfer import Steps, printable, shown_duration
+from wolfscale.cli.transfer import Steps, headed, printable, shown_duration
 from wolfscale.cli.validate import server_variables
 from wolfscale.config import Config, ConfigError, find_secret
 from wolfscale.config.models import DatabaseConfig
@@ -114,8 +114,7 @@ def command(
             else "mend that, and run"
         )
         raise CommandError(
-            "\n  ".join(["the drill has failed:", *map(printable, result.failures)]),
-            next_step=f"{advice} the drill again",
+            headed("the drill has failed:", result.failures), next_step=f"{advice} the drill again"
         )
     typer.echo(f"the drill has passed: a restore takes {shown_duration(result.seconds)} here")
 

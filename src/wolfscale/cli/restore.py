@@ -30,7 +30,7 @@ from wolfscale.backup.store.rclone import Remote
 from wolfscale.cli.configuration import ConfigOption, locate, read
 from wolfscale.cli.exits import CommandError, Exit
 from wolfscale.cli.store import BackupNameOption, is_store, only_cluster, open_store, read_time
-from wolfscale.cli.transfer import Steps, printable, shown_size
+from wolfscale.cli.transfer import Steps, headed, printable, shown_size
 from wolfscale.config import Config, DatabaseMode, secret_path
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
@@ -117,9 +117,7 @@ def command(
     typer.echo("      or, as a service, with `wolfscale-setup node --bootstrap`")
     if flaws:
         raise CommandError(
-            "\n  ".join(
-                ["the data is in place, but may not be what the cluster had:", *map(printable, flaws)]
-            ),
+            headed("the data is in place, but may not be what the cluster had:", flaws),
             exit_code=Exit.INEXACT,
             next_step="start the node and check that, or empty its directory and restore to another time",
         )

@@ -2,6 +2,7 @@
 
 import sys
 import time
+from collections.abc import Iterable
 from typing import Final, Self
 
 _SECONDS_ON_TERMINAL: Final = 0.5
@@ -30,6 +31,11 @@ def shown_duration(seconds: float) -> str:
 def printable(text: str) -> str:
     """Escape the characters of a name or key that would control the terminal."""
     return "".join(char if char.isprintable() else repr(char)[1:-1] for char in text)
+
+
+def headed(heading: str, lines: Iterable[str]) -> str:
+    """Return an error's message that lists lines under a heading."""
+    return "\n  ".join([heading, *map(printable, lines)])
 
 
 class Progress:

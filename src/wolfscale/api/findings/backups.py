@@ -53,7 +53,7 @@ def suspect_times(seen: Seen) -> Iterator[Finding]:
         return
     for each in backup.suspect:
         what = f"may differ in {', '.join(each.tables) or 'any table'}: {each.reason}"
-        if each.last >= (backup.restorable_to or 0):
+        if backup.reaches_the_end(each):
             yield warning(
                 f"a restore to any time since {shown_time(each.first)} {what}",
                 "wait for the next backup, which a sound member takes at once",

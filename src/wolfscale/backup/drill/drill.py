@@ -104,12 +104,10 @@ class DrillRun:
                 result.seconds = trio.current_time() - began
                 result.facts.append(f"restored {choice.backup.name} and the log up to {restored.last}")
                 self._note_damage(restored, result)
-                result.failures += [
-                    each for each in self.cluster.flaws(choice, restored) if each not in result.failures
-                ]
+                result.failures += self.cluster.flaws(choice, restored)
                 wrong = set() if result.failures else await self._compare(copy, restored, result)
                 wrong |= await self._check(copy.database, result)
-                if wrong := wrong | {str(each or "") for each in copy.misfits}:
+                if wrong := wrong | copy.misfits:
                     await self._suspect_member(wrong, result)
 
     async def _listed_again(self) -> StoredCluster:
@@ -123,7 +121,6 @@ class DrillRun:
         if restored.broken and restored.last is not None:
             after = restored.last.sequence
             names = [each.name for each in self.cluster.catalog.backups if each.last.sequence <= after]
-            result.failures.append(restored.flaws[0])
             result.suspicions.append(_suspicion("a drill found the log damaged", names, after=after))
 
     async def _compare(self, copy: RestoredServer, restored: Restored, result: Result) -> set[str]:
@@ -135,11 +132,12 @@ class DrillRun:
             with later.log(files, self.server.directory) as log:
                 await apply_log(copy, lambda _: log, Until(), restored, self.observer)
             self._note_damage(restored, result)
+            result.failures += restored.flaws
         self.observer.step("comparing with the leader")
         report = await compare_with_leader(copy, restored.last, self.open_leader)
         differing = {str(TableName(each.database, each.table)) for each in report.differences}
         result.failures += [f"{name} differs from the leader's" for name in sorted(differing)]
-        result.failures += [f"the log does not fit {each or 'the data'}" for each in copy.misfits]
+        result.failures += [f"the log does not fit {each or 'the data'}" for each in sorted(copy.misfits)]
         omitted = [*filter(None, [report.error]), *report.left_out]
         result.facts += [f"not compared: {each}" for each in omitted]
         result.is_compared = not omitted

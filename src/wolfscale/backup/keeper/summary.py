@@ -9,7 +9,7 @@ from wolfscale.backup.keeper.orders import Schedule
 from wolfscale.backup.store.catalog import Catalog
 from wolfscale.backup.store.suspects import suspect_ranges
 from wolfscale.mysql.binlog.gtid import Gtid
-from wolfscale.replication.members.backups import Outcome, Restorable
+from wolfscale.replication.members.backups import Restorable
 
 SHOWN_RANGES: Final = 3
 SHOWN_TABLES: Final = 10
@@ -20,7 +20,7 @@ def summary(
     catalog: Catalog, schedule: Schedule, lost: Collection[Gtid], *, place: str, now: float
 ) -> Restorable:
     """Return what a cluster's directory can restore, given the positions that no member's log continues."""
-    spans, drills = catalog.spans(), catalog.drills()
+    spans, (proof, failed_drill) = catalog.spans(), catalog.newest_drills()
     # A backup that is ahead of the archive is not shown as a gap, since the log to it is on its way.
     shown = next((span for span in spans if span.last not in lost), spans[-1] if spans else None)
     newest = catalog.backups[-1] if spans else None
@@ -35,6 +35,6 @@ def summary(
             each if len(each.tables) <= SHOWN_TABLES else replace(each, tables=())
             for each in suspect_ranges(catalog)[-SHOWN_RANGES:]
         ),
-        proof=next((each for each in reversed(drills) if each.outcome != Outcome.FAILED), None),
-        failed_drill=drills[-1] if drills and drills[-1].outcome == Outcome.FAILED else None,
+        proof=proof,
+        failed_drill=failed_drill,
     )

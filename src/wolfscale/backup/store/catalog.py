@@ -18,7 +18,7 @@ from wolfscale.backup.store.names import (
 )
 from wolfscale.backup.times import shown_time
 from wolfscale.mysql.binlog.gtid import Gtid
-from wolfscale.replication.members.backups import Drill
+from wolfscale.replication.members.backups import Drill, Outcome
 
 _Record = TypeVar("_Record", Manifest, Suspicion)
 
@@ -107,9 +107,20 @@ class Catalog:
         times = (map(shown_time, span.times) for span in self.spans())
         return ", and ".join(f"from {first} to {last}" for first, last in times)
 
-    def drills(self) -> list[Drill]:
-        """Return the drills that have left a report, oldest first."""
-        return sorted(filter(None, map(drill_of, self.sizes)))
+    def drills(self) -> dict[str, Drill]:
+        """Return the drills that have left a report, by its path."""
+        return {name: drill for name in self.sizes if (drill := drill_of(name)) is not None}
+
+    def newest_drills(self) -> tuple[Drill | None, Drill | None]:
+        """Return the newest drill that has passed, and the newest of all if it has failed."""
+        drills = self.drills().values()
+        proof = max((each for each in drills if each.outcome != Outcome.FAILED), default=None)
+        newest = max(drills, default=None)
+        return proof, newest if newest != proof else None
+
+    def ends(self) -> list[Gtid]:
+        """Return the GTID of the last transaction of each backup and of each file of the log."""
+        return [*(each.last for each in self.backups), *(each.last for each in self.files)]
 
 
 def _records(text: str, kind: type[_Record]) -> Iterator[_Record]:

@@ -66,8 +66,7 @@ def choose(catalog: Catalog, until: Until, name: str | None = None) -> Choice:
 
 def gap_after(catalog: Catalog, last: Gtid) -> str:
     """Describe what the store holds beyond the end of a log, or return an empty string if it is nothing."""
-    held = [*(each.last for each in catalog.backups), *(each.last for each in catalog.files)]
-    newest = max(held, key=lambda gtid: gtid.sequence)
+    newest = max(catalog.ends(), key=lambda gtid: gtid.sequence)
     if newest.sequence <= last.sequence:
         return ""
     return f"the store has transactions up to {newest}, but its log has a gap after {last}"

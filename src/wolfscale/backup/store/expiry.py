@@ -4,16 +4,7 @@ from collections.abc import Collection
 from itertools import accumulate
 
 from wolfscale.backup.store.catalog import Catalog, first_second
-from wolfscale.backup.store.names import (
-    Manifest,
-    backup_of,
-    drill_of,
-    log_file,
-    manifest_name,
-    term_marks,
-    upload_of,
-)
-from wolfscale.replication.members.backups import Outcome
+from wolfscale.backup.store.names import Manifest, backup_of, log_file, manifest_name, term_marks, upload_of
 
 
 def expired(
@@ -66,9 +57,7 @@ def _small_files(
     catalog: Catalog, kept: Collection[str], before: float, wanted: Collection[str]
 ) -> list[str]:
     marks = [mark.name for mark in term_marks(catalog.sizes)]
-    drills = {name: drill for name in catalog.sizes if (drill := drill_of(name)) is not None}
-    proof = max((each for each in drills.values() if each.outcome != Outcome.FAILED), default=None)
-    newest = proof, max(drills.values(), default=None)
+    drills, newest = catalog.drills(), catalog.newest_drills()
     return [
         *marks[:-1],
         *(name for name in catalog.sizes if name != upload_of(name) and term_marks([upload_of(name)])),

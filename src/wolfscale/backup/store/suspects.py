@@ -12,12 +12,11 @@ from wolfscale.replication.members.backups import SuspectRange
 
 def of_last_resort(catalog: Catalog, lineage: int) -> Suspicion:
     """Return the suspicion against the backups from before a term in which doubtful data was chosen."""
-    known = (*(each.last for each in catalog.backups), *(each.last for each in catalog.files))
     return Suspicion(
         id=f"lineage-{lineage}",
         reason=LAST_RESORT,
         backups=tuple(each.name for each in catalog.backups if each.lineage < lineage),
-        after=max((gtid.sequence for gtid in known if gtid.server_id < lineage), default=0),
+        after=max((gtid.sequence for gtid in catalog.ends() if gtid.server_id < lineage), default=0),
     )
 
 

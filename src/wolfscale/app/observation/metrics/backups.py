@@ -25,7 +25,7 @@ def backup_samples(backup: BackupStatus, now: float) -> Samples:
     yield Sample(STALE, backup.backup_at is not None and now > backup.backup_stale_at)
     yield Sample(GAPS, backup.gaps)
     yield Sample(FAILING, bool(backup.problem))
-    yield Sample(SUSPECT, any(each.last >= (backup.restorable_to or 0) for each in backup.suspect))
+    yield Sample(SUSPECT, any(map(backup.reaches_the_end, backup.suspect)))
     yield Sample(PROVEN, backup.proof.at if backup.proof else 0)
     yield Sample(RESTORE, backup.proof.seconds if backup.proof else 0)
     yield Sample(DRILL_FAILED, backup.failed_drill is not None)
