@@ -41,7 +41,7 @@ OWNERS = (
     "SELECT user, admin_option FROM mysql.roles_mapping WHERE role = 'cashier'",
     "SELECT body_utf8 FROM mysql.proc WHERE name = 'talk'",
 )
-USERS = "SELECT user FROM mysql.user WHERE user = 'keeper'"
+USERS = "SELECT user, host FROM mysql.user ORDER BY user, host"
 
 
 @asynccontextmanager
@@ -138,7 +138,8 @@ async def test_dropped_table_is_back_as_it_was(cluster: ClusterUnderTest, tmp_pa
             (("app", "Y"),),
             ((TALK.partition("\n")[2].encode(),),),
         ]
-        [users] = await run(restored, 1, [USERS])
-        assert users == (("keeper",),)
+        [users] = await restored.run_on(1, [USERS])
+        assert ("keeper", "%") in users
+        assert [users] == await cluster.run_on(other, [USERS])
         assert await restored.query(1, "SELECT @@datadir") == ((f"{service.data}/",),)
         assert service.data.stat().st_mode == service.data.with_name(f"data{ASIDE}").stat().st_mode

@@ -17,6 +17,7 @@ from wolfscale.api.models import (
     CloneStatus,
     DatabaseState,
     DatabaseStatus,
+    DrillStatus,
     FailoverStatus,
     ImportStatus,
     RaftRole,
@@ -86,6 +87,19 @@ async def test_restorable_times_are_shown(chromium: Chromium, node: FakeNode) ->
     async with shown(chromium, node) as page:
         times = r"Restorable\s+from 1\d Sep\w* [\d:]+:47 to 2\d Sep\w* [\d:]+:29"
         assert re.search(times, await page.text("#verdict-facts"))
+
+
+@pytest.mark.parametrize(
+    ("proof", "line"),
+    [
+        (None, "not yet"),
+        (DrillStatus(at=1_600_000_000, seconds=600, outcome="compared"), r"\d+ d \d+ h ago, in 10 min"),
+    ],
+)
+async def test_last_proven_restore_is_shown(chromium: Chromium, node: FakeNode, proof, line) -> None:
+    node.data = data(healthy_node().model_copy(update={"backup": BackupStatus(targets={}, proof=proof)}))
+    async with shown(chromium, node) as page:
+        assert re.search(rf"Restore proven\s+{line}", await page.text("#verdict-facts"))
 
 
 async def test_import_is_shown(chromium: Chromium, node: FakeNode) -> None:

@@ -1,10 +1,12 @@
 """The store is restored to random points of what status has claimed, and compared with a plain MariaDB."""
 
+import math
 import random
 import re
 import time
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
+from datetime import datetime
 from functools import partial
 from pathlib import Path
 
@@ -29,7 +31,7 @@ from wolfscale.replication.mariadb.incident import LAST_RESORT
 AT_ONCE = 2
 SAMPLE_SECONDS = 12.0
 _PRICES = f"demo.{damage.TABLE}"
-_GAP = "its log has a gap"
+_ANY_DIFFERENCE = r".* (may differ:|differs from the leader's)|the log does not fit"
 
 
 class Restores:
@@ -49,6 +51,7 @@ class Restores:
         self._claims: dict[int, int] = {}
         """Status has called each range restorable, from the key to the value."""
         self._began = 0
+        self._drill_met_last_resort = False
         self.restored: set[str] = set()
 
     @asynccontextmanager
@@ -82,11 +85,18 @@ class Restores:
         code, told, words = await run_command(
             "backup", "drill", "--buffer-pool-mb", "32", *options, network=network
         )
-        self._timeline.tell("drill", " ".join(told.decode().split()))
-        failures = _flaws(words, "the drill has failed:") or [words]
-        is_down = any(end >= began for end in self._cluster.store_outages)
-        if code and not is_down and not all(self._is_excused(each) or _GAP in each for each in failures):
-            self._timeline.problem(f"a drill has failed: {words}")
+        failures = (_flaws(words, "the drill has failed:") or [words.strip()]) if code else []
+        self._timeline.tell("drill", "; ".join([" ".join(told.decode().split()), *failures]))
+        was_down = any(end >= began for end in self._cluster.store_outages)
+        # The copy follows the cluster's log, so it may pass a last resort that the store does not show yet.
+        backup = re.match(r"restored (\w+)-", told.decode())
+        taken_at = datetime.fromisoformat(backup[1]).timestamp() if backup else math.inf
+        has_passed = any(at >= taken_at for at in self._cluster.last_resorts())
+        self._drill_met_last_resort |= has_passed and bool(failures)
+        for each in failures:
+            is_outage = was_down and str(self._cluster.store) in each
+            if not is_outage and not self._is_excused(each, past_last_resort=has_passed):
+                self._timeline.problem(f"a drill has failed: {words}")
 
     async def check(self, end: Sample, calls: Ledger, chance: random.Random) -> None:
         """Restore, once the store has the transaction after which no client has written."""
@@ -159,7 +169,9 @@ class Restores:
                     "restore", str(self._cluster.store), *options, *config_of(restored, 1)
                 )
                 flaws = _flaws(words, "may not be what the cluster had:")
-                if code not in (Exit.OK, Exit.INEXACT) or not all(map(self._is_excused, flaws)):
+                has_passed = any(LAST_RESORT in each for each in flaws) and bool(self._cluster.last_resorts())
+                is_excused = partial(self._is_excused, past_last_resort=has_passed)
+                if code not in (Exit.OK, Exit.INEXACT) or not all(map(is_excused, flaws)):
                     self._timeline.problem(f"a restore with {' '.join(options)} has failed: {words}")
                     yield None, flaws
                     return
@@ -171,11 +183,13 @@ class Restores:
                 restored.kill(1)
                 restored.remove_files()
 
-    def _is_excused(self, flaw: str) -> bool:
+    def _is_excused(self, flaw: str, *, past_last_resort: bool) -> bool:
         """Return whether a fault explains what a restore or a drill says against the data."""
-        if re.match(rf"{_PRICES} (may differ|differs from)", flaw):
-            return self._damage.has_happened
-        return "differ" in flaw and self._cluster.last_resorts() != []
+        if self._damage.has_happened and re.match(rf"{_PRICES} (may differ|differs from)", flaw):
+            return True
+        if "a drill found wrong data" in flaw and self._drill_met_last_resort:
+            return True
+        return past_last_resort and re.match(_ANY_DIFFERENCE, flaw) is not None
 
 
 def _flaws(words: str, heading: str) -> list[str]:
