@@ -1,7 +1,7 @@
 """This module restores a backup and the log after it, for a drill or for the first node of a new cluster."""
 
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Generator, Iterable, Sequence
+from contextlib import asynccontextmanager, closing
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -9,6 +9,7 @@ from typing import BinaryIO, Final, Protocol
 
 import trio
 
+from wolfscale import logs
 from wolfscale.backup.errors import ArchiveUnusable, LogBroken, RestoreRefused, first_error
 from wolfscale.backup.format import Header
 from wolfscale.backup.reader import BackupReader
@@ -22,7 +23,7 @@ from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.mysql.literals import identifier
 from wolfscale.replication.lifecycle.replica_health import ReplicaBroken
 from wolfscale.replication.mariadb.data_directory import password_hash
-from wolfscale.replication.mariadb.filesystem import sync_file_system_now
+from wolfscale.replication.mariadb.filesystem import has_room, sync_file_system_now
 from wolfscale.replication.mariadb.incident import LAST_RESORT
 from wolfscale.replication.mariadb.managed import ManagedServer, find_program
 from wolfscale.replication.mariadb.process import program_version
@@ -30,6 +31,8 @@ from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA, own_accou
 from wolfscale.replication.recovery.backup_programs import beside, cannot_unpack, prepare_copy, unpacking
 from wolfscale.replication.recovery.clone_files import CLONE_DIRECTORY, begin, discard, finish, move_in
 from wolfscale.replication.recovery.system_tables import mark_tables
+
+_log = logs.logger("wolfscale.backup.restore")
 
 UNFINISHED: Final = "mysql.new"
 """A restore builds the data in this directory, next to the data directory, replacing whatever is there."""
@@ -72,7 +75,7 @@ class Log:
     size: int
     reaches: int = 0
 
-    def batches(self, selection: Selection) -> Iterator[list[bytes]]:
+    def batches(self, selection: Selection) -> Generator[list[bytes], None, None]:
         """Yield the entries that a selection takes; see `Selection.batches`."""
         yield from selection.batches(self.files)
         if not selection.stopped and selection.last.sequence < self.reaches:
@@ -274,10 +277,12 @@ async def apply_log(
     log = await trio.to_thread.run_sync(log_after, first)
     heartbeat = None if log.reaches else await copy.heartbeat_time()
     selection = Selection(first, until, server_version=copy.database.version, heartbeat_time=heartbeat)
+    tell = partial(_tell, observer, selection, log.size, copy.database.data_directory)
     try:
-        async with copy.following(first) as replay, beside(partial(_tell, observer, selection, log.size)):
+        async with copy.following(first) as replay, beside(tell):
             try:
-                await replay.add_all(log.batches(selection))
+                with closing(log.batches(selection)) as batches:
+                    await replay.add_all(batches)
             except LogBroken as error:
                 restored.broken = str(error)
             await replay.wait_applied(selection.last.sequence)
@@ -293,10 +298,13 @@ async def apply_log(
     restored.misfits = sorted(copy.misfits)
 
 
-async def _tell(observer: Observer, selection: Selection, size: int) -> None:
+async def _tell(observer: Observer, selection: Selection, size: int, data: Path) -> None:
+    full = logs.Repetition()
     while True:
         await trio.sleep(PROGRESS_SECONDS)
         observer.progress(selection.read_bytes, size)
+        if not has_room(data) and full.times(data):
+            _log.warning("the disk is nearly full, and MariaDB may wait for room", path=data)
 
 
 def _put_in_place(target: Path, data_directory: Path) -> None:

@@ -2,20 +2,22 @@
 
 import secrets
 from collections.abc import AsyncIterator, Collection, Iterator, Sequence
-from contextlib import asynccontextmanager, closing
+from contextlib import asynccontextmanager, closing, contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 import trio
 
-from wolfscale.backup.errors import RestoreRefused
+from wolfscale.backup.errors import BackupError, RestoreRefused, first_error
 from wolfscale.backup.format import Header
 from wolfscale.backup.server_settings import as_arguments, is_same_zone, read_zone, zone_file
 from wolfscale.backup.window import LogWindow
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import identifier, literal
+from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.feed.barriers import FeedBarriers
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.lifecycle.context import FollowerContext
@@ -26,8 +28,9 @@ from wolfscale.replication.mariadb.applied import AppliedTracker
 from wolfscale.replication.mariadb.binlog_files import BINLOG_FILES, REPLICATION_FILES, delete_files
 from wolfscale.replication.mariadb.data_directory import password_hash
 from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.mariadb.filesystem import has_room
 from wolfscale.replication.mariadb.managed import ManagedServer
-from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.mariadb.process import Account, LogTail, excerpt
 from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA
 from wolfscale.replication.mariadb.settings import Durability
 from wolfscale.replication.members.notice import Cause
@@ -120,23 +123,24 @@ class RestoredServer:
 
         Raises:
             RestoreRefused: the server does not take the backup's time zone.
-            WolfScaleError, OSError: the server does not start on the data, or the disk fails.
+            WolfScaleError, OSError: the server does not start on the data or ends, or the disk fails.
         """
         server = _server_on(data, like, header)
         own = server.run_directory / _OWN_DIRECTORY
         database = Database(server, apply_threads=apply_threads)
         records = RecordStore(own / RECORD_FILE, NodeRecord(data=DataState.PRESENT))
         try:
-            await trio.to_thread.run_sync(_make_files, own, server.account, header)
-            await recover(database, records)
-            if header.settings is not None:
-                async with await database.connect() as connection:
-                    zone = await read_zone(connection)
-                if not is_same_zone(zone, header.settings.zone):
-                    raise RestoreRefused(
-                        f"{server.program} ignores the backup's time zone: give this machine that zone"
-                    )
-            yield cls(server, database, records)
+            with _naming_causes(server):
+                await trio.to_thread.run_sync(_make_files, own, server.account, header)
+                await recover(database, records)
+                if header.settings is not None:
+                    async with await database.connect() as connection:
+                        zone = await read_zone(connection)
+                    if not is_same_zone(zone, header.settings.zone):
+                        raise RestoreRefused(
+                            f"{server.program} ignores the backup's time zone: give this machine that zone"
+                        )
+                yield cls(server, database, records)
         finally:
             with trio.CancelScope(shield=True):
                 await database.kill()
@@ -210,6 +214,26 @@ class RestoredServer:
     async def _note_misfit(self, _cause: Cause, tables: Collection[TableName] | None, _sequence: int) -> None:
         self.misfits.update([""] if tables is None else (str(each) if each.schema else "" for each in tables))
         await trio.lowlevel.checkpoint()
+
+
+@contextmanager
+def _naming_causes(server: ManagedServer) -> Iterator[None]:
+    """Name a server that is gone, and a full disk; the error log is quoted, since a drill removes it."""
+    tail = LogTail(server.error_log)
+    try:
+        yield
+    except Exception as raised:
+        error = first_error(raised) if isinstance(raised, ExceptionGroup) else raised
+        if isinstance(error, ConnectionLost | DatabaseUnavailable):
+            raise BackupError(
+                "MariaDB has ended on the restored data. If `dmesg` shows that memory ran out, try again "
+                f"with a smaller buffer pool. Its error log says:\n{excerpt(tail.read())}"
+            ) from raised
+        if isinstance(error, ServerError | OSError) and not has_room(place := server.data_directory.parent):
+            raise BackupError(
+                f"the disk of {place} was full, or nearly so ({error}): make room, and try again"
+            ) from raised
+        raise
 
 
 def _server_on(data: Path, like: ManagedServer, header: Header) -> ManagedServer:

@@ -91,7 +91,7 @@ class DrillRun:
             raise
         except* (WolfScaleError, OSError) as group:
             error = first_error(group)
-            result.failures.append(str(error))
+            result.failures += str(error).split("\n")
             if isinstance(error, BackupUnreadable):
                 result.suspicions.append(_suspicion("a drill found the backup damaged", [backup.name]))
         return result
