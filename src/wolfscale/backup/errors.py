@@ -34,9 +34,10 @@ class RestoreRefused(BackupError):
     """A backup cannot be restored here; nothing was changed."""
 
 
-def first_error(group: BaseExceptionGroup[BaseException]) -> BaseException:
-    """Return a group's first error; a broken pipe is only the consequence of another."""
-    error: BaseException = group.split(BrokenPipeError)[1] or group
+def first_error(error: BaseException) -> BaseException:
+    """Return an error, or the first of a group, in which a broken pipe is only the consequence of another."""
+    if isinstance(error, BaseExceptionGroup):
+        error = error.split(BrokenPipeError)[1] or error
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
     return error

@@ -10,7 +10,7 @@ from typing import Final
 import trio
 
 from wolfscale.backup.errors import BackupError, RestoreRefused, first_error
-from wolfscale.backup.format import Header
+from wolfscale.backup.format import Header, Zone
 from wolfscale.backup.server_settings import as_arguments, is_same_zone, read_zone, zone_file
 from wolfscale.backup.window import LogWindow
 from wolfscale.mysql.binlog.gtid import Gtid
@@ -134,12 +134,7 @@ class RestoredServer:
                 await trio.to_thread.run_sync(_make_files, own, server.account, header)
                 await recover(database, records)
                 if header.settings is not None:
-                    async with await database.connect() as connection:
-                        zone = await read_zone(connection)
-                    if not is_same_zone(zone, header.settings.zone):
-                        raise RestoreRefused(
-                            f"{server.program} ignores the backup's time zone: give this machine that zone"
-                        )
+                    await _check_zone(database, header.settings.zone)
                 yield cls(server, database, records)
         finally:
             with trio.CancelScope(shield=True):
@@ -216,6 +211,15 @@ class RestoredServer:
         await trio.lowlevel.checkpoint()
 
 
+async def _check_zone(database: Database, wanted: Zone) -> None:
+    async with await database.connect() as connection:
+        zone = await read_zone(connection)
+    if not is_same_zone(zone, wanted):
+        raise RestoreRefused(
+            f"{database.server.program} ignores the backup's time zone: give this machine that zone"
+        )
+
+
 @contextmanager
 def _naming_causes(server: ManagedServer) -> Iterator[None]:
     """Name a server that is gone, and a full disk; the error log is quoted, since a drill removes it."""
@@ -223,7 +227,7 @@ def _naming_causes(server: ManagedServer) -> Iterator[None]:
     try:
         yield
     except Exception as raised:
-        error = first_error(raised) if isinstance(raised, ExceptionGroup) else raised
+        error = first_error(raised)
         if isinstance(error, ConnectionLost | DatabaseUnavailable):
             raise BackupError(
                 "MariaDB has ended on the restored data. If `dmesg` shows that memory ran out, try again "

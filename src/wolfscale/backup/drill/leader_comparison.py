@@ -70,7 +70,7 @@ async def compare_with_leader(copy: RestoredServer, position: Gtid, open_leader:
                 async with beside(partial(_follow, open_leader, selection, replay)):
                     await _compare(copy, replay, open_leader, progress)
             except (WolfScaleError, OSError, ExceptionGroup) as raised:
-                error = first_error(raised) if isinstance(raised, ExceptionGroup) else raised
+                error = first_error(raised)
                 if isinstance(error, InvariantError) or not isinstance(error, WolfScaleError | OSError):
                     raise
                 report.error, failures = str(error), failures + 1 if report.rows == rows else 0
