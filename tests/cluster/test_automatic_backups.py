@@ -162,10 +162,10 @@ async def test_log_that_is_purged_before_its_upload_leads_to_a_new_backup(tmp_pa
 
         (tmp_path / "disk").rename(tmp_path / "away")
         await wait_backup(cluster, 1, lambda seen: seen.problem)
-        unsent = (await cluster.status_of(1)).log.commit_index
         await run(cluster, 1, [f"INSERT INTO demo.notes SELECT seq, {noise} FROM demo.seq_1_to_800"])
         await run(cluster, 1, ["DELETE FROM demo.notes WHERE id > 1"])
-        await cluster.wait_for(lambda seen: seen[1] and seen[1].log.first_index > unsent + 2, "a purge", 120)
+        # A purge alone is no gap: the keeper may hold a copy from before it, which the store would take.
+        await wait_backup(cluster, 1, lambda seen: seen.gaps)
         (tmp_path / "away").rename(tmp_path / "disk")
         after = await wait_backup(cluster, 1, lambda seen: seen.backup_at != before.backup_at)
         assert after.gaps == 1
