@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
+from wolfscale.raft.errors import LogCompacted
 from wolfscale.replication.log.fragments import sequence_of
 from wolfscale.replication.log.interface import EVENTS
 
@@ -52,6 +53,12 @@ class MemoryLog:
         del self.entries[index - self.first_index :]
         self._sequences = {key: at for key, at in self._sequences.items() if at < index}
 
+    def purge(self, index: int) -> None:
+        """Drop the entries before `index`, as the log's retention does."""
+        del self.entries[: index - self.first_index]
+        self.first_index = index
+        self._sequences = {key: at for key, at in self._sequences.items() if at >= index}
+
     def commit(self, index: int | None = None) -> None:
         self.commit_index = self.last_index if index is None else index
         self.changes.notify()
@@ -72,7 +79,8 @@ class MemoryLog:
         return index
 
     def read(self, first: int, last: int, max_bytes: int) -> Sequence[MemoryEntry]:
-        assert self.first_index <= first
+        if first < self.first_index:
+            raise LogCompacted(first, self.first_index - 1)
         chosen: list[MemoryEntry] = []
         size = 0
         for index in range(first, min(last, self.commit_index) + 1):

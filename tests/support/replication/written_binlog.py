@@ -101,6 +101,11 @@ class WrittenBinlog:
 
 async def dump_of(log: MemoryLog, **request: object) -> list[bytes]:
     """All events that a reader gets up to the log's end; raises the error that it gets instead."""
+    return [part.data for part in DumpDecoder(semi_sync=False).feed(await packets_of(log, **request))]
+
+
+async def packets_of(log: MemoryLog, **request: object) -> bytes:
+    """Return all bytes that a reader gets until its connection ends."""
     defaults = {"server_id": 1000001, "position": "", "heartbeat_seconds": None, "non_blocking": True}
     client, server = trio.testing.memory_stream_pair()
     async with trio.open_nursery() as nursery:
@@ -108,5 +113,4 @@ async def dump_of(log: MemoryLog, **request: object) -> list[bytes]:
             partial(OutsideReplicas(log).serve, server, LogRequest(**defaults | request), term=7)
         )
     await server.aclose()
-    data = b"".join([chunk async for chunk in client])
-    return [part.data for part in DumpDecoder(semi_sync=False).feed(data)]
+    return b"".join([chunk async for chunk in client])

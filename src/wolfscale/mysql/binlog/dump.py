@@ -173,6 +173,11 @@ class DumpEncoder:
         """Return whether the encoder has received only a part of the current event."""
         return bool(self._pending or self._event_left)
 
+    @property
+    def in_packet(self) -> bool:
+        """Return whether the encoder has returned only a part of the current packet."""
+        return bool(self._event_left)
+
     def encode(self, data: bytes | memoryview) -> bytes:
         """Add event bytes, and return the packet bytes that are ready to be sent.
 

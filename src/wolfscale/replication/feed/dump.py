@@ -394,12 +394,17 @@ class FeedDump:
         await self._flush()
 
     async def end_with(self, error: ServerError) -> None:
-        """End the dump between two groups with an error, which stops the replica and shows in its status.
+        """End the dump with an error, which stops the replica and shows in its status.
+
+        No error is sent within a packet, where the replica would take it for a part of the event.
 
         Raises:
             ReplicaGone: the replica disconnected.
         """
-        await self._write_end(build_error(error.errno, error.sqlstate, error.message))
+        if self._encoder.in_packet:
+            await self._flush()
+        else:
+            await self._write_end(build_error(error.errno, error.sqlstate, error.message))
 
     async def _stop_replica_after(self, groups: list[LoggedGroup]) -> None:
         await self._send_admitted(groups)

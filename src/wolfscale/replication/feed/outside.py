@@ -90,7 +90,7 @@ class OutsideReplicas:
         try:
             await dump.run(until)
         except WolfScaleError:
-            if reader.next_index >= self._log.first_index:
+            if not reader.is_overtaken:
                 raise
             await dump.end_with(refusal(f"it is slower than the log is dropped; {ADVICE}"))
 

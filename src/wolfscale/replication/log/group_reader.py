@@ -4,7 +4,7 @@ An ALTER that was logged in two phases is read as one: COMMIT ALTER as the plain
 and ROLLBACK ALTER as comments, which count as transactional.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Protocol
 
 import msgspec
@@ -15,7 +15,7 @@ from wolfscale.mysql.binlog.format import BinlogFormat
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.two_phase_alter import LoggedAlter, Phase, read_alter
 from wolfscale.replication.log.fragments import Fragment, decode_fragment
-from wolfscale.replication.log.interface import EVENTS, ReplicatedLog
+from wolfscale.replication.log.interface import EVENTS, LogEntry, ReplicatedLog
 
 READ_BYTES = 1 << 20
 KEPT_BYTES = 4 << 20
@@ -83,6 +83,7 @@ class GroupReader:
         """Start reading at `next_index`, which must follow a complete group or be the start of the log."""
         self.next_index = next_index
         self._log = log
+        self._requested_index = next_index
         self._open: _Open | None = None
         self._last: Gtid | None = None
 
@@ -90,6 +91,11 @@ class GroupReader:
     def has_more(self) -> bool:
         """Return whether the log has committed entries that have not been read."""
         return self._log.commit_index >= self.next_index
+
+    @property
+    def is_overtaken(self) -> bool:
+        """Return whether the log has purged the entry that `read` or `bodies` last asked for."""
+        return self._requested_index < self._log.first_index
 
     def read(self, last: int | None = None) -> list[LoggedGroup]:
         """Read about 1 MiB of further committed entries, and return the groups that they complete.
@@ -107,7 +113,7 @@ class GroupReader:
         if last < self.next_index:
             return []
         groups = []
-        for entry in self._log.read(self.next_index, last, READ_BYTES):
+        for entry in self._entries(self.next_index, last):
             self.next_index = entry.index + 1
             if entry.kind == EVENTS:
                 group = self._take(entry.index, decode_fragment(entry.data))
@@ -122,10 +128,14 @@ class GroupReader:
             return
         index = group.first_index
         while index <= group.index:
-            for entry in self._log.read(index, group.index, READ_BYTES):
+            for entry in self._entries(index, group.index):
                 index = entry.index + 1
                 if entry.kind == EVENTS:
                     yield decode_fragment(entry.data).body
+
+    def _entries(self, first: int, last: int) -> Sequence[LogEntry]:
+        self._requested_index = first
+        return self._log.read(first, last, READ_BYTES)
 
     def _take(self, index: int, fragment: Fragment) -> LoggedGroup | None:
         bodies: tuple[bytes | memoryview, ...] | None
