@@ -10,6 +10,7 @@ import pytest
 
 from tests.support.cluster.proxy import rows
 from tests.support.cluster.scene import attempts, scene_in
+from tests.support.waiting import PATIENCE
 from wolfscale.demo import Part
 
 pytestmark = pytest.mark.cluster
@@ -68,6 +69,9 @@ def test_statement_that_needs_an_owed_lock_waits_for_the_transaction(scene, leve
     assert scene.read("b") == (0, True)
     scene.run("UPDATE b SET n = 1")
     scene.run("COMMIT")
+    assert not scene.is_locked("b")
+    # InnoDB's purge of the update takes a metadata lock that holds up DDL, though not LOCK TABLES.
+    rows(scene.other, f"SET lock_wait_timeout = {PATIENCE:.0f}")
     rows(scene.other, sql)
 
 

@@ -56,7 +56,8 @@ class Scene:
         """Return the tables that are locked on the leader, without making it demand any lock."""
         sql = (
             "SELECT table_name FROM information_schema.metadata_lock_info "
-            "WHERE table_schema = 'demo' AND lock_type = 'Table metadata lock'"
+            "WHERE table_schema = 'demo' AND lock_type = 'Table metadata lock' "
+            "AND lock_mode <> 'MDL_SHARED'"  # InnoDB's background threads take this mode at any time
         )
         return {name for (name,) in rows(self.other, sql)}
 
