@@ -146,8 +146,7 @@ async def test_position_before_what_the_log_keeps_is_refused():
     dropped = binlog.position
     binlog.commit(300)
     oldest, before = binlog.position, len(binlog.events)
-    del binlog.log.entries[:-2]
-    binlog.log.first_index = binlog.log.entries[0].index
+    binlog.log.purge(binlog.log.last_index - 1)
     binlog.commit(5)
     for position in ((binlog.file, 4), dropped):
         assert "no longer has" in await refusal_of(binlog, file_position=position)

@@ -142,9 +142,7 @@ def _log(first: int, not_plain: set[int]) -> MemoryLog:
     for sequence in range(1, NEWEST + 1):
         append_group(log, sequence, 10, term=TERM, plain=sequence not in not_plain)
     log.commit()
-    del log.entries[: first - 1]
-    log.first_index = first
-    log._sequences = {sequence: index for sequence, index in log._sequences.items() if index >= first}
+    log.purge(first)
     return log
 
 

@@ -130,8 +130,6 @@ async def test_log_whose_beginning_was_dropped_does_not_tell() -> None:
     for sequence in (1, 2, 3):
         append_group(log, sequence, thread=30)
     begin_term(log, 8)
-    del log.entries[0]
-    log.first_index = 2
-    log._sequences.pop(1)
+    log.purge(2)
     assert await ask(log, thread=30, after=1) is None
     assert await ask(log, thread=30, after=2) == [3]
