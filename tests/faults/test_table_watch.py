@@ -7,8 +7,8 @@ from tests.faults.fault_rig import running_rig
 from tests.support.held_alters import is_switched
 from tests.support.replication.groups import client_groups
 from tests.support.waiting import until
-from wolfscale.app.proxies import table_watch
-from wolfscale.app.proxies.table_watch import TableWatch
+from wolfscale.app.proxies.split import table_watch
+from wolfscale.app.proxies.split.table_watch import TableWatch
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers

@@ -48,15 +48,15 @@ from wolfscale.app.proxies.descriptor_passing import DescriptorPassing
 from wolfscale.app.proxies.error_calls import ErrorCalls
 from wolfscale.app.proxies.global_settings import GlobalSettingCalls
 from wolfscale.app.proxies.intent_calls import IntentCalls
-from wolfscale.app.proxies.lock_calls import LockCalls
 from wolfscale.app.proxies.node_queries import NodeQueries
 from wolfscale.app.proxies.peer_sessions import PeerSessions
 from wolfscale.app.proxies.procedure_calls import ProcedureCalls
 from wolfscale.app.proxies.session_calls import SessionCalls
+from wolfscale.app.proxies.split.lock_calls import LockCalls
+from wolfscale.app.proxies.split.table_watch import TableWatch
+from wolfscale.app.proxies.split.visible_calls import VisibleCalls
 from wolfscale.app.proxies.statement_calls import StatementCalls
-from wolfscale.app.proxies.table_watch import TableWatch
 from wolfscale.app.proxies.views import ViewPublisher
-from wolfscale.app.proxies.visible_calls import VisibleCalls
 from wolfscale.app.proxies.workers import Workers, bind_clients
 from wolfscale.config import Config, parse_address
 from wolfscale.errors import WolfScaleError

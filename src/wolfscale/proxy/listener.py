@@ -29,8 +29,9 @@ from wolfscale.proxy.cluster.lock_demand import LockDemand
 from wolfscale.proxy.cluster.statement_totals import StatementTable
 from wolfscale.proxy.entrance import accept_clients
 from wolfscale.proxy.errors import ProxyError
-from wolfscale.proxy.execution.head_start import HeadStart
 from wolfscale.proxy.execution.sequences import Sequences
+from wolfscale.proxy.failover.head_start import HeadStart
+from wolfscale.proxy.failover.replay_starter import ReplayStarter
 from wolfscale.proxy.login.admission import Admission
 from wolfscale.proxy.login.authentication import LoginRefused
 from wolfscale.proxy.login.client_tls import ClientTls
@@ -45,10 +46,9 @@ from wolfscale.proxy.session.client import Client
 from wolfscale.proxy.session.held_connections import HeldConnections
 from wolfscale.proxy.session.idle import IdleSessions
 from wolfscale.proxy.session.ids import SessionIds, first_id
-from wolfscale.proxy.session.owed_locks import report_table_locks, take_owed_locks
 from wolfscale.proxy.session.reaper import Reaper
-from wolfscale.proxy.session.replay_starter import ReplayStarter
 from wolfscale.proxy.session.session import Session
+from wolfscale.proxy.split.owed_locks import report_table_locks, take_owed_locks
 from wolfscale.proxy.statistics import Statistics
 
 log = logs.logger("wolfscale.proxy.listener")

@@ -11,7 +11,7 @@ from tests.support.proxy.pair import Cluster, Pair, cluster
 from tests.support.proxy.raw_client import RawClient, raw_client
 from tests.support.proxy.replays import errno_of, fail_over, lose_leader, run
 from tests.support.waiting import until
-from wolfscale.proxy.execution import replayed_ids
+from wolfscale.proxy.failover import replayed_ids
 
 pytestmark = pytest.mark.mariadb
 

@@ -12,7 +12,7 @@ from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, RawClient,
 from tests.support.proxy.replays import errno_of, fail_over, lose_leader, run
 from tests.support.waiting import until
 from wolfscale.mysql.constants import Capability, ColumnType, Command
-from wolfscale.proxy.session import replay_starter
+from wolfscale.proxy.failover import replay_starter
 
 pytestmark = pytest.mark.mariadb
 

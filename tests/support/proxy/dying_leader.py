@@ -18,7 +18,7 @@ from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import parse_error, parse_ok
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.cluster.limits import SessionLimits
-from wolfscale.proxy.execution.commit_markers import MARKER_COMMAND
+from wolfscale.proxy.failover.commit_markers import MARKER_COMMAND
 
 _MARKER = packet(MARKER_COMMAND, 0)
 

@@ -23,12 +23,15 @@ from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.runner import Runner
-from wolfscale.proxy.execution.split_transactions import SplitTransactions
+from wolfscale.proxy.failover.head_start import HeadStart
+from wolfscale.proxy.failover.recovery import StatementRecovery
+from wolfscale.proxy.failover.transaction_replay import TransactionReplay
 from wolfscale.proxy.relay.fast_path import FastPath
 from wolfscale.proxy.relay.response_path import Verdict
 from wolfscale.proxy.routing import Route, route
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Kind, Statement
+from wolfscale.proxy.split.split_transactions import SplitTransactions
 from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 from wolfscale.proxy.statistics import Statistics
@@ -107,6 +110,8 @@ def following(
     )
     connections.writer = writer
     runner = Runner(
+        head_start=HeadStart(),
+        recovery=StatementRecovery,
         client=PacketStream(_Nothing()),
         client_capabilities=client,
         connections=connections,
@@ -120,7 +125,7 @@ def following(
     fast_path = FastPath(
         client_capabilities=client,
         runner=runner,
-        prepared=PreparedStatements(Executor(runner, splits), runner),
+        prepared=PreparedStatements(Executor(runner, splits, TransactionReplay(runner)), runner),
         splits=splits,
         classifier=classifier,
         statistics=statistics,

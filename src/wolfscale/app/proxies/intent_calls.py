@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 
 import msgspec
 
-from wolfscale.app.proxies.lock_calls import LockCalls
+from wolfscale.app.proxies.split.lock_calls import LockCalls
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.node.node import Node
 from wolfscale.replication.errors import DatabaseUnavailable

@@ -27,11 +27,11 @@ from wolfscale.app.proxies.descriptor_passing import DescriptorPassing
 from wolfscale.app.proxies.error_calls import ErrorCalls
 from wolfscale.app.proxies.global_settings import ChangeCall, GlobalSettingCalls
 from wolfscale.app.proxies.intent_calls import IntentCalls
-from wolfscale.app.proxies.lock_calls import LockCalls
 from wolfscale.app.proxies.node_queries import NodeQueries
 from wolfscale.app.proxies.procedure_calls import ProcedureCall, ProcedureCalls
 from wolfscale.app.proxies.session_calls import SessionCalls
-from wolfscale.app.proxies.table_watch import TableWatch
+from wolfscale.app.proxies.split.lock_calls import LockCalls
+from wolfscale.app.proxies.split.table_watch import TableWatch
 from wolfscale.app.proxies.tls_settings import tls_options
 from wolfscale.app.proxies.views import ViewPublisher
 from wolfscale.app.proxies.worker_options import WorkerOptions

@@ -15,7 +15,7 @@ from wolfscale.proxy.cluster.consistency import SessionConsistency, sequence_of
 from wolfscale.proxy.consequences import Consequences, consequences
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.diagnostics import Diagnostics
-from wolfscale.proxy.execution.head_start import HeadStart
+from wolfscale.proxy.execution.services import WriteDelay
 from wolfscale.proxy.execution.stateless_calls import StatelessCalls
 from wolfscale.proxy.execution.statement_meter import StatementMeter
 from wolfscale.proxy.rules.statement import RUNS_PROGRAMS, UNKNOWN, Effect, Kind, Statement
@@ -71,7 +71,7 @@ class Exchange:
         consistency: SessionConsistency,
         earlier: Diagnostics,
         meter: StatementMeter,
-        head_start: HeadStart,
+        head_start: WriteDelay,
         statistics: Statistics,
         records: bool,
     ) -> None:

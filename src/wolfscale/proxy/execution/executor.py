@@ -19,8 +19,7 @@ from wolfscale.proxy.execution.chosen_node import run_on_chosen_node
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.read_only_transactions import LocalTransactions
 from wolfscale.proxy.execution.runner import Runner
-from wolfscale.proxy.execution.split_transactions import SplitTransactions
-from wolfscale.proxy.execution.transaction_replay import TransactionReplay
+from wolfscale.proxy.execution.services import Replay, Splits
 from wolfscale.proxy.routing import Route, Target, Wait, wait_for_replica
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.sql.set_statement import Scope
@@ -107,8 +106,8 @@ class Executor:
         replay: the object that restores the open transaction on a new leader.
     """
 
-    def __init__(self, runner: Runner, splits: SplitTransactions) -> None:
-        self.replay = TransactionReplay(runner)
+    def __init__(self, runner: Runner, splits: Splits, replay: Replay) -> None:
+        self.replay = replay
         self._runner = runner
         self._connections = runner.connections
         self._facts = runner.facts

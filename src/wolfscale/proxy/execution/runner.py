@@ -6,6 +6,7 @@ committed in the Raft log before the client gets the OK (the "second lock"; the 
 replication).
 """
 
+from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import replace
 from functools import cached_property, partial
@@ -31,21 +32,18 @@ from wolfscale.proxy.cluster.lock_demand import LockDemand
 from wolfscale.proxy.cluster.statement_totals import StatementTable
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy.errors import ClosedDatabase, NoLeader, OutcomeUnknown, ProxyError, RefusedStatement
-from wolfscale.proxy.execution.commit_markers import mark_commit
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.diagnostics import Diagnostics
 from wolfscale.proxy.execution.exchange import Exchange
 from wolfscale.proxy.execution.freshness import Freshness
-from wolfscale.proxy.execution.head_start import HeadStart
 from wolfscale.proxy.execution.intent_mark import IntentMark, LeaderReplaced
 from wolfscale.proxy.execution.keepalive import Keepalive
 from wolfscale.proxy.execution.leader_opening import LOGGING_IN, may_follow_login
 from wolfscale.proxy.execution.leader_rows import LeaderRows
-from wolfscale.proxy.execution.lost_responses import LostResponses
 from wolfscale.proxy.execution.outcomes import Outcomes
 from wolfscale.proxy.execution.prepared_requests import ExecuteRequest
 from wolfscale.proxy.execution.responses import Responses, is_sent_once
-from wolfscale.proxy.execution.second_runs import may_write_twice, reading_only
+from wolfscale.proxy.execution.services import Recovery, WriteDelay
 from wolfscale.proxy.execution.statement_meter import StatementMeter
 from wolfscale.proxy.execution.table_checks import NotAlone, TableChecks
 from wolfscale.proxy.execution.user_variable_reads import UserVariableReads
@@ -94,8 +92,9 @@ class Runner:
         facts: RoutingFacts,
         limits: SessionLimits,
         statistics: Statistics,
+        head_start: WriteDelay,
+        recovery: Callable[["Runner", PacketStream, int], Recovery],
         acknowledged: Acknowledged | None = None,
-        head_start: HeadStart | None = None,
         statements: StatementTable | None = None,
         lock_demand: LockDemand | None = None,
     ) -> None:
@@ -110,7 +109,8 @@ class Runner:
         self._statistics = statistics
         first = connections.writer or connections.reader
         assert first is not None
-        self.head_start = head_start or HeadStart()
+        self.head_start = head_start
+        self._new_recovery = recovery
         self.lock_demand = lock_demand or LockDemand()
         self.meter = StatementMeter(statements or StatementTable(), connections, backends)
         self.settings = SettingsTracker(journal, facts, first)
@@ -168,17 +168,9 @@ class Runner:
         )
 
     @cached_property
-    def lost_responses(self) -> LostResponses:
-        """Return the handler that responds to the client when the leader's response was lost."""
-        return LostResponses(
-            client=self._client,
-            client_capabilities=self._client_capabilities,
-            connections=self.connections,
-            backends=self._backends,
-            settings=self.settings,
-            outcomes=self.outcomes,
-            limits=self.limits,
-        )
+    def recovery(self) -> Recovery:
+        """Return the handler for statements whose leader is lost."""
+        return self._new_recovery(self, self._client, self._client_capabilities)
 
     @cached_property
     def _intent_mark(self) -> IntentMark:
@@ -313,7 +305,7 @@ class Runner:
                     await self.outcomes.end_diverging_session(writer, sent=False)
                 alteration = await self.table_checks.before(writer, statement, request, sql)
                 payload = await request.payload_for(writer)
-                await mark_commit(writer, statement, transaction)
+                await self.recovery.mark_commit(writer, statement)
             except RefusedStatement as refusal:
                 # A query may still run statement by statement.
                 is_final = not isinstance(refusal, NotAlone) or request.command != Command.QUERY
@@ -327,12 +319,10 @@ class Runner:
                 if statement.effects & Effect.TABLE_LOCKS:
                     await self._intent_mark.demand_locks(writer)
                     self.lock_demand.on_lock_tables()
-                around = (
+                around: AbstractAsyncContextManager[None] = (
                     self._intent_mark.around(writer, request, payload) if statement.intent else nullcontext()
                 )
-                exchange.runs_again &= may_write_twice(statement, self.facts)
-                if exchange.runs_again:
-                    around = reading_only(writer)
+                around = self.recovery.second_run(writer, statement) or around
                 steps: AbstractAsyncContextManager[tuple[Request, bytes]] = nullcontext((request, payload))
                 if isinstance(alteration, bytes):
                     rewritten = bytes((Command.QUERY,)) + alteration
@@ -365,7 +355,7 @@ class Runner:
                 if self.outcomes.can_run_again(statement):
                     exchange.runs_again = True
                     continue
-                done = await self.lost_responses.answer(writer, statement, sql, error)
+                done = await self.recovery.on_lost(writer, statement, sql, error)
                 if not done and is_sent_once(request, writer):
                     raise NotExecuted("The cluster's leader was lost") from error
                 if not done:
@@ -487,7 +477,7 @@ class Runner:
             connection.closed = True
             if (sent and not connection.tracker.asked_for_file) or not connection.leader:
                 raise PartlySent from error
-            if not await self.lost_responses.answer(connection, statement, sql, error):
+            if not await self.recovery.on_lost(connection, statement, sql, error):
                 raise NotExecuted("The cluster's leader was lost") from error
 
 

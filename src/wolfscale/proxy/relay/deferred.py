@@ -12,8 +12,8 @@ from wolfscale.mysql.framing import packet, read_header
 from wolfscale.mysql.results import OK_HEADER, Ok, build_ok, parse_error
 from wolfscale.mysql.session_track import SessionChanges, build_session_changes
 from wolfscale.proxy.backend.connection import BackendConnection
-from wolfscale.proxy.execution.commit_markers import HARMLESS_ERRORS
 from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.failover.commit_markers import HARMLESS_ERRORS
 from wolfscale.proxy.rules.statement import Effect, Statement
 from wolfscale.proxy.sql.set_statement import Assignment, Scope
 from wolfscale.proxy.state.transaction.machine import Transaction

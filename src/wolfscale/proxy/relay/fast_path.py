@@ -12,18 +12,18 @@ from time import monotonic
 
 from wolfscale.mysql.constants import Command
 from wolfscale.proxy.backend.connection import BackendConnection
-from wolfscale.proxy.execution.commit_markers import MARKER_COMMAND, begin_commit
 from wolfscale.proxy.execution.connections import Phase
 from wolfscale.proxy.execution.prepared import PreparedStatements, preparing
 from wolfscale.proxy.execution.prepared_requests import executed_in_place
 from wolfscale.proxy.execution.runner import Runner
-from wolfscale.proxy.execution.split_transactions import SplitTransactions
 from wolfscale.proxy.execution.steps import AskPosition, Await, Run, Steps
+from wolfscale.proxy.failover.commit_markers import MARKER_COMMAND, begin_commit
 from wolfscale.proxy.relay.deferred import MAX_SET_BYTES, Deferral, DeferredResponses, ok_packet
 from wolfscale.proxy.relay.response_path import DONE, FALL_BACK, SEND, STEP, ResponsePath, Verdict
 from wolfscale.proxy.routing import LOCAL, NO_WAIT, Route, Wait, route, wait_for_leader
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Kind, Statement
+from wolfscale.proxy.split.split_transactions import SplitTransactions
 from wolfscale.proxy.sql.digest_text import DigestText
 from wolfscale.proxy.state.prepared_statement import Prepared
 from wolfscale.proxy.statistics import Statistics

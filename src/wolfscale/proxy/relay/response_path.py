@@ -180,7 +180,7 @@ class ResponsePath:
                 await self._runner.connections.drop_writer()  # this rolls back a transaction that it began
             return False
         lost = ConnectionLost("the leader closed the connection")
-        return await self._runner.lost_responses.answer(
+        return await self._runner.recovery.on_lost(
             connection, self.exchange.statement, self.exchange.sql, lost
         )
 

@@ -14,12 +14,12 @@ from wolfscale.proxy.cluster.lock_demand import LockDemand
 from wolfscale.proxy.cluster.statement_totals import StatementTable
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.executor import Executor
-from wolfscale.proxy.execution.head_start import HeadStart
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.sequences import Sequences
-from wolfscale.proxy.execution.split_transactions import SplitTransactions
-from wolfscale.proxy.execution.transaction_replay import TransactionReplay
+from wolfscale.proxy.failover.head_start import HeadStart
+from wolfscale.proxy.failover.recovery import StatementRecovery
+from wolfscale.proxy.failover.transaction_replay import TransactionReplay
 from wolfscale.proxy.login.login import LoggedIn
 from wolfscale.proxy.relay.fast_path import FastPath
 from wolfscale.proxy.relay.relay import Relay
@@ -34,6 +34,7 @@ from wolfscale.proxy.session.held_connections import HeldConnections
 from wolfscale.proxy.session.idle import IdleSessions
 from wolfscale.proxy.session.interruption import Interruption
 from wolfscale.proxy.session.queries import QueryHandler
+from wolfscale.proxy.split.split_transactions import SplitTransactions
 from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 from wolfscale.proxy.statistics import Statistics
@@ -130,12 +131,14 @@ def assemble(
         statistics=statistics,
         acknowledged=worker.acknowledged,
         head_start=worker.head_start,
+        recovery=StatementRecovery,
         statements=worker.statements,
         lock_demand=worker.lock_demand,
     )
     runner.settings.on_schema(logged_in.connection, logged_in.database)
     splits = SplitTransactions(runner, worker.positions)
-    executor = Executor(runner, splits)
+    replay = TransactionReplay(runner)
+    executor = Executor(runner, splits, replay)
     prepared = PreparedStatements(executor, runner)
     fast_path = FastPath(
         client_capabilities=credentials.client_capabilities,
@@ -180,7 +183,7 @@ def assemble(
         executor=executor,
         prepared=prepared,
         queries=queries,
-        replay=executor.replay,
+        replay=replay,
         killing=killing,
         backends=backends,
         statistics=statistics,
@@ -191,7 +194,7 @@ def assemble(
     )
     return SessionParts(
         runner=runner,
-        replay=executor.replay,
+        replay=replay,
         prepared=prepared,
         fast_path=fast_path,
         relayed=relayed,

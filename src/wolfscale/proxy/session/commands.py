@@ -18,8 +18,8 @@ from wolfscale.proxy.errors import ProxyError, SessionLost
 from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.runner import Runner
-from wolfscale.proxy.execution.transaction_replay import TransactionReplay
 from wolfscale.proxy.execution.waits import RECEIVING
+from wolfscale.proxy.failover.transaction_replay import TransactionReplay
 from wolfscale.proxy.login.authentication import LoginRefused
 from wolfscale.proxy.login.change_user import relay_change_user
 from wolfscale.proxy.rules.statement import Kind, Statement

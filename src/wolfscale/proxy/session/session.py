@@ -25,7 +25,6 @@ from wolfscale.proxy.errors import (
     TransactionLost,
 )
 from wolfscale.proxy.execution.connections import Phase
-from wolfscale.proxy.execution.leader_locks import pay_debts
 from wolfscale.proxy.execution.release import ConnectionRelease
 from wolfscale.proxy.execution.steps import take_steps
 from wolfscale.proxy.login.login import LoggedIn
@@ -37,6 +36,7 @@ from wolfscale.proxy.session.assembly import Worker, assemble
 from wolfscale.proxy.session.client import Client
 from wolfscale.proxy.session.departure import Departure
 from wolfscale.proxy.session.idle import Lifetime
+from wolfscale.proxy.split.leader_locks import pay_debts
 from wolfscale.proxy.state.transaction.states import Split
 
 LEAVE_SECONDS = 0.5

@@ -79,7 +79,7 @@ class Unreported(Open, frozen=True):
 
 
 class Committing(Open, frozen=True, kw_only=True):
-    """The marker before a COMMIT has been sent; see `execution.commit_markers`.
+    """The marker before a COMMIT has been sent; see `failover.commit_markers`.
 
     Attributes:
         is_marked: the server has confirmed the marker; otherwise the transaction may be logged without it.

@@ -27,11 +27,11 @@ from wolfscale.proxy.backend.position_requests import PositionRequests
 from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.cluster.table_changes import TableChanges
 from wolfscale.proxy.errors import ProxyError
-from wolfscale.proxy.execution.leader_locks import Overtaken, lock_query, pay_debts, snapshot_query
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.steps import FAILURES, AskPosition, Await, Run, Steps, take_steps
 from wolfscale.proxy.routing import BEFORE_WRITE, LEADER, LOCAL, Route, Wait, why_snapshot_stays
 from wolfscale.proxy.rules.statement import Kind, Statement, Trait
+from wolfscale.proxy.split.leader_locks import Overtaken, lock_query, pay_debts, snapshot_query
 from wolfscale.proxy.state.transaction.local_part import LocalPart
 from wolfscale.proxy.state.transaction.machine import READ_COMMITTED, REPEATABLE_READ, level_statement
 from wolfscale.proxy.state.transaction.states import Split

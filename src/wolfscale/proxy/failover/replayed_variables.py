@@ -8,7 +8,7 @@ which were used. It does not show what other statements and column defaults read
 from collections.abc import Sequence
 
 from wolfscale.mysql.lexer import Token
-from wolfscale.proxy.execution.replay_inquiry import Inquiry, ReplayFailed
+from wolfscale.proxy.failover.replay_inquiry import Inquiry, ReplayFailed
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement, Trait
 from wolfscale.proxy.sql.set_statement import Scope, parse_assignments
 from wolfscale.proxy.sql.table_references import keywords

@@ -6,7 +6,7 @@ index DDL carries it in every version, as does the marker before a COMMIT (`comm
 after `BackendConnection.committed_before` count.
 
 * If the connection has no group, DML outside a transaction runs again, and an open transaction is lost.
-* If it has one group, `rules.logged_responses` reconstructs the response from the row events.
+* If it has one group, `failover.logged_responses` reconstructs the response from the row events.
 * The outcome is unknown if it has several groups, or if an earlier failed statement may have logged one.
 * A group without a connection id may be the connection's own, and leaves the outcome unknown, unless the
   server has confirmed the marker or the log holds it. If the login got no response, any group may be.
@@ -38,7 +38,7 @@ from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.errors import ControlLost, ProxyError, ResponseLost, TransactionLost
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.outcomes import Outcomes
-from wolfscale.proxy.rules.logged_responses import (
+from wolfscale.proxy.failover.logged_responses import (
     Column,
     Definition,
     gives_number,

@@ -1,24 +1,39 @@
 """A worker has its sessions take the locks that they owe, and reports those that hold table locks."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from time import monotonic
+from typing import Protocol
 
 import trio
 
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.lock_demand import HOLD_SECONDS, LockDemand
 from wolfscale.proxy.errors import ControlLost
-from wolfscale.proxy.session.session import Session
 
 RETRY_SECONDS = 0.002
 """A session that is using its connection to the leader is tried again after this long."""
 
 
-async def take_owed_locks(sessions: list[Session]) -> None:
+class LockingSession(Protocol):
+    """The functions of this module need this much of a session."""
+
+    @property
+    def owes_locks(self) -> bool:
+        """Return whether the session has read tables locally that it has not locked on the leader."""
+
+    @property
+    def locks_tables(self) -> bool:
+        """Return whether the session holds or awaits table locks."""
+
+    async def take_owed_locks(self) -> bool:
+        """Take the owed locks; return False if the connection to the leader is in use."""
+
+
+async def take_owed_locks(sessions: Sequence[LockingSession]) -> None:
     """Wait until none of the sessions owes a lock. They must incur no new debts meanwhile."""
 
-    async def take(session: Session) -> None:
+    async def take(session: LockingSession) -> None:
         while session.owes_locks and not await session.take_owed_locks():
             await trio.sleep(RETRY_SECONDS)
 
@@ -29,7 +44,7 @@ async def take_owed_locks(sessions: list[Session]) -> None:
 
 
 async def report_table_locks(
-    sessions: Callable[[], list[Session]], demand: LockDemand, backends: Backends
+    sessions: Callable[[], Sequence[LockingSession]], demand: LockDemand, backends: Backends
 ) -> None:
     """Keep the leader demanding locks while a session holds or awaits table locks, until cancelled."""
     while True:

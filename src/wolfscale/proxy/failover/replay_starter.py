@@ -1,17 +1,28 @@
 """The replay starter has open transactions replayed as soon as a new leader takes writes."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from typing import Protocol
 
 import trio
 
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View, Views
-from wolfscale.proxy.execution.head_start import HeadStart
-from wolfscale.proxy.session.session import Session
+from wolfscale.proxy.failover.head_start import HeadStart
 
 MAX_HEAD_START_SECONDS = 2.0
 """Other writes wait no longer than this for the worker's replays, which may be waiting for their locks."""
 _POLL_SECONDS = 0.02
+
+
+class ReplayingSession(Protocol):
+    """A replay starter needs this much of a session."""
+
+    @property
+    def awaits_replay(self) -> bool:
+        """Return whether the session's transaction has yet to be replayed."""
+
+    def wake_if_idle(self) -> object:
+        """Wake the session's task if it is waiting for a command."""
 
 
 class ReplayStarter:
@@ -26,7 +37,7 @@ class ReplayStarter:
 
     def __init__(
         self,
-        sessions: Callable[[], list[Session]],
+        sessions: Callable[[], Sequence[ReplayingSession]],
         views: Views,
         limits: SessionLimits,
         head_start: HeadStart,

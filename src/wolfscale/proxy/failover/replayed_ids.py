@@ -15,8 +15,8 @@ import trio
 
 from wolfscale.mysql.lexer import Token
 from wolfscale.mysql.own_queries import select
-from wolfscale.proxy.execution.replay_inquiry import Inquiry, ReplayFailed
 from wolfscale.proxy.execution.waits import Waits
+from wolfscale.proxy.failover.replay_inquiry import Inquiry, ReplayFailed
 from wolfscale.proxy.rules.statement import Kind, Statement, Trait
 from wolfscale.proxy.state.response_checksum import Summary
 

@@ -14,11 +14,11 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.lexer import Token, decode_sql, tokenize
 from wolfscale.proxy.backend.connection import ROLLBACK, BackendConnection
 from wolfscale.proxy.execution.prepared_requests import ExecuteRequest, prepared_id
-from wolfscale.proxy.execution.replay_inquiry import Inquiry, ReplayFailed
-from wolfscale.proxy.execution.replayed_ids import ReplayedIds, WrongGuess
-from wolfscale.proxy.execution.replayed_variables import ReplayedVariables, names_variables
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.settings_replay import replay_settings
+from wolfscale.proxy.failover.replay_inquiry import Inquiry, ReplayFailed
+from wolfscale.proxy.failover.replayed_ids import ReplayedIds, WrongGuess
+from wolfscale.proxy.failover.replayed_variables import ReplayedVariables, names_variables
 from wolfscale.proxy.rules.digest import MAX_WHOLE_BYTES
 from wolfscale.proxy.rules.statement import Effect, Kind, Trait
 from wolfscale.proxy.sql.variable_names import utf8_around

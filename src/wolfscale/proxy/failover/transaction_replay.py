@@ -12,9 +12,9 @@ from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerEr
 from wolfscale.proxy.cluster.consistency import sequence_of
 from wolfscale.proxy.consequences import Decline, decline_of
 from wolfscale.proxy.errors import ControlLost, OutcomeUnknown, ProxyError, TransactionLost
-from wolfscale.proxy.execution.replay_inquiry import ReplayFailed
-from wolfscale.proxy.execution.replayed_steps import ReplayedSteps
 from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.failover.replay_inquiry import ReplayFailed
+from wolfscale.proxy.failover.replayed_steps import ReplayedSteps
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.state.transaction.record import Record, may_log
 from wolfscale.proxy.state.transaction.states import Lost, Replaying

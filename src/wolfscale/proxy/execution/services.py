@@ -1,0 +1,54 @@
+"""These protocols declare what a statement's execution needs from the packages `split` and `failover`."""
+
+from contextlib import AbstractAsyncContextManager
+from typing import Protocol
+
+from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.backend.requests import Request
+from wolfscale.proxy.errors import OutcomeUnknown, TransactionLost
+from wolfscale.proxy.routing import Route
+from wolfscale.proxy.rules.statement import Statement
+from wolfscale.proxy.state.facts import RoutingFacts
+
+
+class Splits(Protocol):
+    """This service begins, extends and ends the split transactions of one session."""
+
+    async def run(self, statement: Statement, request: Request, sql: bytes, chosen: Route) -> bool:
+        """Run a read that may be local, and respond; return False if the caller must run the statement."""
+
+
+class Replay(Protocol):
+    """This service restores the open transaction of one session on a new leader."""
+
+    async def recover(self, pending: Statement, error: TransactionLost | OutcomeUnknown) -> None:
+        """Restore the transaction that an error has ended, or raise that error."""
+
+
+class WriteDelay(Protocol):
+    """This service delays the writes of one worker's sessions while transactions are replayed."""
+
+    has_seen_ids: bool
+
+    def delays(self, statement: Statement, facts: RoutingFacts) -> bool:
+        """Return whether a statement must wait."""
+
+    async def wait(self) -> None:
+        """Wait until no statement is delayed."""
+
+
+class Recovery(Protocol):
+    """This service sees to it that a session's statement takes effect at most once if its leader is lost."""
+
+    async def mark_commit(self, writer: BackendConnection, statement: Statement) -> None:
+        """Make sure that the log will name the connection, if the statement is a COMMIT."""
+
+    def second_run(
+        self, writer: BackendConnection, statement: Statement
+    ) -> AbstractAsyncContextManager[None] | None:
+        """Return the context that keeps a retried query from writing, or None if the statement needs none."""
+
+    async def on_lost(
+        self, writer: BackendConnection, statement: Statement, sql: bytes, error: Exception
+    ) -> bool:
+        """Respond for a leader whose connection broke; return False if the statement can run again."""
