@@ -32,7 +32,7 @@ from wolfscale.proxy.execution.steps import FAILURES, AskPosition, Await, Run, S
 from wolfscale.proxy.routing import BEFORE_WRITE, LEADER, LOCAL, Route, Wait, why_snapshot_stays
 from wolfscale.proxy.rules.statement import Kind, Statement, Trait
 from wolfscale.proxy.split.leader_locks import Overtaken, lock_query, pay_debts, snapshot_query
-from wolfscale.proxy.state.transaction.local_part import LocalPart
+from wolfscale.proxy.state.transaction.local_part import LocalPart, LocalPhase
 from wolfscale.proxy.state.transaction.machine import READ_COMMITTED, REPEATABLE_READ, level_statement
 from wolfscale.proxy.state.transaction.states import Split
 
@@ -98,7 +98,8 @@ class SplitTransactions:
         except FAILURES as error:
             if isinstance(error, ServerError) and isinstance(state := self._transaction.state, Split):
                 read.profile.note_first_read(found_rows=False)
-                state.local.is_overtaken |= error.errno == Errno.LOCK_DEADLOCK  # which rolls back
+                if error.errno == Errno.LOCK_DEADLOCK:
+                    state.local.on_deadlock()
             yield from self._end()
             return Route(LEADER, "a server or the node was not ready for a local read")
         if chosen is not _LOCALLY:
@@ -107,7 +108,7 @@ class SplitTransactions:
                 yield from self._settle(split)
             else:
                 yield from self._end()
-                if not split.is_open and not split.ceiling:
+                if split.phase is LocalPhase.UNOPENED:
                     self._transaction.on_first_read(read, split)
         return chosen
 
@@ -203,14 +204,13 @@ class SplitTransactions:
             # A standalone proxy hears of DDL too late for the check in `Exchange.feed`.
             if views.current.elsewhere or not self._demand.allows_debts(split.demand):
                 yield Run(split.writer, (lock_query(new),))
-                split.locked |= new
+                split.on_locked(new)
             else:
                 split.on_owed(new)
         if unproven and self._redefined(split) > split.ceiling:
             split.on_unread()
             raise _InDoubt("a definition has changed since the transaction's snapshot")
-        if split.is_repeatable:
-            split.same |= tables
+        split.on_admitted(tables)
         return _LOCALLY
 
     def _are_same(self, split: LocalPart, tables: Set[TableName]) -> Steps[bool]:
@@ -250,7 +250,7 @@ class SplitTransactions:
         reader, transaction = split.reader, self._transaction
         if split.is_open:
             return
-        if split.ceiling:
+        if split.phase is LocalPhase.CLOSED:
             raise _InDoubt("the local transaction has ended")
         if reader.applied_settings != self._runner.journal.last_number:
             yield Await(partial(self._connections.bring_up_to_date, reader))
@@ -258,7 +258,7 @@ class SplitTransactions:
             transaction.on_split(split)
         self._runner.statistics.split_transactions += 1
         self._runner.views.on_waits_for_server()  # A closer floor lets more tables count as the same.
-        split.floor, split.is_open = self._floor(split), True
+        split.on_opening(self._floor(split))
         level = level_statement(REPEATABLE_READ if split.is_repeatable else READ_COMMITTED)
         # The status of each local response tells the client whether its transaction is read-only.
         mode = b"READ ONLY" if transaction.forbids_writes else b"READ WRITE"
@@ -268,17 +268,16 @@ class SplitTransactions:
     def _find_ceiling(self, split: LocalPart, tables: frozenset[TableName]) -> Steps[None]:
         """Have the leader tell its commit position, and take its snapshot if it has none."""
         writer, views = split.writer, self._runner.views
-        split.demand, known = self._demand.number, views.progress.committed_sequence
+        demand, known = self._demand.number, views.progress.committed_sequence
         if split.is_repeatable:
             yield Run(writer, (lock_query(tables) if split.has_snapshot else snapshot_query(tables),))
-            split.locked |= tables
-            split.has_snapshot = True
+            split.on_locked(tables, proves_snapshot=True)
         else:
             yield AskPosition(writer, self._positions)
         if writer.term != views.current.term or not writer.committed_sequence:
             raise _InDoubt("the leader has changed")
         # This node may know of more commits than a leader that is deposed, or whose own disk is slow.
-        split.ceiling = max(writer.committed_sequence, known)
+        split.on_ceiling(max(writer.committed_sequence, known), demand=demand)
         self._runner.consistency.on_position(split.ceiling)
 
     async def _read(self, read: Statement, request: Request, sql: bytes) -> bool:

@@ -1,12 +1,35 @@
-"""The local part of a split transaction knows its tables, and where its two snapshots lie."""
+"""The local part of a split transaction knows its tables, and where its two snapshots lie.
+
+Only its events, the methods `on_...`, change it:
+
+    UNOPENED --on_opening--> OPENING --on_ceiling--> OPEN --on_closed--> CLOSED
+        ^------on_closed-------'
+"""
 
 from collections.abc import Set
 from dataclasses import dataclass, field
+from enum import Enum, auto
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.proxy.backend.connection import BackendConnection
 
-NO_TABLES: frozenset[TableName] = frozenset()
+_NO_TABLES: frozenset[TableName] = frozenset()
+
+
+class LocalPhase(Enum):
+    """These values say how far the transaction on the local server has come."""
+
+    UNOPENED = auto()
+    """The local server has no transaction, and all reads so far have run on the leader."""
+    OPENING = auto()
+    """The local transaction is beginning, which fixes the floor. The ceiling is not known yet."""
+    OPEN = auto()
+    """The local server may serve the tables that have not changed between the floor and the ceiling."""
+    CLOSED = auto()
+    """The local transaction has ended, and no other takes its place. Locks may still be owed."""
+
+
+_IN_TRANSACTION = (LocalPhase.OPEN, LocalPhase.OPENING)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -24,7 +47,7 @@ class LocalPart:
         ceiling: a GTID sequence after which the snapshots include nothing; 0 until both are taken.
         demand: `LockDemand.number` before the leader told that sequence.
         has_snapshot: whether the leader is known to have taken its snapshot.
-        is_open: whether the local transaction has begun, and has not ended.
+        phase: how far the local transaction has come.
         same: the tables that are the same in both snapshots; none in READ COMMITTED.
         locked: the tables whose metadata locks the leader's transaction holds.
         owed: the tables that were read locally without such a lock.
@@ -41,17 +64,43 @@ class LocalPart:
     ceiling: int = 0
     demand: int = 0
     has_snapshot: bool = False
-    is_open: bool = False
+    phase: LocalPhase = LocalPhase.UNOPENED
     same: set[TableName] = field(default_factory=set)
     locked: set[TableName] = field(default_factory=set)
     owed: set[TableName] = field(default_factory=set)
-    fresh: Set[TableName] = NO_TABLES
+    fresh: Set[TableName] = _NO_TABLES
     owed_since: int = 0
     is_overtaken: bool = False
+
+    @property
+    def is_open(self) -> bool:
+        """Return whether the local transaction has begun, and has not ended."""
+        return self.phase in _IN_TRANSACTION
 
     def qualified(self, table: TableName) -> TableName:
         """Return a table's name with its schema."""
         return table if table.schema else TableName(self.schema, table.name)
+
+    def on_opening(self, floor: int) -> None:
+        """Note that the local transaction is about to begin, on a server that has applied the floor."""
+        assert self.phase is LocalPhase.UNOPENED
+        self.phase, self.floor = LocalPhase.OPENING, floor
+
+    def on_ceiling(self, ceiling: int, *, demand: int) -> None:
+        """Note the ceiling, which each read in READ COMMITTED renews, and the demand from before it."""
+        assert self.is_open
+        self.phase, self.ceiling, self.demand = LocalPhase.OPEN, ceiling, demand
+
+    def on_locked(self, tables: Set[TableName], *, proves_snapshot: bool = False) -> None:
+        """Note that a query on the leader has locked these tables, and perhaps taken the snapshot."""
+        self.locked |= tables
+        self.has_snapshot |= proves_snapshot
+
+    def on_admitted(self, tables: Set[TableName]) -> None:
+        """Note that a read of these tables may be local, which in REPEATABLE READ holds for later ones."""
+        assert self.phase is LocalPhase.OPEN
+        if self.is_repeatable:
+            self.same |= tables
 
     def on_owed(self, tables: Set[TableName]) -> None:
         """Note that a local read is about to use tables without their locks on the leader."""
@@ -60,12 +109,16 @@ class LocalPart:
         self.owed |= tables
         self.fresh = tables
 
+    def on_read(self) -> None:
+        """Note that the client gets a local read's response, so the debts of that read stand."""
+        self.fresh = _NO_TABLES
+
     def on_unread(self) -> None:
         """Forget the debts of a read whose response the client has not got."""
         if self.fresh:
             self.owed -= self.fresh
             self.same -= self.fresh
-            self.fresh = NO_TABLES
+            self.fresh = _NO_TABLES
 
     def on_paid(self, tables: Set[TableName], *, is_overtaken: bool) -> None:
         """Note that owed locks are taken, or never will be."""
@@ -73,7 +126,11 @@ class LocalPart:
         self.locked |= tables
         self.is_overtaken |= is_overtaken
 
+    def on_deadlock(self) -> None:
+        """Note that a query of the proxy has met a deadlock, which ends the transaction and its locks."""
+        self.is_overtaken = True
+
     def on_closed(self) -> None:
         """Note that the local transaction has ended."""
-        self.is_open = False
+        self.phase = LocalPhase.CLOSED if self.ceiling else LocalPhase.UNOPENED
         self.same.clear()

@@ -12,7 +12,7 @@ from wolfscale.proxy.rules.statement import Kind, Statement, Trait
 from wolfscale.proxy.sql.set_statement import CHARACTERISTICS, Scope
 from wolfscale.proxy.state.prepared_statement import Prepared
 from wolfscale.proxy.state.settings_journal import SettingsJournal
-from wolfscale.proxy.state.transaction.local_part import NO_TABLES, LocalPart
+from wolfscale.proxy.state.transaction.local_part import LocalPart
 from wolfscale.proxy.state.transaction.record import Record
 from wolfscale.proxy.state.transaction.response import MAY_ROLL_BACK, Response, rows_prove_snapshot
 from wolfscale.proxy.state.transaction.states import (
@@ -279,8 +279,7 @@ def _after_first_read(state: State, response: Response, read: Statement, local: 
 def _note_leader_read(local: LocalPart, response: Response) -> None:
     read = response.statement
     if read.reads and response.error is None:
-        local.locked |= read.reads
-        local.has_snapshot |= response.rows > 0 and rows_prove_snapshot(read)
+        local.on_locked(read.reads, proves_snapshot=response.rows > 0 and rows_prove_snapshot(read))
 
 
 def _outside_transaction(state: State, response: Response) -> State:
@@ -312,7 +311,7 @@ def _after_replica(state: State, response: Response) -> State:
     """Return the state after a response of the local server."""
     statement = response.statement
     if isinstance(state, Split):
-        state.local.fresh = NO_TABLES
+        state.local.on_read()
         return state if state.before is None else replace(state, before=None)
     if not (isinstance(state, ReadOnly) or (statement.read_only_start and response.in_trans)):
         return state
