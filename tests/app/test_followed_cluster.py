@@ -47,7 +47,7 @@ class Node:
         self.asked.append(name)
         if not self.answers:
             await trio.sleep_forever()
-        return []
+        return False if name == "is_applying_blocked" else []
 
     async def lose(self) -> None:
         self.up = False

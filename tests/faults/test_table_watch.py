@@ -11,6 +11,7 @@ from wolfscale.app.proxies.split import table_watch
 from wolfscale.app.proxies.split.table_watch import TableWatch
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.proxy.cluster.node_calls import NodeCalls
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
 from wolfscale.proxy.cluster.table_changes import TableChanges
 from wolfscale.proxy.cluster.view import View, Views
@@ -52,7 +53,7 @@ async def test_table_is_unchanged_unless_a_commit_reaches_it(monkeypatch):
             return msgspec.to_builtins(response)
 
         watch = TableWatch(member.log, member.database.query, ask_visible, views, numbers)
-        proxies = TableChanges(ask, numbers), TableChanges(ask)
+        proxies = TableChanges(NodeCalls(ask), numbers), TableChanges(NodeCalls(ask))
 
         async def unchanged(*between):
             before = rig.log.newest_sequence()

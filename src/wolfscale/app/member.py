@@ -44,6 +44,7 @@ from wolfscale.app.observation.metrics.registry import build_registry
 from wolfscale.app.observation.recorder import Recorder
 from wolfscale.app.peer_streams import PeerStreams
 from wolfscale.app.proxies.account_lookup import AccountLookup
+from wolfscale.app.proxies.call_handlers import call_handlers
 from wolfscale.app.proxies.descriptor_passing import DescriptorPassing
 from wolfscale.app.proxies.error_calls import ErrorCalls
 from wolfscale.app.proxies.global_settings import GlobalSettingCalls
@@ -234,13 +235,9 @@ class _Member:
             visible = VisibleCalls(node, parts.database, parts.lifecycle)
             procedures = ProcedureCalls(node, parts.lifecycle, parts.database)
             if memory is not None:
-                self._workers = Workers(
-                    config=config,
-                    count=sizes.workers,
-                    secret=secret,
-                    listener=bind_clients(config.proxy.bind_address),
-                    publisher=publisher,
-                    numbers_descriptor=memory,
+                tables = TableWatch(node.log, parts.database.query, visible.ask, publisher.views, numbers)
+                handlers = call_handlers(
+                    views=publisher.views,
                     accounts=accounts,
                     intents=intents,
                     procedures=procedures,
@@ -248,11 +245,22 @@ class _Member:
                     settings=GlobalSettingCalls(node, parts.lifecycle),
                     sessions=SessionCalls(node, parts.lifecycle, callers),
                     statements=self._statements,
-                    tables=TableWatch(node.log, parts.database.query, visible.ask, publisher.views, numbers),
+                    tables=tables,
                     locks=self._locks,
                     ids=self._ids,
-                    questions=NodeQueries(self._status.status, self._gateway.confirmed_sequence),
+                    queries=NodeQueries(self._status.status, self._gateway.confirmed_sequence),
                     log=node.log,
+                )
+                self._workers = Workers(
+                    config=config,
+                    count=sizes.workers,
+                    secret=secret,
+                    listener=bind_clients(config.proxy.bind_address),
+                    publisher=publisher,
+                    numbers_descriptor=memory,
+                    handlers=handlers,
+                    callers=callers,
+                    tables=tables,
                     descriptor_passing=DescriptorPassing(node, sizes.workers),
                 )
                 node.handle_stream("watch", self._workers.watch)

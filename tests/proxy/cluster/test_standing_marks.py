@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 
+from wolfscale.proxy.cluster.node_calls import NodeCalls
 from wolfscale.proxy.cluster.standing_marks import (
     FEW_STATEMENTS,
     MAX_SECONDS,
@@ -43,7 +44,7 @@ class _Node:
 @asynccontextmanager
 async def running() -> AsyncIterator[tuple[_Node, StandingMarks]]:
     node = _Node()
-    marks = StandingMarks(node.ask)
+    marks = StandingMarks(NodeCalls(node.ask))
     async with trio.open_nursery() as nursery:
         nursery.start_soon(marks.run)
         yield node, marks

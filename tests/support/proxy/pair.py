@@ -38,6 +38,7 @@ from wolfscale.proxy.cluster.accounts import Account, parse_accounts
 from wolfscale.proxy.cluster.confirmed_socket import ConfirmedChannel
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.limits import SessionLimits
+from wolfscale.proxy.cluster.node_calls import NodeCalls
 from wolfscale.proxy.cluster.processes import NodeProcesses, Processes, merged
 from wolfscale.proxy.cluster.statement_rows import statement_rows
 from wolfscale.proxy.cluster.statement_totals import Entry
@@ -215,7 +216,7 @@ class Cluster:
             server_connections=server_connections,
             reuse_connections=reuse_connections,
         )
-        self.tables = TableChanges(_without_log)
+        self.tables = TableChanges(NodeCalls(_without_log))
         self.intents: list[tuple[str, int]] = []
         self.address = ("127.0.0.1", 0)
         self.ids_given = 0

@@ -96,7 +96,7 @@ class ClusterTarget:
         session = {"connection_id": connection.connection_id, "term": self._terms.get(connection, -1)}
         with _as_lost():
             named = None if tables is None else list(tables)
-            await self._cluster.control.request("intent_begin", tables=named, **session)
+            await self._cluster.control.set_mark(tables=named, **session)
         finished = False
         try:
             yield
@@ -108,7 +108,7 @@ class ClusterTarget:
             # If this call fails, the leader sees by itself when the session has ended.
             deadline = trio.current_time() + CALL_SECONDS
             with trio.CancelScope(shield=True, deadline=deadline), suppress(WolfScaleError):
-                await self._cluster.control.request("intent_end", finished=finished, **session)
+                await self._cluster.control.clear_mark(finished=finished, **session)
 
     async def checked(self, connection: Connection, ddl: str) -> str:
         """Apply the proxy's refusals and rewrites; see `Target.checked`."""
@@ -136,7 +136,7 @@ class ClusterTarget:
         await leader_address(self._cluster)
         advice = "upgrade all members and standalone proxies first"
         try:
-            releases = await self._cluster.control.request("releases")
+            releases = await self._cluster.control.releases()
         except WolfScaleError as error:
             raise ImportFailed(f"the members' releases are not known ({error}); {advice}") from error
         if older := sorted(

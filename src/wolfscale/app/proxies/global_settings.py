@@ -74,7 +74,7 @@ class GlobalSettingCalls:
         call = RecordCall(term=term, names=list(names), defaults=list(defaults), user=user)
         await self._node.call(None, RECORD, msgspec.msgpack.encode(call), timeout=CALL_SECONDS)
 
-    async def change(self, call: ChangeCall) -> tuple[int, str, str] | None:
+    async def change(self, *, term: int, values: dict[str, str], user: str) -> tuple[int, str, str] | None:
         """Ask the leader's node to set global variables on all nodes.
 
         Returns:
@@ -83,6 +83,7 @@ class GlobalSettingCalls:
         Raises:
             RpcUnavailable, RpcUncertain, RpcFailed: the values may not have been recorded.
         """
+        call = ChangeCall(term=term, values=values, user=user)
         refusal = await self._node.call(None, CHANGE, msgspec.msgpack.encode(call), timeout=CALL_SECONDS)
         return msgspec.msgpack.decode(refusal, type=tuple[int, str, str]) if refusal else None
 

@@ -52,7 +52,7 @@ class IntentCalls:
             node.handle_rpc(END, self._on_end)
 
     async def begin(
-        self, connection_id: int, *, term: int, tables: Iterable[Sequence[str]] | None = None
+        self, connection_id: int, *, term: int = 0, tables: Iterable[Sequence[str]] | None = None
     ) -> None:
         """Have the leader persist its DDL-in-progress marker; the statement may be sent only afterwards.
 
@@ -62,7 +62,7 @@ class IntentCalls:
         names = None if tables is None else [TableName(str(schema), str(name)) for schema, name in tables]
         await self._call(BEGIN, IntentCall(connection_id=connection_id, term=term, tables=names))
 
-    async def end(self, connection_id: int, *, term: int, finished: bool) -> None:
+    async def end(self, connection_id: int, *, term: int = 0, finished: bool) -> None:
         """Report to the leader that a statement under its DDL-in-progress marker has ended.
 
         Raises:

@@ -47,12 +47,13 @@ class ProcedureCalls:
         self._one_at_a_time = trio.Lock()
         node.handle_rpc(IS_STATELESS, self._on_call)
 
-    async def is_stateless(self, call: ProcedureCall) -> bool:
+    async def is_stateless(self, *, term: int, procedure: TableName) -> bool:
         """Ask the leader whether a procedure is stateless by the present definitions.
 
         Raises:
             RpcUnavailable, RpcUncertain, RpcFailed: the leader cannot tell now.
         """
+        call = ProcedureCall(term=term, procedure=procedure)
         reply = await self._node.call(None, IS_STATELESS, msgspec.msgpack.encode(call), timeout=CALL_SECONDS)
         return msgspec.msgpack.decode(reply, type=bool)
 

@@ -114,7 +114,7 @@ async def _run(options: WorkerOptions) -> None:
             nursery.start_soon(_drain_on_sigterm, listener)
             await listener.serve([clients])
             # The node ends this process, and with it other nodes' sessions, once it no longer leads.
-            await control.request("drained")
+            await control.report_drained()
     except* ControlLost:
         log.debug("the node is gone")
 
@@ -143,7 +143,7 @@ async def _report(control: ControlClient, statistics: Statistics) -> None:
         if statistics != reported:
             with contextlib.suppress(ControlLost):
                 now = copy.copy(statistics)
-                await control.request("report", counters=now.as_dict())
+                await control.report_counters(now.as_dict())
                 reported = now
         await sleep_aligned(REPORT_SECONDS)
 
@@ -169,7 +169,7 @@ async def _report_peers(control: ControlClient, sessions: PeerSessions) -> None:
         await sessions.changes.wait_until(lambda seen=reported: sessions.open != seen)  # type: ignore[misc]
         with contextlib.suppress(ControlLost):
             now = sessions.open
-            await control.request("peer_sessions", open=now)
+            await control.report_peer_sessions(now)
             reported = now
         await trio.sleep(REPORT_SECONDS)
 

@@ -11,44 +11,28 @@ import subprocess
 import sys
 from collections import Counter
 from contextlib import nullcontext
-from typing import Any
 
-import msgspec
 import trio
 
 from wolfscale import logs
 from wolfscale.api.models import ProxyStatus
 from wolfscale.app.child_messages import encoded
 from wolfscale.app.node.identity import certificate_files
-from wolfscale.app.node.ids import NodeIds
-from wolfscale.app.proxies.account_lookup import AccountLookup
 from wolfscale.app.proxies.client_tls import prepare
 from wolfscale.app.proxies.descriptor_passing import DescriptorPassing
-from wolfscale.app.proxies.error_calls import ErrorCalls
-from wolfscale.app.proxies.global_settings import ChangeCall, GlobalSettingCalls
-from wolfscale.app.proxies.intent_calls import IntentCalls
-from wolfscale.app.proxies.node_queries import NodeQueries
-from wolfscale.app.proxies.procedure_calls import ProcedureCall, ProcedureCalls
-from wolfscale.app.proxies.session_calls import SessionCalls
-from wolfscale.app.proxies.split.lock_calls import LockCalls
 from wolfscale.app.proxies.split.table_watch import TableWatch
 from wolfscale.app.proxies.tls_settings import tls_options
 from wolfscale.app.proxies.views import ViewPublisher
 from wolfscale.app.proxies.worker_options import WorkerOptions
 from wolfscale.changes import Changes
 from wolfscale.config import Config, parse_address
-from wolfscale.errors import WolfScaleError
-from wolfscale.mysql.changed_tables import TableName
-from wolfscale.proxy.cluster.control_stream import serve_control
-from wolfscale.proxy.cluster.error_reports import ErrorReport
-from wolfscale.proxy.cluster.kill_calls import KillCall
+from wolfscale.proxy.cluster.control_stream import Caller, serve_control
+from wolfscale.proxy.cluster.declared_calls import Handlers
 from wolfscale.proxy.cluster.limits import DRAIN_SECONDS
+from wolfscale.proxy.cluster.node_calls import NodeCalls
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.session.ids import WORKERS
-from wolfscale.replication.log.interface import ReplicatedLog
-from wolfscale.replication.log.written_groups import groups_written, is_written
 from wolfscale.replication.mariadb.children import Child, spawn
-from wolfscale.statement_report import StatementOrder, StatementSource
 
 log = logs.logger("wolfscale.app.workers")
 
@@ -94,18 +78,9 @@ class Workers:
         publisher: the source of the views that the workers are sent; the caller runs it.
         numbers_descriptor: the memory that the workers share with this process, which has slot 0; `run`
             closes the descriptor.
-        accounts: the handler of account lookups.
-        intents: the RPCs that set and clear the leader's intent mark.
-        procedures: the RPC that asks the leader whether a procedure is stateless.
-        errors: the RPC that reports errors which may show damage.
-        settings: the RPCs that replicate SET GLOBAL.
-        sessions: the RPCs for KILL and the process list, which query the workers.
-        statements: the source of the cluster's statistics by digest.
+        handlers: the handlers of the calls that any proxy may send.
+        callers: a set that holds a caller for each proxy while it follows this node.
         tables: the publisher of the changes of tables; `run` runs it.
-        locks: the RPCs about the locks that split transactions owe.
-        ids: the generator of unique ids.
-        questions: the handler of queries for the commit position and the member list.
-        log: the replicated log, which shows what a former leader committed.
         descriptor_passing: the sender of other nodes' sessions to the workers; `run` closes it.
 
     Raises:
@@ -121,18 +96,9 @@ class Workers:
         listener: socket.socket,
         publisher: ViewPublisher,
         numbers_descriptor: int,
-        accounts: AccountLookup,
-        intents: IntentCalls,
-        procedures: ProcedureCalls,
-        errors: ErrorCalls,
-        settings: GlobalSettingCalls,
-        sessions: SessionCalls,
-        statements: StatementSource,
+        handlers: Handlers,
+        callers: set[Caller],
         tables: TableWatch,
-        locks: LockCalls,
-        ids: NodeIds,
-        questions: NodeQueries,
-        log: ReplicatedLog,
         descriptor_passing: DescriptorPassing,
     ) -> None:
         self._config = config
@@ -141,19 +107,10 @@ class Workers:
         self._listener = listener
         self._publisher = publisher
         self._numbers_descriptor = numbers_descriptor
-        self._accounts = accounts
-        self._intents = intents
-        self._procedures = procedures
-        self._errors = errors
-        self._settings = settings
-        self._sessions = sessions
-        self._statements = statements
+        self._handlers = handlers
+        self._callers = callers
         self._places: set[int] = set()
         self._tables = tables
-        self._locks = locks
-        self._ids = ids
-        self._queries = questions
-        self._log = log
         self._descriptor_passing = descriptor_passing
         self._reports: dict[int, dict[str, int]] = {}
         self._past: Counter[str] = Counter()
@@ -291,9 +248,6 @@ class Workers:
         await self._serve(REMOTE, stream)
 
     async def _serve(self, number: int, stream: trio.abc.Stream) -> None:
-        async def handle(name: str, arguments: dict[str, Any]) -> Any:
-            return await self._handle(number, name, arguments)
-
         # Workers that share a slot would issue the same session ids, so they share only when slots run out.
         place = next((place for place in range(WORKERS) if place not in self._places), WORKERS - 1)
         self._places.add(place)
@@ -304,10 +258,10 @@ class Workers:
                 await serve_control(
                     stream,
                     publisher.remote_views if remote else publisher.views,
-                    handle,
+                    (self._handlers if remote else self._handlers_of(number)).handle,
                     place=place,
                     process=None if remote else number + 1,
-                    callers=self._sessions.workers,
+                    callers=self._callers,
                     pause_seconds=REMOTE_PAUSE_SECONDS if remote else 0.0,
                 )
         except* ControlLost as group:
@@ -315,106 +269,20 @@ class Workers:
         finally:
             self._places.discard(place)
 
-    async def _handle(self, number: int, name: str, arguments: dict[str, Any]) -> Any:
-        match name:
-            case "accounts":
-                return await self._accounts.accounts(str(arguments["user"]))
-            case "table_changes":
-                return await self._tables.changes(arguments["after"], int(arguments["through"]))
-            case "table_sources":
-                return await self._tables.sources(msgspec.convert(arguments["tables"], list[TableName]))
-            case "lock_tables":
-                await self._locks.lock_tables(term=int(arguments["term"]), begins=bool(arguments["begins"]))
-            case "is_overtaken":
-                return await self._locks.is_overtaken(
-                    term=int(arguments["term"]), tables=arguments["tables"], after=int(arguments["after"])
-                )
-            case "ids":
-                return await self._ids.take(int(arguments["count"]))
-            case "follow_server":
-                self._publisher.views.on_waits_for_server()
-            case "read_position":
-                return await self._queries.read_position()
-            case "is_written":
-                return await is_written(
-                    self._log, term=int(arguments["term"]), sequence=int(arguments["sequence"])
-                )
-            case "groups_written" | "groups_written_by_unknown":
-                return await groups_written(
-                    self._log,
-                    term=int(arguments["term"]),
-                    thread_id=int(arguments["thread_id"]),
-                    after=int(arguments["after"]),
-                    definition=bool(arguments.get("definition")),
-                    marked=bool(arguments.get("marked")),
-                )
-            case "spread_settings":
-                await self._settings.spread(
-                    term=int(arguments["term"]),
-                    names=arguments["names"],
-                    defaults=arguments["defaults"],
-                    user=str(arguments["user"]),
-                )
-            case "change_settings":
-                return await self._settings.change(msgspec.convert(arguments, ChangeCall))
-            case "kill":
-                call = msgspec.convert(arguments["call"], KillCall)
-                return msgspec.to_builtins(await self._sessions.kill(call))
-            case "interrupt":
-                return await self._sessions.interrupt(
-                    int(arguments["connection_id"]),
-                    leader=bool(arguments["leader"]),
-                    term=int(arguments["term"]),
-                    connection=bool(arguments["connection"]),
-                )
-            case "interrupt_at":
-                return await self._sessions.interrupt_at(
-                    str(arguments["address"]),
-                    int(arguments["connection_id"]),
-                    connection=bool(arguments["connection"]),
-                )
-            case "report_error":
-                await self._errors.report(msgspec.convert(arguments["report"], ErrorReport))
-            case "is_applying_blocked":
-                return await self._sessions.is_applying_blocked()
-            case "sessions":
-                return await self._sessions.listed()
-            case "processes":
-                described = bool(arguments.get("described"))
-                return msgspec.to_builtins(await self._sessions.processes(described=described))
-            case "statements":
-                order = StatementOrder(arguments["order"])
-                return await self._statements.statements(order, int(arguments["limit"]), arguments["user"])
-            case "settings":
-                return await self._settings.listed()
-            case "members":
-                return self._queries.members()
-            case "releases":
-                return self._queries.releases()
-            case "intent_begin":
-                await self._intents.begin(
-                    int(arguments["connection_id"]),
-                    term=int(arguments.get("term", 0)),
-                    tables=arguments.get("tables"),
-                )
-            case "intent_end":
-                await self._intents.end(
-                    int(arguments["connection_id"]),
-                    term=int(arguments.get("term", 0)),
-                    finished=bool(arguments["finished"]),
-                )
-            case "is_stateless":
-                return await self._procedures.is_stateless(msgspec.convert(arguments, ProcedureCall))
-            case "report" if number != REMOTE:
-                self._reports[number] = {str(key): int(value) for key, value in arguments["counters"].items()}
-                self._publisher.local_reads.note(self.status().counters)
-            case "peer_sessions" if number != REMOTE:
-                self._descriptor_passing.note(number, int(arguments["open"]))
-            case "drained" if number != REMOTE:
-                self._drained.add(number)
-                self._ends.notify()
-            case _:
-                raise WolfScaleError(
-                    f"this node knows no request {name!r}: worker and node differ in version"
-                )
-        return None
+    def _handlers_of(self, number: int) -> Handlers:
+        def on_counters(counters: dict[str, int]) -> None:
+            self._reports[number] = counters
+            self._publisher.local_reads.note(self.status().counters)
+
+        def on_peer_sessions(open: int) -> None:
+            self._descriptor_passing.note(number, open)
+
+        def on_drained() -> None:
+            self._drained.add(number)
+            self._ends.notify()
+
+        handlers = Handlers(self._handlers)
+        handlers.add(NodeCalls.report_counters, on_counters)
+        handlers.add(NodeCalls.report_peer_sessions, on_peer_sessions)
+        handlers.add(NodeCalls.report_drained, on_drained)
+        return handlers

@@ -47,8 +47,8 @@ async def run_on_leader(config: Config, work: Callable[[Connection], Awaitable[S
         connection = await Connection.connect(user=account.user, password=account.password, stream=stream)
         async with connection:
             statements = await work(connection)
-            connection_id, request = connection.connection_id, cluster.control.request
-            await request("intent_begin", connection_id=connection_id)
+            connection_id, node = connection.connection_id, cluster.control
+            await node.set_mark(connection_id)
             finished = False
             try:
                 for statement in statements:
@@ -56,7 +56,7 @@ async def run_on_leader(config: Config, work: Callable[[Connection], Awaitable[S
                 finished = True
             finally:
                 with trio.CancelScope(shield=True, deadline=trio.current_time() + WAIT_SECONDS):
-                    await request("intent_end", connection_id=connection_id, finished=finished)
+                    await node.clear_mark(connection_id, finished=finished)
         nursery.cancel_scope.cancel()
 
 

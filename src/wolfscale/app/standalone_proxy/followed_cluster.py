@@ -22,6 +22,7 @@ from wolfscale.node.errors import NodeError, StreamRefused
 from wolfscale.node.membership.takeover import TERM_GAP
 from wolfscale.node.peers.dialer import Dialer
 from wolfscale.proxy.cluster.control_stream import ControlClient, Handler
+from wolfscale.proxy.cluster.declared_calls import DECLARATIONS, OnNewTerm
 from wolfscale.proxy.cluster.isolation import Contact, Isolation
 from wolfscale.proxy.cluster.kill_calls import Killed
 from wolfscale.proxy.cluster.reader_choice import (
@@ -51,12 +52,6 @@ POLL_SECONDS = 0.5
 QUERY_SECONDS = 2.0
 RESPONSE_SECONDS = 5.0
 """A node that does not respond for this long counts as hung, and is dropped until it responds again."""
-_REPEATED = frozenset(
-    {"accounts", "groups_written", "groups_written_by_unknown", "ids", "is_written", "read_position"}
-)
-"""Any node can handle these requests, and repeating one on a second node is harmless."""
-_OF_ONE_TERM = frozenset({"intent_begin", "intent_end", "lock_tables", "spread_settings", "change_settings"})
-"""Only the leader of the term that these requests name can execute them."""
 
 
 class FollowedControl(ControlClient):
@@ -77,16 +72,13 @@ class FollowedControl(ControlClient):
         self._asked = asked
 
     async def request(self, name: str, **arguments: Any) -> Any:
-        """Send a request to the node, and retry or fail a term-sensitive request if the term ends first.
-
-        `_REPEATED` lists the requests that are retried, and `_OF_ONE_TERM` those that fail. See
-        `Caller.request`.
-        """
-        if name not in _REPEATED and name not in _OF_ONE_TERM:
+        """Send a request to the node, and do as its declaration says if the term ends first."""
+        on_new_term = DECLARATIONS[name].on_new_term
+        if on_new_term is OnNewTerm.WAIT:
             return await super().request(name, **arguments)
         with self._cluster_views.while_term_lasts():
             return await super().request(name, **arguments)
-        if name in _OF_ONE_TERM:
+        if on_new_term is OnNewTerm.FAIL:
             raise ControlLost(f"the leader changed before the node answered {name}")
         return await self._asked().request(name, **arguments)
 

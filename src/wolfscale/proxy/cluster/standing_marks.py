@@ -5,7 +5,7 @@ stays for a moment after its statement, for the next statement on the same conne
 """
 
 import contextlib
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
@@ -13,6 +13,7 @@ import trio
 
 from wolfscale.changes import Changes
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.proxy.cluster.node_calls import NodeCalls
 from wolfscale.proxy.errors import ControlLost
 
 STANDING_SECONDS = 0.05
@@ -24,9 +25,6 @@ next statement wait for lagging followers.
 FEW_STATEMENTS = 12
 MAX_SECONDS = 0.5
 """An intent mark older than this ends with its statement, however few statements it has served."""
-
-Ask = Callable[..., Awaitable[object]]
-"""This function sends a request to the node, as `Caller.request` does."""
 
 _Key = tuple[int, int]
 """An intent mark is identified by the term and by the id of the connection to that term's leader."""
@@ -44,8 +42,8 @@ class _Mark:
 class StandingMarks:
     """This object holds one worker's intent marks, and ends each shortly after its last statement."""
 
-    def __init__(self, ask: Ask) -> None:
-        self._ask = ask
+    def __init__(self, node: NodeCalls) -> None:
+        self._node = node
         self._marks: dict[_Key, _Mark] = {}
         self._changes = Changes()
 
@@ -63,7 +61,7 @@ class StandingMarks:
             await self._end(term, connection_id)
         began = trio.current_time()
         named = {} if tables is None else {"tables": sorted(tables)}
-        await self._ask("intent_begin", connection_id=connection_id, term=term, **named)
+        await self._node.set_mark(connection_id, term=term, **named)
         self._marks[term, connection_id] = _Mark(began, tables)
 
     async def end(self, connection_id: int, term: int, *, finished: bool) -> None:
@@ -80,7 +78,7 @@ class StandingMarks:
                 self._keep((term, connection_id), mark)
                 return
         self._marks.pop((term, connection_id), None)
-        await self._ask("intent_end", connection_id=connection_id, term=term, finished=finished)
+        await self._node.clear_mark(connection_id, term=term, finished=finished)
 
     def can_lend(self, connection_id: int, term: int) -> bool:
         """Return whether a connection's mark is on disk, unused, recent, and covers any statement."""
@@ -128,4 +126,4 @@ class StandingMarks:
     async def _end(self, term: int, connection_id: int) -> None:
         # If this request is lost, the leader's node still finds the marks of sessions that are gone.
         with contextlib.suppress(ControlLost):
-            await self._ask("intent_end", connection_id=connection_id, term=term, finished=True)
+            await self._node.clear_mark(connection_id, term=term, finished=True)

@@ -8,7 +8,7 @@ import trio
 
 from wolfscale.changes import Changes
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.proxy.cluster.standing_marks import Ask
+from wolfscale.proxy.cluster.node_calls import NodeCalls
 from wolfscale.proxy.errors import ControlLost
 
 MAX_PROCEDURES = 1 << 14
@@ -20,8 +20,8 @@ RETRY_SECONDS = 1.0
 class StatelessProcedures:
     """This object holds one worker's knowledge of procedures, which all its sessions share."""
 
-    def __init__(self, ask: Ask) -> None:
-        self._ask = ask
+    def __init__(self, node: NodeCalls) -> None:
+        self._node = node
         self._as_of = (0, 0)
         """These are the newest term and version of the definitions that any session has seen."""
         self._is_stateless: dict[TableName, bool] = {}
@@ -53,8 +53,8 @@ class StatelessProcedures:
             # If the version changes meanwhile, the response goes into a dictionary that is no longer used.
             procedure, known, began = next(iter(self._wanted)), self._is_stateless, trio.current_time()
             try:
-                response = await self._ask("is_stateless", term=self._as_of[0], procedure=procedure)
-                known[procedure], pause = bool(response), PAUSE_FACTOR * (trio.current_time() - began)
+                response = await self._node.is_stateless(term=self._as_of[0], procedure=procedure)
+                known[procedure], pause = response, PAUSE_FACTOR * (trio.current_time() - began)
             except ControlLost:
                 pause = RETRY_SECONDS
             del self._wanted[procedure]

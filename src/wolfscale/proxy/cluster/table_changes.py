@@ -10,14 +10,17 @@ with the response to each of its requests.
 import zlib
 from collections.abc import Iterable
 from time import monotonic, monotonic_ns
+from typing import TYPE_CHECKING
 
 import msgspec
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.proxy.cluster.follow_requests import FollowRequests
 from wolfscale.proxy.cluster.shared_numbers import TABLE_SLOTS, SharedNumbers
-from wolfscale.proxy.cluster.standing_marks import Ask
 from wolfscale.proxy.errors import ControlLost
+
+if TYPE_CHECKING:
+    from wolfscale.proxy.cluster.node_calls import NodeCalls
 
 WATCH_SECONDS = 1.0
 """A node keeps publishing for this long after a request."""
@@ -106,7 +109,7 @@ class TableChanges(PublishedChanges):
     """A proxy has one of these objects for each node, and asks the node for what is missing.
 
     Args:
-        ask: the function that sends a request to the node.
+        node: the sender of calls to the node.
         numbers: the memory that the node shares with this process, or None.
 
     Attributes:
@@ -114,20 +117,20 @@ class TableChanges(PublishedChanges):
     """
 
     __slots__ = (
-        "_ask",
         "_forgotten",
         "_is_shared",
         "_missed",
+        "_node",
         "_sources",
         "_sources_at",
         "_watched_until",
         "requests",
     )
 
-    def __init__(self, ask: Ask, numbers: SharedNumbers | None = None) -> None:
+    def __init__(self, node: "NodeCalls", numbers: SharedNumbers | None = None) -> None:
         super().__init__(numbers or SharedNumbers())
         self.requests = FollowRequests(self.catch_up)
-        self._ask = ask
+        self._node = node
         self._is_shared = numbers is not None
         self._watched_until = 0.0
         self._sources: dict[TableName, Slots] = {}
@@ -151,13 +154,12 @@ class TableChanges(PublishedChanges):
         """
         asked_at, after = monotonic(), None if self._is_shared else self.examined
         try:
-            response = await self._ask("table_changes", after=after, through=sequence)
+            news = await self._node.table_changes(after=after, through=sequence)
         except ControlLost:
             self._missed = max(self._missed, sequence)
             raise
         self._watched_until = asked_at + WATCH_SECONDS
-        if response is not None:
-            news = msgspec.convert(response, News)
+        if news is not None:
             self._forgotten = max(self._forgotten, news.forgotten)
             for slot, changed_at in news.changed:
                 self.note_change(slot, changed_at)
@@ -185,7 +187,7 @@ class TableChanges(PublishedChanges):
         Raises:
             ControlLost: the node's MariaDB cannot tell now.
         """
-        sources = msgspec.convert(await self._ask("table_sources", tables=tables), Sources)
+        sources = await self._node.table_sources(tables)
         if sources.barrier != self._sources_at or len(self._sources) > MAX_TABLES:
             self._sources, self._sources_at = {}, sources.barrier
         self._sources.update(zip(tables, sources.slots, strict=True))

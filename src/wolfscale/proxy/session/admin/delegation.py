@@ -1,6 +1,7 @@
 """The proxy passes an administrator's SET GLOBAL to the leader's node, which has the privilege for it."""
 
 from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.own_queries import select
 from wolfscale.mysql.privileges import ADMINISTRATOR_PRIVILEGES
 from wolfscale.proxy.errors import ControlLost, ProxyError
@@ -48,7 +49,7 @@ async def delegate_globals(runner: Runner, statement: Statement) -> bool:
     connections = runner.connections
     term, user = (await connections.leader()).term, connections.user_name
     try:
-        await connections.backends.node.change_settings(term=term, values=values, user=user)
+        refusal = await connections.backends.node.change_settings(term=term, values=values, user=user)
     except ControlLost as error:
         raise ProxyError(
             Errno.UNKNOWN_ERROR,
@@ -56,6 +57,8 @@ async def delegate_globals(runner: Runner, statement: Statement) -> bool:
             f"The cluster has not confirmed the setting ({error}): run the statement again, after any "
             "upgrade of the nodes is complete",
         ) from error
+    if refusal:
+        raise ServerError(*refusal)
     return True
 
 

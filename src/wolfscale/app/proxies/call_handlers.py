@@ -1,0 +1,68 @@
+"""This module names the node's handler for each call that `NodeCalls` declares."""
+
+from functools import partial
+
+from wolfscale.app.node.ids import NodeIds
+from wolfscale.app.proxies.account_lookup import AccountLookup
+from wolfscale.app.proxies.error_calls import ErrorCalls
+from wolfscale.app.proxies.global_settings import GlobalSettingCalls
+from wolfscale.app.proxies.intent_calls import IntentCalls
+from wolfscale.app.proxies.node_queries import NodeQueries
+from wolfscale.app.proxies.procedure_calls import ProcedureCalls
+from wolfscale.app.proxies.session_calls import SessionCalls
+from wolfscale.app.proxies.split.lock_calls import LockCalls
+from wolfscale.app.proxies.split.table_watch import TableWatch
+from wolfscale.proxy.cluster.declared_calls import Handlers
+from wolfscale.proxy.cluster.node_calls import NodeCalls
+from wolfscale.proxy.cluster.view import Views
+from wolfscale.replication.log.interface import ReplicatedLog
+from wolfscale.replication.log.written_groups import groups_written, is_written
+from wolfscale.statement_report import StatementSource
+
+
+def call_handlers(
+    *,
+    views: Views,
+    accounts: AccountLookup,
+    intents: IntentCalls,
+    procedures: ProcedureCalls,
+    errors: ErrorCalls,
+    settings: GlobalSettingCalls,
+    sessions: SessionCalls,
+    statements: StatementSource,
+    tables: TableWatch,
+    locks: LockCalls,
+    ids: NodeIds,
+    queries: NodeQueries,
+    log: ReplicatedLog,
+) -> Handlers:
+    """Return the handlers that serve any proxy; `Workers` adds those for the reports of its own."""
+    handlers = Handlers()
+    handlers.add(NodeCalls.account_rows, accounts.accounts)
+    handlers.add(NodeCalls.ids, ids.take)
+    handlers.add(NodeCalls.members, queries.members)
+    handlers.add(NodeCalls.releases, queries.releases)
+    handlers.add(NodeCalls.read_position, queries.read_position)
+    handlers.add(NodeCalls.follow_server, views.on_waits_for_server)
+    handlers.add(NodeCalls.table_changes, tables.changes)
+    handlers.add(NodeCalls.table_sources, tables.sources)
+    handlers.add(NodeCalls.set_mark, intents.begin)
+    handlers.add(NodeCalls.clear_mark, intents.end)
+    handlers.add(NodeCalls.is_stateless, procedures.is_stateless)
+    handlers.add(NodeCalls.report_table_locks, locks.lock_tables)
+    handlers.add(NodeCalls.is_overtaken, locks.is_overtaken)
+    handlers.add(NodeCalls.is_written, partial(is_written, log))
+    handlers.add(NodeCalls.groups_written_by, partial(groups_written, log))
+    handlers.add(NodeCalls.groups_written_by_unknown, partial(groups_written, log))
+    handlers.add(NodeCalls.settings, settings.listed)
+    handlers.add(NodeCalls.spread_settings, settings.spread)
+    handlers.add(NodeCalls.change_settings, settings.change)
+    handlers.add(NodeCalls.kill, sessions.kill)
+    handlers.add(NodeCalls.interrupt, sessions.interrupt)
+    handlers.add(NodeCalls.interrupt_at, sessions.interrupt_at)
+    handlers.add(NodeCalls.report_error, errors.report)
+    handlers.add(NodeCalls.is_applying_blocked, sessions.is_applying_blocked)
+    handlers.add(NodeCalls.sessions, sessions.listed)
+    handlers.add(NodeCalls.process_list, sessions.processes)
+    handlers.add(NodeCalls.statements, statements.statements)
+    return handlers

@@ -1,0 +1,198 @@
+# mypy: disable-error-code="empty-body"
+"""Each call of a proxy to its node is declared here, and has its handler in `app.proxies.call_handlers`."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any
+
+from wolfscale.mysql.binlog.rows import WrittenGroup
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.proxy.cluster.declared_calls import OnNewTerm, call
+from wolfscale.proxy.cluster.error_reports import ErrorReport
+from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
+from wolfscale.proxy.cluster.processes import Processes
+from wolfscale.proxy.cluster.table_changes import News, Sources
+from wolfscale.statement_report import StatementOrder, StatementReport
+
+Ask = Callable[..., Awaitable[Any]]
+"""This function sends a request to the node, as `Caller.request` does."""
+
+
+class NodeCalls:
+    """This object sends calls to a node. One that raises `ControlLost` may or may not have been executed."""
+
+    def __init__(self, ask: Ask) -> None:
+        self._ask = ask
+
+    async def request(self, name: str, **arguments: Any) -> Any:
+        """Send a request to the node, and return its result as it came."""
+        return await self._ask(name, **arguments)
+
+    @call("accounts", on_new_term=OnNewTerm.REPEAT)
+    async def account_rows(self, user: str) -> list[dict[str, Any]]:
+        """Return the rows of mysql.global_priv that have this user name or none."""
+
+    @call("ids", on_new_term=OnNewTerm.REPEAT)
+    async def ids(self, count: int) -> list[int]:
+        """Return `count` new snowflake ids in ascending order; at most `id_requests.MAX_IDS`."""
+
+    @call("members")
+    async def members(self) -> list[dict[str, str]]:
+        """Return one row for each member of the cluster, as strings by column name."""
+
+    @call("releases")
+    async def releases(self) -> dict[str, str]:
+        """Return each member's version of WolfScale by name; it is empty if the member was never heard."""
+
+    @call("read_position", needs_leader=True, on_new_term=OnNewTerm.REPEAT)
+    async def read_position(self) -> int:
+        """Return the committed GTID sequence, after a majority has confirmed the leader."""
+
+    @call("follow_server")
+    async def follow_server(self) -> None:
+        """Have the node poll its MariaDB's applied position closely for a while."""
+
+    @call("table_changes")
+    async def table_changes(self, after: int | None, through: int) -> News | None:
+        """Have the node publish up to the GTID sequence `through`, and return what came after `after`."""
+
+    @call("table_sources")
+    async def table_sources(self, tables: Sequence[TableName]) -> Sources:
+        """Return the slots in which the changes of these tables are published."""
+
+    @call("intent_begin", needs_leader=True, on_new_term=OnNewTerm.FAIL)
+    async def set_mark(
+        self, connection_id: int, *, term: int = 0, tables: Sequence[TableName] | None = None
+    ) -> None:
+        """Have the leader's node write its intent mark to disk before a statement other than ordinary DML.
+
+        Args:
+            connection_id: the id of the connection to the leader, by which `clear_mark` names the mark.
+            term: that leader's term; 0 stands for any.
+            tables: the tables whose rows the statement may change; None if its text does not show them.
+        """
+
+    @call("intent_end", needs_leader=True, on_new_term=OnNewTerm.FAIL)
+    async def clear_mark(self, connection_id: int, *, term: int = 0, finished: bool) -> None:
+        """Report that the marked statement has ended; `finished` is false if its end was not seen."""
+
+    @call("is_stateless")
+    async def is_stateless(self, *, term: int, procedure: TableName) -> bool:
+        """Return whether the leader of a term finds a procedure stateless by the present definitions."""
+
+    @call("lock_tables", needs_leader=True, on_new_term=OnNewTerm.FAIL)
+    async def report_table_locks(self, *, term: int, begins: bool) -> None:
+        """Have the leader demand the locks that transactions owe, for `lock_demand.HOLD_SECONDS`.
+
+        Args:
+            term: the leader's term.
+            begins: a session is about to lock tables; otherwise it still has them locked.
+        """
+
+    @call("is_overtaken", needs_leader=True)
+    async def is_overtaken(self, *, term: int, tables: Sequence[TableName], after: int) -> bool:
+        """Return whether a statement after a GTID sequence may have needed one of these tables' locks."""
+
+    @call("is_written", needs_leader=True, on_new_term=OnNewTerm.REPEAT)
+    async def is_written(self, *, term: int, sequence: int) -> bool:
+        """Return whether the event group that a former leader wrote at this GTID sequence is committed."""
+
+    @call("groups_written", needs_leader=True, on_new_term=OnNewTerm.REPEAT)
+    async def groups_written_by(
+        self, *, term: int, thread_id: int, after: int, definition: bool = False, marked: bool = False
+    ) -> Sequence[WrittenGroup] | None:
+        """Return the event groups that one connection to a former leader's MariaDB has committed.
+
+        Args:
+            term: that leader's term.
+            thread_id: MariaDB's id of the connection.
+            after: a committed GTID sequence; only later groups count.
+            definition: the connection can only have written DDL.
+            marked: the group in question has a commit marker, so groups that name no connection do not count.
+
+        Returns:
+            The groups in log order, or None if the log cannot show which are the connection's.
+        """
+
+    @call("groups_written_by_unknown", needs_leader=True, on_new_term=OnNewTerm.REPEAT)
+    async def groups_written_by_unknown(
+        self, *, term: int, thread_id: int, after: int, definition: bool = False, marked: bool = False
+    ) -> Sequence[WrittenGroup] | None:
+        """Return what `groups_written_by` does for the `thread_id` 0, which any group may match."""
+
+    @call("settings")
+    async def settings(self) -> list[dict[str, str]]:
+        """Return one row of strings for each global variable that clients have set for the cluster."""
+
+    @call("spread_settings", needs_leader=True, on_new_term=OnNewTerm.FAIL)
+    async def spread_settings(
+        self, *, term: int, names: Sequence[str], defaults: Sequence[str], user: str
+    ) -> None:
+        """Give the leader's values of global variables to every node, now and at each later start.
+
+        Args:
+            term: the term in which the leader's MariaDB accepted the values.
+            names: the variables that were given a value.
+            defaults: the variables that return to each server's own configuration.
+            user: the user who set them.
+        """
+
+    @call("change_settings", needs_leader=True, on_new_term=OnNewTerm.FAIL)
+    async def change_settings(
+        self, *, term: int, values: dict[str, str], user: str
+    ) -> tuple[int, str, str] | None:
+        """Set global variables on every node for an administrator; `values` has the SQL for each name.
+
+        Returns:
+            The error number, SQLSTATE and message if a value is refused, otherwise None.
+        """
+
+    @call("kill")
+    async def kill(self, call: KillCall) -> Killed:
+        """Kill the matching sessions anywhere in the cluster."""
+
+    @call("interrupt")
+    async def interrupt(self, connection_id: int, *, leader: bool, term: int, connection: bool) -> bool:
+        """Have MariaDB interrupt one of this proxy's connections; return false if it is committing.
+
+        Args:
+            connection_id: MariaDB's own id of the connection.
+            leader: the connection is to the leader's MariaDB, not the local one.
+            term: the term in which the connection was opened.
+            connection: end the connection, not only its statement.
+        """
+
+    @call("interrupt_at")
+    async def interrupt_at(self, address: str, connection_id: int, *, connection: bool) -> bool:
+        """Interrupt a connection on the MariaDB of the member at a peer address; see `interrupt`."""
+
+    @call("report_error")
+    async def report_error(self, report: ErrorReport) -> None:
+        """Report an error that may show damage to a server's data."""
+
+    @call("is_applying_blocked")
+    async def is_applying_blocked(self) -> bool:
+        """Return whether a session's lock keeps the local MariaDB from applying the log."""
+
+    @call("sessions")
+    async def sessions(self) -> list[dict[str, str]]:
+        """Return the sessions of the proxies that follow this node."""
+
+    @call("processes")
+    async def process_list(self, *, described: bool = False) -> Processes:
+        """Return the sessions of the whole cluster: as rows, or with `described` in `Processes.sessions`."""
+
+    @call("statements")
+    async def statements(self, order: StatementOrder, limit: int, user: str | None) -> StatementReport:
+        """Return the cluster's statistics by digest; see `StatementSource`."""
+
+    @call("report")
+    async def report_counters(self, counters: dict[str, int]) -> None:
+        """Report the statistics of one of the node's own workers."""
+
+    @call("peer_sessions")
+    async def report_peer_sessions(self, open: int) -> None:
+        """Report how many sessions of other nodes one of the node's own workers serves."""
+
+    @call("drained")
+    async def report_drained(self) -> None:
+        """Report that one of the node's own workers has no clients left."""
