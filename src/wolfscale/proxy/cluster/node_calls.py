@@ -4,17 +4,42 @@
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
+import msgspec
+
 from wolfscale.mysql.binlog.rows import WrittenGroup
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.proxy.cluster.declared_calls import OnNewTerm, call
 from wolfscale.proxy.cluster.error_reports import ErrorReport
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.processes import Processes
-from wolfscale.proxy.cluster.table_changes import News, Sources
 from wolfscale.statement_report import StatementOrder, StatementReport
 
 Ask = Callable[..., Awaitable[Any]]
 """This function sends a request to the node, as `Caller.request` does."""
+Slots = tuple[int, ...]
+"""These are the slots of an InnoDB table and of all tables that cascade to it; any other table has none."""
+
+
+class News(msgspec.Struct, frozen=True, kw_only=True):
+    """This record brings a copy of `PublishedChanges` up to date.
+
+    Attributes:
+        changed: the slots that are new, each with its GTID sequence.
+        forgotten: a GTID sequence up to which that list may be incomplete.
+    """
+
+    examined: int
+    barrier: int
+    visible: int
+    changed: list[tuple[int, int]]
+    forgotten: int
+
+
+class Sources(msgspec.Struct, frozen=True, kw_only=True):
+    """This response has the slots of some tables, which hold until the next barrier after `barrier`."""
+
+    barrier: int
+    slots: list[Slots]
 
 
 class NodeCalls:

@@ -10,17 +10,12 @@ with the response to each of its requests.
 import zlib
 from collections.abc import Iterable
 from time import monotonic, monotonic_ns
-from typing import TYPE_CHECKING
-
-import msgspec
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.proxy.cluster.follow_requests import FollowRequests
+from wolfscale.proxy.cluster.node_calls import NodeCalls, Slots
 from wolfscale.proxy.cluster.shared_numbers import TABLE_SLOTS, SharedNumbers
 from wolfscale.proxy.errors import ControlLost
-
-if TYPE_CHECKING:
-    from wolfscale.proxy.cluster.node_calls import NodeCalls
 
 WATCH_SECONDS = 1.0
 """A node keeps publishing for this long after a request."""
@@ -28,9 +23,6 @@ BUSY_NANOSECONDS = 25_000_000
 """A table that has changed this recently will likely change again before a transaction gains from a split."""
 MAX_TABLES = 65_536
 """The sources of this many tables are remembered until the next barrier."""
-
-Slots = tuple[int, ...]
-"""These are the slots of an InnoDB table and of all tables that cascade to it; any other table has none."""
 
 
 def folded(table: TableName) -> TableName:
@@ -41,28 +33,6 @@ def folded(table: TableName) -> TableName:
 def slot_of(table: TableName) -> int:
     """Return the slot of a table's number. Tables that share a slot count as changed together."""
     return zlib.crc32(".".join(folded(table)).encode(errors="replace")) % TABLE_SLOTS
-
-
-class News(msgspec.Struct, frozen=True, kw_only=True):
-    """This record brings a copy of `PublishedChanges` up to date.
-
-    Attributes:
-        changed: the slots that are new, each with its GTID sequence.
-        forgotten: a GTID sequence up to which that list may be incomplete.
-    """
-
-    examined: int
-    barrier: int
-    visible: int
-    changed: list[tuple[int, int]]
-    forgotten: int
-
-
-class Sources(msgspec.Struct, frozen=True, kw_only=True):
-    """This response has the slots of some tables, which hold until the next barrier after `barrier`."""
-
-    barrier: int
-    slots: list[Slots]
 
 
 class PublishedChanges:
@@ -127,7 +97,7 @@ class TableChanges(PublishedChanges):
         "requests",
     )
 
-    def __init__(self, node: "NodeCalls", numbers: SharedNumbers | None = None) -> None:
+    def __init__(self, node: NodeCalls, numbers: SharedNumbers | None = None) -> None:
         super().__init__(numbers or SharedNumbers())
         self.requests = FollowRequests(self.catch_up)
         self._node = node

@@ -12,13 +12,12 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.literals import literal
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
+from wolfscale.proxy.cluster.node_calls import News, Sources
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
 from wolfscale.proxy.cluster.table_changes import (
     MAX_TABLES,
     WATCH_SECONDS,
-    News,
     PublishedChanges,
-    Sources,
     slot_of,
 )
 from wolfscale.proxy.cluster.view import Views
