@@ -1,11 +1,9 @@
-"""This module does the I/O that the leader's response to a statement, or the loss of it, makes necessary.
+"""This module does the I/O that the leader's response to a statement makes necessary.
 
 It asks the server for what the response does not say about the transaction and the settings. It also
 enforces the "second lock", a check in addition to semi-synchronous replication: the client gets its OK only
 after the Raft log has committed the statement's GTID.
 """
-
-from typing import NoReturn
 
 from msgspec.structs import replace
 
@@ -15,24 +13,20 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.connection import BackendConnection
-from wolfscale.proxy.backend.requests import CommandCutShort, NotExecuted
 from wolfscale.proxy.backend.response import PartlySent
 from wolfscale.proxy.cluster.consistency import SessionConsistency, sequence_of
 from wolfscale.proxy.consequences import Consequences, consequences, is_committed
 from wolfscale.proxy.errors import (
     ControlLost,
-    CutInTwo,
-    DiagnosticsLost,
     DivergingProgram,
     OutcomeUnknown,
     ProxyError,
     TransactionLost,
-    is_interruption,
 )
 from wolfscale.proxy.execution.connections import Connections, Phase
 from wolfscale.proxy.execution.exchange import Exchange
 from wolfscale.proxy.rules.global_variables import is_default, variable_name
-from wolfscale.proxy.rules.statement import Effect, Kind, Statement, Trait
+from wolfscale.proxy.rules.statement import Effect, Statement
 from wolfscale.proxy.sql.set_statement import Scope
 from wolfscale.proxy.state.tracking import SettingsTracker
 from wolfscale.proxy.state.transaction.response import Response, is_half_rolled_back
@@ -42,17 +36,6 @@ log = logs.logger("wolfscale.proxy.leader_answers")
 
 _OTHER_ACCOUNT = "SET SESSION AUTHORIZATION holds for one connection"
 WAITS_FOR_MAJORITY = "Waiting for a majority to hold the commit"
-
-_GONE_WITH_CONNECTION = (
-    Effect.TEMPORARY_TABLES
-    | Effect.DROPS_TEMPORARY_TABLES
-    | Effect.TABLE_LOCKS
-    | Effect.UNLOCKS_TABLES
-    | Effect.USER_LOCKS
-    | Effect.USER_VARIABLES
-    | Effect.NAMED_STATEMENTS
-    | Effect.HANDLERS
-)
 
 
 class Outcomes:
@@ -236,32 +219,6 @@ class Outcomes:
         except ControlLost:
             return None
 
-    async def check_nothing_committed(
-        self, writer: BackendConnection, statement: Statement, error: ServerError
-    ) -> None:
-        """Check that a statement committed nothing before a leader that is stepping down aborted it.
-
-        Raises:
-            CutInTwo: a procedure, a multi-statement query or a statement on a non-transactional table had
-                already committed something.
-            ProxyError: the outcome is unknown.
-        """
-        if not is_interruption(error) and statement.one_result and not statement.intent:
-            return  # the statement was refused at its start or rolled back at its end
-        is_alone = statement.one_result and not self._transaction.state.dies_with_connection
-        if is_alone and Trait.ALTERS in statement.traits:
-            return  # its last GTID may be that of ROLLBACK ALTER
-        try:
-            [gtid] = await writer.ask(select("@@last_gtid"))
-        except (ConnectionLost, ServerError) as lost:
-            await self.on_lost(statement, lost)
-        committed = sequence_of((gtid or b"").decode())
-        if committed > max(writer.committed_before, sequence_of(writer.last_gtid)):
-            self._transaction.reset()
-            self._consistency.on_written(committed)
-            await self._connections.drop_writer()
-            raise CutInTwo
-
     async def _ask_gtid(self, writer: BackendConnection) -> str | None:
         try:
             return (await self._ask(writer, "@@last_gtid")).decode() or None
@@ -283,35 +240,3 @@ class Outcomes:
         writer.last_insert_id = int(insert_id or 0)
         self._settings.on_counts(found_rows, row_count)
         return value or b""
-
-    def can_run_again(self, statement: Statement) -> bool:
-        """Return whether a statement whose response was lost has certainly made no lasting change."""
-        if self._transaction.state.dies_with_connection:
-            return statement.rollback
-        # A write that starts a transaction may have changed a non-transactional table. State on the
-        # connection is lost with it, and the next leader gets the user variables as they were before the
-        # statement.
-        effects = statement.effects & ~_GONE_WITH_CONNECTION
-        harmless = not (statement.may_write or statement.intent or effects or statement.kill)
-        return harmless and statement.kind is not Kind.DIAGNOSTICS
-
-    async def on_lost(self, statement: Statement, error: Exception) -> NoReturn:
-        """Raise the error that the client gets when the leader connection broke before it responded.
-
-        Raises:
-            ProxyError: the transaction is rolled back, or the outcome is unknown.
-        """
-        self._connections.check_alive()
-        in_transaction = await self._connections.lose_transaction()
-        if isinstance(error, CommandCutShort):
-            self._statistics.transactions_lost += in_transaction
-            raise NotExecuted("The cluster's leader was lost", rolled_back=in_transaction) from error
-        if in_transaction and not statement.may_commit:
-            # The transaction is rolled back with its connection, unless the statement could commit it.
-            raise TransactionLost from error
-        if statement.kind is Kind.DIAGNOSTICS:
-            raise DiagnosticsLost
-        raise OutcomeUnknown(
-            "The connection to the cluster's leader broke before it answered: whether the statement was "
-            "carried out is unknown; look before trying again"
-        ) from error

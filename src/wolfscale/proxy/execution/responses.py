@@ -15,6 +15,7 @@ from wolfscale.proxy.errors import ControlLost, PasswordExpired, TransactionLost
 from wolfscale.proxy.execution.connections import Connections, Phase
 from wolfscale.proxy.execution.exchange import Exchange
 from wolfscale.proxy.execution.outcomes import Outcomes
+from wolfscale.proxy.execution.services import Recovery
 from wolfscale.proxy.rules.statement import Effect, Statement
 from wolfscale.proxy.state.tracking import SettingsTracker
 from wolfscale.proxy.state.transaction.response import Response
@@ -36,6 +37,7 @@ class Responses:
         exchange: Exchange,
         settings: SettingsTracker,
         outcomes: Outcomes,
+        recovery: Recovery,
         statistics: Statistics,
     ) -> None:
         self.misjudged: Statement | None = None
@@ -46,6 +48,7 @@ class Responses:
         self._transaction = settings.facts.transaction
         self._settings = settings
         self._outcomes = outcomes
+        self._recovery = recovery
         self._statistics = statistics
 
     async def finish(
@@ -84,7 +87,7 @@ class Responses:
             await self._report(connection, statement, exchange.sql, error)
             is_guarded = exchange.runs_again and connection.leader
             if is_guarded and error.errno == Errno.CANT_EXECUTE_IN_READ_ONLY_TRANSACTION:
-                await self._outcomes.on_lost(statement, error)
+                await self._recovery.give_up(statement, error)
             has_work = transaction.state.dies_with_connection
             may_replay = has_work and transaction.record is not None
             if (sent or (resumed and not may_replay)) and due.decline is Decline.DEMOTED:
@@ -136,11 +139,11 @@ class Responses:
         Raises:
             NotExecuted: another server could run it, but only the client can resend the command.
             TransactionLost: the statement was part of a transaction that is lost.
-            ProxyError: see `Outcomes.check_nothing_committed`.
+            ProxyError: see `Recovery.check_nothing_committed`.
         """
         reason = decline if may_decline else None
         if reason is Decline.DEMOTED:
-            await self._outcomes.check_nothing_committed(connection, statement, error)
+            await self._recovery.check_nothing_committed(connection, statement, error)
             if not statement.one_result:
                 await self._connections.drop_writer()  # this rolls back any transaction that the SQL began
         if reason is not None:
@@ -152,7 +155,7 @@ class Responses:
                 raise NotExecuted("The cluster's leader is giving up its role") from error
             return True
         if self._transaction.state.on_leader and decline is Decline.DEMOTED:
-            await self._outcomes.check_nothing_committed(connection, statement, error)
+            await self._recovery.check_nothing_committed(connection, statement, error)
             # The old leader stepped down before the transaction ended, so the client must restart it.
             await self._connections.lose_transaction()
             raise TransactionLost

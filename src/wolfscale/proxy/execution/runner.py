@@ -164,6 +164,7 @@ class Runner:
             exchange=self.exchange,
             settings=self.settings,
             outcomes=self.outcomes,
+            recovery=self.recovery,
             statistics=self._statistics,
         )
 
@@ -352,7 +353,7 @@ class Runner:
                 continue
             except (ConnectionLost, RemoteProtocolError) as error:
                 writer.closed = True
-                if self.outcomes.can_run_again(statement):
+                if self.recovery.can_run_again(statement):
                     exchange.runs_again = True
                     continue
                 done = await self.recovery.on_lost(writer, statement, sql, error)

@@ -1,8 +1,9 @@
 """These protocols declare what a statement's execution needs from the packages `split` and `failover`."""
 
 from contextlib import AbstractAsyncContextManager
-from typing import Protocol
+from typing import NoReturn, Protocol
 
+from wolfscale.mysql.errors import ServerError
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.errors import OutcomeUnknown, TransactionLost
@@ -48,7 +49,18 @@ class Recovery(Protocol):
     ) -> AbstractAsyncContextManager[None] | None:
         """Return the context that keeps a retried query from writing, or None if the statement needs none."""
 
+    def can_run_again(self, statement: Statement) -> bool:
+        """Return whether a statement whose response was lost may simply be retried."""
+
     async def on_lost(
         self, writer: BackendConnection, statement: Statement, sql: bytes, error: Exception
     ) -> bool:
         """Respond for a leader whose connection broke; return False if the statement can run again."""
+
+    async def give_up(self, statement: Statement, error: Exception) -> NoReturn:
+        """Raise the error for a lost statement that is neither retried nor looked up in the log."""
+
+    async def check_nothing_committed(
+        self, writer: BackendConnection, statement: Statement, error: ServerError
+    ) -> None:
+        """Check that a statement committed nothing before a leader that is stepping down aborted it."""

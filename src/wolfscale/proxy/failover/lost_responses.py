@@ -29,7 +29,6 @@ from wolfscale.mysql.own_queries import select
 from wolfscale.mysql.results import Ok, build_ok
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import MAX_ROWS, BackendConnection
-from wolfscale.proxy.backend.requests import CommandCutShort
 from wolfscale.proxy.backend.response import ClientGone
 from wolfscale.proxy.backend.tracked_variables import CHANGES_OF_COMMITS
 from wolfscale.proxy.cluster.backends import Backends
@@ -46,7 +45,7 @@ from wolfscale.proxy.failover.logged_responses import (
     needs_definition,
     own_changes,
 )
-from wolfscale.proxy.rules.statement import Kind, Statement
+from wolfscale.proxy.failover.remedies import Loss
 from wolfscale.proxy.state.tracking import SettingsTracker
 from wolfscale.proxy.state.transaction.states import Committing
 
@@ -75,36 +74,29 @@ class LostResponses:
         self._outcomes = outcomes
         self._limits = limits
 
-    async def answer(
-        self, writer: BackendConnection, statement: Statement, sql: bytes, error: Exception
-    ) -> bool:
+    async def answer(self, writer: BackendConnection, loss: Loss, sql: bytes, error: Exception) -> bool:
         """Report a statement's outcome to the client after the leader connection broke without a response.
 
         Returns:
             Whether the client got a response. If not, nothing was executed and the statement can run again.
 
         Raises:
-            ProxyError: the transaction is lost or the outcome is unknown; the client gets this error.
+            Undecidable: the log cannot show the outcome.
+            ProxyError: the transaction or the response is lost; the client gets this error.
             ClientGone: the client has disconnected.
         """
-        self._connections.check_alive()
+        statement, state, alone = loss.statement, loss.state, loss.is_alone
         transaction = self._settings.facts.transaction
-        state = transaction.state
-        changes = (statement.kind is Kind.WRITE or statement.defines) and not statement.passing
-        # DDL implicitly commits the open transaction, which matters only if statements have run in it.
-        alone = changes and not (state.is_pinned if statement.defines else state.on_leader)
-        commits_rows = changes and statement.defines and state.dies_with_connection
-        if isinstance(error, CommandCutShort) or not (statement.commit or commits_rows or alone):
-            await self._outcomes.on_lost(statement, error)
         marker = state if statement.commit and isinstance(state, Committing) else None
-        try:
-            group = await self._find(writer, definition=statement.defines, marker=marker)
-            if group is None and commits_rows and await self._find(writer, definition=False) is not None:
-                # The transaction's rows were committed, but the DDL was not.
-                transaction.reset()
-                alone = True
-        except _Undecidable:
-            await self._outcomes.on_lost(statement, error)
+        group = await self._find(writer, definition=statement.defines, marker=marker)
+        if (
+            group is None
+            and loss.commits_implicitly
+            and await self._find(writer, definition=False) is not None
+        ):
+            # The transaction's rows were committed, but the DDL was not.
+            transaction.reset()
+            alone = True
         if group is None and alone:
             return False
         if group is None and state.on_leader:
@@ -115,7 +107,7 @@ class LostResponses:
         ok: Ok | None = Ok()
         if group is not None:
             self._outcomes.note_found(writer, group.sequence)
-            if changes:
+            if loss.is_logged_change:
                 ok = await self._response_of(sql, group)
         if ok is None:
             raise ResponseLost from error
@@ -133,11 +125,11 @@ class LostResponses:
         """Return the group that the connection has committed since its last response, or None.
 
         Raises:
-            _Undecidable: the log cannot show what the connection has committed.
+            Undecidable: the log cannot show what the connection has committed.
         """
         with self._connections.waits.named("Waiting for a leader"):
             if CHANGES_OF_COMMITS & writer.variables.keys() or not await self._is_over(writer.term):
-                raise _Undecidable
+                raise Undecidable
         after = max(writer.committed_before, sequence_of(writer.last_gtid))
         written = partial(
             self._backends.node.groups_written,
@@ -152,9 +144,9 @@ class LostResponses:
                 # The COMMIT runs even if its marker has failed.
                 groups = await written(marked=False)
         except ControlLost as error:
-            raise _Undecidable from error
+            raise Undecidable from error
         if groups is None:
-            raise _Undecidable
+            raise Undecidable
         if not groups:
             return None
         if definition:
@@ -162,7 +154,7 @@ class LostResponses:
             groups = [group for group in groups if not group.plain] or groups
         # A group of the other kind may have been logged by an earlier statement that failed.
         if len(groups) > 1 or groups[0].plain is definition or writer.may_have_logged:
-            raise _Undecidable
+            raise Undecidable
         return groups[0]
 
     async def _is_over(self, term: int) -> bool:
@@ -242,7 +234,7 @@ class LostResponses:
             await writer.run((_QUERY + f"SET last_insert_id={id}".encode(),))
 
 
-class _Undecidable(Exception):
+class Undecidable(Exception):
     """The log cannot show whether the statement was executed."""
 
 

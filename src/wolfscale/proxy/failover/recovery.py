@@ -1,14 +1,21 @@
 """A statement takes effect at most once, although its leader may be lost before it responds."""
 
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, suppress
+from typing import NoReturn
 
+from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.mysql.own_queries import select
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.backend.requests import CommandCutShort, NotExecuted
+from wolfscale.proxy.cluster.consistency import sequence_of
+from wolfscale.proxy.errors import CutInTwo, DiagnosticsLost, OutcomeUnknown, TransactionLost, is_interruption
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.failover.commit_markers import mark_commit
-from wolfscale.proxy.failover.lost_responses import LostResponses
+from wolfscale.proxy.failover.lost_responses import LostResponses, Undecidable
+from wolfscale.proxy.failover.remedies import Loss, Remedy, remedy_for
 from wolfscale.proxy.failover.second_runs import may_write_twice, reading_only
-from wolfscale.proxy.rules.statement import Statement
+from wolfscale.proxy.rules.statement import Kind, Statement, Trait
 
 
 class StatementRecovery:
@@ -17,6 +24,10 @@ class StatementRecovery:
     def __init__(self, runner: Runner, client: PacketStream, client_capabilities: int) -> None:
         # Keeping the runner would form a reference cycle, which only the garbage collector frees.
         self._facts = runner.facts
+        self._transaction = runner.facts.transaction
+        self._connections = runner.connections
+        self._consistency = runner.consistency
+        self._statistics = runner.statistics
         self._exchange = runner.exchange
         self._lost_responses = LostResponses(
             client=client,
@@ -30,7 +41,7 @@ class StatementRecovery:
 
     async def mark_commit(self, writer: BackendConnection, statement: Statement) -> None:
         """Make sure that the log will name the connection, if the statement is a COMMIT."""
-        await mark_commit(writer, statement, self._facts.transaction)
+        await mark_commit(writer, statement, self._transaction)
 
     def second_run(
         self, writer: BackendConnection, statement: Statement
@@ -39,8 +50,69 @@ class StatementRecovery:
         self._exchange.runs_again &= may_write_twice(statement, self._facts)
         return reading_only(writer) if self._exchange.runs_again else None
 
+    def can_run_again(self, statement: Statement) -> bool:
+        """Return whether a statement whose response was lost may simply be retried."""
+        return remedy_for(self._loss(statement)) is Remedy.RETRY
+
     async def on_lost(
         self, writer: BackendConnection, statement: Statement, sql: bytes, error: Exception
     ) -> bool:
-        """Respond for a leader whose connection broke; return False if the statement can run again."""
-        return await self._lost_responses.answer(writer, statement, sql, error)
+        """Respond for a leader whose connection broke; return False if the statement can run again.
+
+        Raises:
+            ProxyError: the transaction is lost, or the outcome is unknown.
+            ClientGone: the client has disconnected.
+        """
+        self._connections.check_alive()
+        loss = self._loss(statement, error)
+        if remedy_for(loss, at_best=Remedy.ASK_LOG) is Remedy.ASK_LOG:
+            with suppress(Undecidable):
+                return await self._lost_responses.answer(writer, loss, sql, error)
+        return await self.give_up(statement, error)
+
+    async def give_up(self, statement: Statement, error: Exception) -> NoReturn:
+        """Raise the error for a lost statement that is neither retried nor looked up in the log."""
+        self._connections.check_alive()
+        loss = self._loss(statement, error)
+        await self._connections.lose_transaction()
+        if remedy_for(loss, at_best=Remedy.REPLAY) is Remedy.REPLAY:
+            raise TransactionLost from error
+        if loss.is_cut_short:
+            self._statistics.transactions_lost += loss.ends_transaction
+            raise NotExecuted("The cluster's leader was lost", rolled_back=loss.ends_transaction) from error
+        if statement.kind is Kind.DIAGNOSTICS:
+            raise DiagnosticsLost
+        raise OutcomeUnknown(
+            "The connection to the cluster's leader broke before it answered: whether the statement was "
+            "carried out is unknown; look before trying again"
+        ) from error
+
+    async def check_nothing_committed(
+        self, writer: BackendConnection, statement: Statement, error: ServerError
+    ) -> None:
+        """Check that a statement committed nothing before a leader that is stepping down aborted it.
+
+        Raises:
+            CutInTwo: a procedure, a multi-statement query or a statement on a non-transactional table had
+                already committed something.
+            ProxyError: the outcome is unknown.
+        """
+        if not is_interruption(error) and statement.one_result and not statement.intent:
+            return  # the statement was refused at its start or rolled back at its end
+        is_alone = statement.one_result and not self._transaction.state.dies_with_connection
+        if is_alone and Trait.ALTERS in statement.traits:
+            return  # its last GTID may be that of ROLLBACK ALTER
+        try:
+            [gtid] = await writer.ask(select("@@last_gtid"))
+        except (ConnectionLost, ServerError) as lost:
+            await self.give_up(statement, lost)
+        committed = sequence_of((gtid or b"").decode())
+        if committed > max(writer.committed_before, sequence_of(writer.last_gtid)):
+            self._transaction.reset()
+            self._consistency.on_written(committed)
+            await self._connections.drop_writer()
+            raise CutInTwo
+
+    def _loss(self, statement: Statement, error: Exception | None = None) -> Loss:
+        is_cut_short = isinstance(error, CommandCutShort)
+        return Loss(statement=statement, state=self._transaction.state, is_cut_short=is_cut_short)

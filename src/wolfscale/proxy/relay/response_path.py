@@ -153,7 +153,7 @@ class ResponsePath:
             return BROKEN
         if not connection.leader:
             return REPLAY
-        if self._runner.outcomes.can_run_again(self.exchange.statement):
+        if self._runner.recovery.can_run_again(self.exchange.statement):
             self.exchange.runs_again = True
             return REPLAY
         return UNKNOWN
@@ -169,13 +169,13 @@ class ResponsePath:
         Returns:
             True if the client has its response. Otherwise the command must run from its start.
 
-        Raises: as `LostResponses.answer`.
+        Raises: as `StatementRecovery.on_lost`.
         """
         connection, self.connection = self.connection, None
         assert connection is not None
         if (error := connection.tracker.error) is not None:
             # The server did respond: it has aborted the command.
-            await self._runner.outcomes.check_nothing_committed(connection, self.exchange.statement, error)
+            await self._runner.recovery.check_nothing_committed(connection, self.exchange.statement, error)
             if self.exchange.statement.calls is not None:
                 await self._runner.connections.drop_writer()  # this rolls back a transaction that it began
             return False
