@@ -42,6 +42,7 @@ PROMISES = {
         "cluster/test_transaction_reads.py::test_snapshot_has",
         "cluster/test_owed_locks.py::test_statement_that",
         "proxy/execution/test_consistency_levels.py",
+        "proxy/execution/test_sync_wait.py",
         "proxy/execution/test_read_only_transactions.py",
     ],
     "A diagnostic runs on the node that the client chooses": ["cluster/test_chosen_node.py::test_ch"],

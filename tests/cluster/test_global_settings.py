@@ -24,6 +24,7 @@ CHANGED = {
     "log_output": "TABLE",
     "binlog_row_metadata": "FULL",
     "binlog_annotate_row_events": "ON",
+    "wsrep_sync_wait": "1",
 }
 
 
@@ -74,7 +75,7 @@ async def test_setting_holds_on_every_node_and_after_the_leaders_death(cluster: 
         client,
         "SET SESSION lock_wait_timeout = 7, GLOBAL long_query_time = 2.5, @@global.log_output = 'TABLE'",
         "SET GLOBAL sql_mode = 'ANSI_QUOTES,NO_AUTO_VALUE_ON_ZERO', binlog_row_metadata = FULL",
-        "SET GLOBAL binlog_annotate_row_events = ON",
+        "SET GLOBAL binlog_annotate_row_events = ON, wsrep_sync_wait = 3 - 2",
     )
     # The client has its OK when every node that answers has the value.
     for node in cluster.numbers:
@@ -95,6 +96,9 @@ async def test_setting_holds_on_every_node_and_after_the_leaders_death(cluster: 
     cluster.launch(leader)
     await cluster.wait_serving()
     await _wait_values(cluster, leader, CHANGED | {"long_query_time": "3.500000"})
+    for node in cluster.numbers:
+        with await _client(cluster, node, ADMINISTRATOR) as fresh:
+            assert "strong" in (await _run(fresh, "WOLFSCALE EXPLAIN SELECT 1"))[0]
 
     # What is taken back is as it was, on each of them.
     await _run(client, *(f"SET GLOBAL {name} = DEFAULT" for name in CHANGED))

@@ -12,6 +12,7 @@ from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
+from wolfscale.proxy.rules.sync_wait import has_own_mask
 from wolfscale.proxy.sql.set_statement import Scope
 from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import belongs_to_leader
@@ -147,7 +148,11 @@ def route(
         target, reason = LEADER, "wolfscale_consistency is 'leader'"
     if target is not LOCAL:
         wait = wait_for_leader(statement, facts, view)
-        return Route(target, reason, wait, remark="" if view.writable else _NO_LEADER)
+        # Only the response would tell the value of a statement's own `wsrep_sync_wait`.
+        confirms = (
+            bool(statement.passing) and statement.kind is Kind.OTHER and has_own_mask(statement.passing)
+        )
+        return Route(target, reason, wait, confirms, remark="" if view.writable else _NO_LEADER)
     if snapshot is _TAKEN:
         return Route(LOCAL, reason)
 

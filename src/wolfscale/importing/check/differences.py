@@ -81,6 +81,7 @@ def setting_differences(source: Server, cluster: Server) -> Iterator[Finding]:
 def _noticed(server: Server) -> dict[str, str]:
     variables = {"tx_isolation": server.variables.get("transaction_isolation", ""), **server.variables}
     values = {name: variables.get(name, "") for name in _NOTICED}
+    values["wsrep_sync_wait"] = variables.get("wsrep_sync_wait", "0")  # only builds with Galera have it
     if server.is_mysql:
         # MySQL 8 never creates an account by GRANT.
         values["sql_mode"] = f"{sql_mode_of(values['sql_mode'])},NO_AUTO_CREATE_USER"

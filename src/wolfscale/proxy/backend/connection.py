@@ -27,6 +27,7 @@ from wolfscale.proxy.backend.tracked_variables import (
 )
 from wolfscale.proxy.cluster.confirmed_socket import Heads, heads_of
 from wolfscale.proxy.rules.refusals import WATCHED_VARIABLES
+from wolfscale.proxy.rules.sync_wait import REPORTED_SYNC_WAIT
 
 Rows = list[tuple[bytes | None, ...]]
 MAX_ROWS = 4096
@@ -50,6 +51,8 @@ _PROFILING = _QUERY + b"SET profiling=1"
 _TRACK_CHARACTERISTICS = _QUERY + b"SET SESSION session_track_transaction_info='CHARACTERISTICS'"
 _ASK_AT_FIRST = tuple(_QUERY + sql for sql in (ASK_MISREPORTED, NO_ROWS, b"DO 0"))
 """The last two of these queries reset FOUND_ROWS() and ROW_COUNT() to the values of a new connection."""
+_CLEAR_ERROR = _QUERY + b"SELECT 1 FROM (SELECT 1) AS t LIMIT 0"
+"""Only a statement with a table empties SHOW WARNINGS."""
 _TIMEOUT_NAMES = frozenset(name.encode() for name in TIMEOUT_VARIABLES)
 _IN_TRANS = int(Status.IN_TRANS)
 
@@ -221,6 +224,7 @@ class BackendConnection:
         *,
         log_in: Callable[[], Awaitable[None]] | None = None,
         identity: bytes | None = None,
+        has_galera: bool = True,
     ) -> None:
         """Turn on the session tracking that the proxy needs, and make a non-leader connection read-only.
 
@@ -230,6 +234,7 @@ class BackendConnection:
             settings: further commands to send in the same round trip.
             log_in: a function that reads the responses to a queued login, which shares that round trip.
             identity: the identity that a pooled connection had before this login.
+            has_galera: false once the server has turned out to lack Galera's variables.
 
         Raises:
             ServerError: the server refused the setup. That needs no privilege, so either the server is
@@ -239,14 +244,18 @@ class BackendConnection:
         self.profiles = self.tracks_characteristics = False
         self.deferred = ()
         first = _QUERY + NO_ROWS if identity is None else identity_check(identity)
-        commands = (first, _QUERY + setup_statement(self.version, read_only=not self.leader), *settings)
+        tracking = _QUERY + setup_statement(self.version, read_only=not self.leader, has_galera=has_galera)
+        commands = (first, *(() if has_galera else (_CLEAR_ERROR,)), tracking, *settings)
         try:
             results = await self.run_all(
                 commands if self.reports_each_option else (*commands, *_ASK_AT_FIRST), log_in=log_in
             )
         except ServerError as error:
+            if has_galera and not self.closed and REPORTED_SYNC_WAIT not in self.variables:
+                # No greeting tells how a server was built, and one unknown variable fails the whole SET.
+                await self.setup(settings, identity=identity, has_galera=False)
             # Until an expired password is changed, MariaDB accepts only SET.
-            if error.errno != Errno.MUST_CHANGE_PASSWORD or identity is not None:
+            elif error.errno != Errno.MUST_CHANGE_PASSWORD or identity is not None:
                 raise
         else:
             if results[0]:

@@ -7,6 +7,7 @@ from wolfscale.mariadb_versions import STORAGE_ENGINE, TRANSACTION_VARIABLES, Ve
 from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.timeouts import TIMEOUT_VARIABLES
 from wolfscale.proxy.rules.refusals import WATCHED_VARIABLES
+from wolfscale.proxy.rules.sync_wait import SYNC_WAIT_NAMES
 
 TRACKED_VARIABLES = "autocommit,character_set_client,character_set_connection,character_set_results,time_zone"
 """MariaDB's default `session_track_system_variables` lists these variables."""
@@ -64,12 +65,13 @@ KEEP_TRACKING = (
 
 
 @functools.lru_cache(maxsize=16)
-def setup_statement(version: Version, *, read_only: bool) -> bytes:
+def setup_statement(version: Version, *, read_only: bool, has_galera: bool) -> bytes:
     """Build the SET that makes a new connection report the variables that the proxy tracks.
 
     Args:
         version: the server's version.
         read_only: also make the session's transactions read-only, and have a change of that reported.
+        has_galera: the server was built with Galera, and so has `wsrep_sync_wait`.
     """
     # Use the name that causes no deprecation warning, which the client would see.
     prefix = "transaction" if TRANSACTION_VARIABLES.is_in(version) else "tx"
@@ -77,6 +79,8 @@ def setup_statement(version: Version, *, read_only: bool) -> bytes:
     tracked = f"{TRACKED_VARIABLES},{_OURS}{engine},{prefix}_isolation"
     if read_only:
         tracked += "".join(f",{each}_read_only" for each in sorted({"tx", prefix}))
+    if has_galera:
+        tracked += ",wsrep_sync_wait"
     # The server reports only changes, so set these variables to themselves to have them reported once.
     sql = (
         f"SET SESSION session_track_system_variables='{tracked}', "
@@ -87,12 +91,14 @@ def setup_statement(version: Version, *, read_only: bool) -> bytes:
     )
     if read_only:
         sql += f", {prefix}_read_only=1"
+    if has_galera:
+        sql += ", wsrep_sync_wait=@@wsrep_sync_wait"
     return sql.encode()
 
 
 def is_tracked(name: str) -> bool:
-    """Return whether servers report each change of a variable, given by any of its names."""
-    return name.lower() in _TRACKED
+    """Return whether the proxy learns of each change of a variable, given by any of its names."""
+    return name.lower() in _TRACKED or name.upper() in SYNC_WAIT_NAMES
 
 
 def by_usual_names(told: Mapping[bytes, bytes]) -> dict[bytes, bytes]:

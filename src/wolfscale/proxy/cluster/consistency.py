@@ -35,9 +35,10 @@ class SessionConsistency:
             are unknown. The next local read asks the leader for its position first.
         level: the session's consistency level.
         hint: the current statement's own level; None if it has none.
+        sync_wait: the session's `wsrep_sync_wait` covers reads.
     """
 
-    __slots__ = ("_acknowledged", "_default", "hint", "leader_was_read", "level", "required")
+    __slots__ = ("_acknowledged", "_default", "hint", "leader_was_read", "level", "required", "sync_wait")
 
     def __init__(self, default: Level = Level.NODE, acknowledged: Acknowledged | None = None) -> None:
         """Begin to track a new session.
@@ -52,10 +53,13 @@ class SessionConsistency:
         self._default = default
         self.level = default
         self.hint: Level | None = None
+        self.sync_wait = False
 
     @property
     def now(self) -> Level:
         """Return the consistency level of the current statement."""
+        if self.sync_wait and self.level is not Level.LEADER:
+            return self.hint or Level.STRONG
         return self.hint or self.level
 
     def choose(self, level: Level | None) -> None:

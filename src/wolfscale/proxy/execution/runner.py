@@ -113,7 +113,7 @@ class Runner:
         self._new_recovery = recovery
         self.lock_demand = lock_demand or LockDemand()
         self.meter = StatementMeter(statements or StatementTable(), connections, backends)
-        self.settings = SettingsTracker(journal, facts, first)
+        self.settings = SettingsTracker(journal, facts, self.consistency, first)
         self.earlier = Diagnostics(first, connections, facts)
         self.user_variable_reads = UserVariableReads(connections, journal, self.settings, self.earlier)
         self.settings.on_counts = self.earlier.note_counts

@@ -22,6 +22,7 @@ import contextlib
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
+from wolfscale.mysql.own_queries import select
 from wolfscale.mysql.results import Column
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.tracked_variables import ASK_MISREPORTED, LEFT_BY_PROGRAMS
@@ -36,6 +37,7 @@ from wolfscale.proxy.rewrites.row_counts import (
 )
 from wolfscale.proxy.rewrites.variable_scopes import NEEDED
 from wolfscale.proxy.rules.statement import Effect, Statement
+from wolfscale.proxy.rules.sync_wait import REPORTED_SYNC_WAIT, SYNC_WAIT
 from wolfscale.proxy.sql.variable_names import name_of, utf8_around
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 from wolfscale.proxy.state.tracking import ASK_USER_LOCKS, SettingsTracker
@@ -50,6 +52,7 @@ from wolfscale.proxy.state.user_variable_values import (
 
 _QUERY = bytes((Command.QUERY,))
 _REPORTED = tuple(name.lower() for name in sorted(NEEDED))
+_ASK_SYNC_WAIT = select("@@wsrep_sync_wait")
 _LOST_ANYWAY = (
     Effect.TEMPORARY_TABLES
     | Effect.TABLE_LOCKS
@@ -236,6 +239,9 @@ class UserVariableReads:
         queries = [list_query(), force_report]
         if misreports := not writer.reports_each_option:
             queries.append(ASK_MISREPORTED)
+        if has_mask := REPORTED_SYNC_WAIT in before:
+            # `KEEP_TRACKING` must suit servers without Galera, so the mask may no longer be tracked.
+            queries.append(_ASK_SYNC_WAIT)
         if self._sees_locks:
             queries.append(ASK_USER_LOCKS)
         try:
@@ -253,7 +259,11 @@ class UserVariableReads:
         self._settings.on_role(writer, role)
         if misreports:
             writer.keep_misreported(others.pop(0)[0])
+        if has_mask:
+            writer.variables[REPORTED_SYNC_WAIT] = others.pop(0)[0][0] or b"0"
         changed = {name: value for name, value in writer.variables.items() if before.get(name) != value}
+        if has_mask and self._journal.sets(SYNC_WAIT):
+            changed[REPORTED_SYNC_WAIT] = writer.variables[REPORTED_SYNC_WAIT]  # `before` may lack that SET
         if changed:
             self._settings.on_hidden_changes(writer, changed)
         if others:

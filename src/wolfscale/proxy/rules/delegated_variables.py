@@ -33,6 +33,7 @@ DELEGATED = frozenset(
         "table_open_cache",
         "thread_cache_size",
         "userstat",
+        "wsrep_sync_wait",
     }
 )
 WITHOUT_SUPER = frozenset({"max_connections"})

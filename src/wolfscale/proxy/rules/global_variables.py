@@ -5,6 +5,7 @@ session scope either.
 """
 
 from wolfscale.mysql.lexer import TokenKind
+from wolfscale.proxy.rules.sync_wait import SYNC_WAIT, SYNC_WAIT_NAMES
 from wolfscale.proxy.sql.set_statement import Assignment, Scope
 
 MIN_CONNECTIONS = 50
@@ -80,8 +81,10 @@ REFUSED_FAMILIES: tuple[tuple[str, str], ...] = (
 )
 """Global variables that start with these prefixes are refused for the given reasons."""
 
-ALLOWED = frozenset({"BINLOG_ANNOTATE_ROW_EVENTS", "BINLOG_ROW_METADATA", "BINLOG_ALTER_TWO_PHASE"})
-"""These variables are allowed despite their prefix: two serve binlog readers, the node resets the last."""
+ALLOWED = frozenset(
+    {SYNC_WAIT, "BINLOG_ANNOTATE_ROW_EVENTS", "BINLOG_ROW_METADATA", "BINLOG_ALTER_TWO_PHASE"}
+)
+"""These variables are allowed despite their prefix: three serve readers, and the node resets the last."""
 
 NESTED = (
     "SET GLOBAL here would change one server only and be lost with the next leader; send it by the MySQL "
@@ -112,7 +115,7 @@ def variable_name(assignment: Assignment) -> str:
     """Return the name of the global variable that an assignment sets, in upper case."""
     if assignment.name.startswith("TRANSACTION ISOLATION"):
         return "TX_ISOLATION"
-    return assignment.name
+    return SYNC_WAIT if assignment.name in SYNC_WAIT_NAMES else assignment.name
 
 
 def is_default(assignment: Assignment) -> bool:

@@ -6,6 +6,7 @@ triggers do; `wolfscale.mysql.session_reset` asks the server about that.
 
 from wolfscale.mysql.constants import Command
 from wolfscale.proxy.rules.statement import Statement
+from wolfscale.proxy.rules.sync_wait import SYNC_WAIT_NAMES
 from wolfscale.proxy.sql.set_statement import Scope
 
 REUSABLE_AFTER = frozenset(
@@ -28,6 +29,7 @@ _VARIABLES = frozenset(
         *("TX_ISOLATION", "TRANSACTION_ISOLATION", "TX_READ_ONLY", "TRANSACTION_READ_ONLY"),
         *("WAIT_TIMEOUT", "MAX_STATEMENT_TIME", "LOCK_WAIT_TIMEOUT", "INNODB_LOCK_WAIT_TIMEOUT"),
         *("SESSION_TRACK_SCHEMA", "SESSION_TRACK_SYSTEM_VARIABLES", "DEFAULT_STORAGE_ENGINE"),
+        *SYNC_WAIT_NAMES,
     }
 )
 """Drivers and frameworks set these session variables, and a reset undoes all that they do."""

@@ -18,9 +18,11 @@ from wolfscale.mysql.lexer import LexerMode, decode_sql, tokenize, version_numbe
 from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.tracked_variables import KEEP_TRACKING, MISREPORTED_VARIABLES
+from wolfscale.proxy.cluster.consistency import SessionConsistency
 from wolfscale.proxy.rules.refusals import WATCHED_VARIABLES
 from wolfscale.proxy.rules.replica_safe import SYSTEM_SCHEMAS
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
+from wolfscale.proxy.rules.sync_wait import REPORTED_SYNC_WAIT, SYNC_WAIT, SYNC_WAIT_NAMES, covers_reads
 from wolfscale.proxy.rules.table_engines import REPLICAS_ENGINE
 from wolfscale.proxy.sql.set_statement import Assignment, Scope
 from wolfscale.proxy.sql.variable_names import literal_variables
@@ -86,7 +88,14 @@ class SettingsTracker:
         on_counts: called with FOUND_ROWS() and ROW_COUNT() when one of the proxy's queries overwrites them.
     """
 
-    def __init__(self, journal: SettingsJournal, facts: RoutingFacts, first: BackendConnection) -> None:
+    def __init__(
+        self,
+        journal: SettingsJournal,
+        facts: RoutingFacts,
+        consistency: SessionConsistency,
+        first: BackendConnection,
+    ) -> None:
+        self._consistency = consistency
         self.journal = journal
         self.facts = facts
         self.character_set = ""
@@ -126,6 +135,8 @@ class SettingsTracker:
                     self.on_variables(connection)
                 if not statement.assignments:
                     self._note_hidden_changes(connection, variables)
+                elif REPORTED_SYNC_WAIT in variables:
+                    self._add_value(SYNC_WAIT, variables[REPORTED_SYNC_WAIT])
         status = connection.tracker.status
         if bool(status & _NO_BACKSLASH_ESCAPES) == self.mode.backslash_escapes:
             self.on_variables(connection)
@@ -246,7 +257,9 @@ class SettingsTracker:
             connection.given_insert_id = int(given or 0), connection.last_gtid
         # As one entry, such a SET would bring back a used INSERT_ID, or keep a time zone from the replica.
         is_mixed = len(statement.assignments) > 1 and belongs_to_leader(statement.assignments)
-        if statement.kind is Kind.SETTINGS and not is_mixed:
+        # Not every form of SET reports the mask, and the next server may know only one of its names.
+        sets_mask = any(item.name in SYNC_WAIT_NAMES for item in statement.assignments)
+        if statement.kind is Kind.SETTINGS and not is_mixed and not sets_mask:
             self.journal.add_settings(statement.assignments, sql)
         elif names_of(statement.assignments):
             await self._note_values(connection, statement.assignments)
@@ -299,6 +312,8 @@ class SettingsTracker:
     def _add_value(self, name: str, value: bytes | None) -> None:
         assignment = Assignment(scope=Scope.SESSION, name=name, constant=True)
         self.journal.add_settings((assignment,), f"SET {name}=".encode() + _value_literal(value))
+        if name == SYNC_WAIT:
+            self._consistency.sync_wait = covers_reads(value)
 
     def on_schema(self, connection: BackendConnection, schema: bytes) -> None:
         """Record a connection's new default schema, in UTF-8; b"" means that there is none."""
@@ -313,6 +328,7 @@ class SettingsTracker:
 
     def on_new_session(self, connection: BackendConnection) -> None:
         """Adopt the settings of a connection whose session has just started or been reset."""
+        self._consistency.sync_wait = covers_reads(connection.variables.get(REPORTED_SYNC_WAIT))
         self.facts.autocommit = bool(connection.tracker.status & _AUTOCOMMIT)
         self.on_variables(connection)
 
@@ -357,6 +373,8 @@ def _engine_of(connection: BackendConnection) -> str:
 
 def _variable_name(name: str, version: Version) -> str:
     """Return the variable for a name from `names_of`, spelled so that this server gives no warning."""
+    if name in SYNC_WAIT_NAMES:
+        return SYNC_WAIT
     prefix = "TRANSACTION" if TRANSACTION_VARIABLES.is_in(version) else "TX"
     suffix = {"ISOLATION": "ISOLATION", "READ": "READ_ONLY"}.get(name.removeprefix("TRANSACTION "))
     return f"{prefix}_{suffix}" if name.startswith("TRANSACTION ") else name
