@@ -6,7 +6,10 @@ from typing import Any
 import pymysql
 import pytest
 
+from tests.support.differential.client import Client
 from tests.support.proxy.pair import PASSWORD, Pair, cluster, rows
+from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT
+from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.proxy.backend.connection import BackendConnection
@@ -168,3 +171,28 @@ def test_which_answers_a_statement_leaves_to_the_one_before(servers: Pair) -> No
         tokens = tokenize(sql, LexerMode()).tokens
         assert (keeps_found_rows(tokens), keeps_warnings(tokens)) == (found_rows == 53, warnings == 3), sql
     connection.close()
+
+
+@pytest.mark.parametrize("capabilities", [OLD_CLIENT, MODERN_CLIENT])
+async def test_diagnostics_of_the_other_server_have_the_flags_of_the_session(
+    servers: Pair, capabilities: int
+) -> None:
+    reads = ("SELECT v + 1 FROM t", "SELECT v + 1 FROM t FOR UPDATE")
+    changes = ("BEGIN", "SET autocommit = 0", "START TRANSACTION READ ONLY", "COMMIT AND CHAIN")
+    questions = ("SHOW WARNINGS", "SELECT @@warning_count", "GET DIAGNOSTICS @n = NUMBER", "SHOW ERRORS")
+
+    async def flags(port: int, *statements: str) -> list[tuple[str, int, int]]:
+        login = {"user": "app", "password": PASSWORD, "host": "127.0.0.1", "database": "demo"}
+        async with await Connection.connect(**login, port=port, capabilities=capabilities) as connection:
+            client = Client(connection)
+            return [
+                (sql, result.status, result.status_before_rows)
+                for sql in statements
+                for result in await client.run(sql, binary=sql == "SHOW ERRORS")
+            ]
+
+    async with cluster(servers) as proxy:
+        for read in reads:
+            for change in changes:
+                script = (read, "COMMIT", change, *questions, "COMMIT", *questions)
+                assert await flags(proxy.address[1], *script) == await flags(servers.primary.port, *script)

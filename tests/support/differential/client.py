@@ -24,7 +24,9 @@ from wolfscale.mysql.results import (
 )
 
 NO_RESPONSE = 2013
-_FLAGS = Status.IN_TRANS | Status.AUTOCOMMIT | Status.IN_TRANS_READONLY
+_OF_SERVER = Status.NO_INDEX_USED | Status.NO_GOOD_INDEX_USED | Status.QUERY_WAS_SLOW
+_FLAGS = ~(_OF_SERVER | Status.METADATA_CHANGED | Status.SESSION_STATE_CHANGED)
+"""The other flags tell of a server's plan and caches, and of the variables that the proxy tracks."""
 _PARAMETER = re.compile(r"(?<=id = )\d+|(?<=SET n = )\d+|(?<=@v = )\d+")
 
 
@@ -39,6 +41,7 @@ class Result:
     info: bytes = b""
     warnings: int = 0
     status: int = 0
+    status_before_rows: int = 0
     errno: int = 0
     message: str = field(default="", compare=False)
 
@@ -96,14 +99,15 @@ class Client:
         if first[0] == OK_HEADER:
             return _success(parse_ok(first, capabilities))
         columns = tuple(parse_column(next(packets), capabilities).name for _ in range(first[0]))
-        if not capabilities & Capability.DEPRECATE_EOF:
-            next(packets)
+        has_eof = not capabilities & Capability.DEPRECATE_EOF
+        early = parse_result_end(next(packets), capabilities).status & _FLAGS if has_eof else 0
         rows = []
         while (packet := next(packets))[0] not in (EOF_HEADER, ERROR_HEADER):
             rows.append(packet.hex() if binary else _text_row(packet, len(columns)))
         if packet[0] == ERROR_HEADER:
             return _failure(parse_error(packet))
-        return replace(_success(parse_result_end(packet, capabilities)), columns=columns, rows=tuple(rows))
+        end = _success(parse_result_end(packet, capabilities))
+        return replace(end, columns=columns, rows=tuple(rows), status_before_rows=early)
 
 
 def _text_row(packet: bytes, columns: int) -> str:

@@ -174,6 +174,9 @@ BEGINS = (
     "CALL run_and_fail('SET autocommit = 0')",
     "SET STATEMENT max_statement_time = 99 FOR START TRANSACTION",
     "BEGIN; SELECT n FROM {t} WHERE id = {k}",
+    "SELECT n / 0 AS {c} FROM {t} | COMMIT | BEGIN | SHOW WARNINGS",
+    "SELECT n / 0 AS {c} FROM {t} | COMMIT | BEGIN | SELECT @@warning_count",
+    "SELECT n / 0 AS {c} FROM {t} | SET autocommit = 0 | SHOW COUNT(*) WARNINGS",
 )
 ENDS = (
     *["COMMIT"] * 5,

@@ -11,6 +11,7 @@ from wolfscale.mysql.errors import RemoteProtocolError
 from wolfscale.mysql.result_rows import ResultHead
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.response import Rewriter, without_tracking
+from wolfscale.proxy.backend.status_flags import StatusRewriter
 from wolfscale.proxy.cluster.consistency import SessionConsistency, sequence_of
 from wolfscale.proxy.consequences import Consequences, consequences
 from wolfscale.proxy.execution.connections import Connections
@@ -32,7 +33,7 @@ _STMT_PREPARE, _STMT_FETCH = int(Command.STMT_PREPARE), int(Command.STMT_FETCH)
 _IN_TRANS, _AUTOCOMMIT = int(Status.IN_TRANS), int(Status.AUTOCOMMIT)
 _STATE_CHANGED = int(Status.SESSION_STATE_CHANGED)
 _TEMPORARY_TABLES = int(Effect.TEMPORARY_TABLES)
-_READ, _WRITE = Kind.READ, Kind.WRITE
+_READ, _WRITE, _DIAGNOSTICS = Kind.READ, Kind.WRITE, Kind.DIAGNOSTICS
 _RESULTS = frozenset(
     {Command.QUERY, Command.STMT_EXECUTE, Command.STMT_BULK_EXECUTE, Command.STMT_FETCH, Command.PROCESS_INFO}
 )
@@ -58,7 +59,7 @@ class Exchange:
         *("_backends", "_capabilities", "_connections", "_consistency", "_deprecates_eof", "_earlier"),
         *("_facts", "_head_start", "_meter", "_records", "_rewriter", "_rewrites", "_settings"),
         *("_statistics", "_transaction", "_unlocked", "calls", "command", "connection", "runs_again", "sql"),
-        "statement",
+        *("_flags", "statement"),
     )
 
     def __init__(
@@ -81,6 +82,7 @@ class Exchange:
         self._rewrites = not client_capabilities & Capability.SESSION_TRACK
         self._deprecates_eof = bool(client_capabilities & Capability.DEPRECATE_EOF)
         self._rewriter: Rewriter | None = None
+        self._flags: StatusRewriter | None = None
         self._unlocked: LocalPart | None = None
         """The current read is this split's first of a table whose lock it owes, and has no response yet."""
         self._connections = connections
@@ -136,7 +138,10 @@ class Exchange:
         """Expect the response to a command; `head` and `opens_cursor` are as in `ResponseTracker.begin`."""
         self.connection, self.statement, self.command, self.sql = connection, statement, command, sql
         connection.tracker.begin(command, head, opens_cursor=opens_cursor)
-        self._rewriter = self._unlocked = None
+        self._rewriter = self._unlocked = self._flags = None
+        if statement.kind is _DIAGNOSTICS and (not connection.leader or self._transaction.is_read_only):
+            prepares = command == _STMT_PREPARE
+            self._flags = StatusRewriter(self._settings.status, connection.capabilities, prepares=prepares)
         state = self._transaction.state
         if state.on_replica and isinstance(state, Split) and state.local.fresh:
             self._unlocked = state.local
@@ -167,6 +172,8 @@ class Exchange:
             # Extra bytes are the server's error before it closes. The client must not get them.
             data = data[:end]
             connection.closed = True
+        if self._flags is not None:
+            data = self._flags.feed(data)
         if (record := self._transaction.record) is not None:
             record.feed(data)
         if self.statement.calls is not None and tracker.done:
