@@ -18,6 +18,7 @@ PROMISES = {
     "An open transaction outlives its leader": ["proxy/failover/test_transaction_replay.py"],
     "A transaction behaves as on one MariaDB": [
         "differential/test_transactions.py",
+        "cluster/test_view_reads.py::test_views_show_the_state_of_the_session[False]",
         "cluster/test_clients_that_leave.py",
     ],
     "A client learns what became of its commit": [

@@ -180,7 +180,7 @@ async def test_each_level_reads_where_it_says(cluster: ClusterUnderTest) -> None
         client.close()
 
 
-async def test_misjudged_read_runs_on_the_leader(cluster: ClusterUnderTest) -> None:
+async def test_view_that_writes_runs_on_the_leader(cluster: ClusterUnderTest) -> None:
     await _prepared(cluster)
     await cluster.on_writable(
         [
@@ -194,7 +194,7 @@ async def test_misjudged_read_runs_on_the_leader(cluster: ClusterUnderTest) -> N
         client = await _run(proxy.connect)
         misjudged = int(await _run(status, client, "misjudged_reads"))
         assert await _run(rows, client, "SELECT a FROM seems_read") == [(7,)]
-        assert int(await _run(status, client, "misjudged_reads")) == misjudged + 1
+        assert int(await _run(status, client, "misjudged_reads")) == misjudged
         assert await _run(rows, client, "SELECT number FROM spread WHERE id = 1") == [(7,)]
         client.close()
 

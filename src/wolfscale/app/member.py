@@ -49,6 +49,7 @@ from wolfscale.app.proxies.descriptor_passing import DescriptorPassing
 from wolfscale.app.proxies.error_calls import ErrorCalls
 from wolfscale.app.proxies.global_settings import GlobalSettingCalls
 from wolfscale.app.proxies.intent_calls import IntentCalls
+from wolfscale.app.proxies.name_lookup import NameLookup
 from wolfscale.app.proxies.node_queries import NodeQueries
 from wolfscale.app.proxies.peer_sessions import PeerSessions
 from wolfscale.app.proxies.procedure_calls import ProcedureCalls
@@ -246,6 +247,7 @@ class _Member:
                     sessions=SessionCalls(node, parts.lifecycle, callers),
                     statements=self._statements,
                     tables=tables,
+                    names=NameLookup(parts.database.query, publisher.rebindings, publisher.views),
                     locks=self._locks,
                     ids=self._ids,
                     queries=NodeQueries(self._status.status, self._gateway.confirmed_sequence),

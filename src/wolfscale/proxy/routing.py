@@ -80,6 +80,7 @@ class Route(msgspec.Struct, frozen=True):
         confirms: a majority must confirm the commit index before anything else, as for a strong read.
         remark: the continuation of `reason`. EXPLAIN fills in `{here}`, `{lag}` and `{required}`.
         lags: the local server would run the statement if it were not too far behind.
+        asks_names: after `wait`, the node must say that the read's names are plain, or the leader runs it.
     """
 
     target: Target
@@ -88,6 +89,7 @@ class Route(msgspec.Struct, frozen=True):
     confirms: bool = False
     remark: str = ""
     lags: bool = False
+    asks_names: bool = False
 
 
 # Looking a member up in its enum costs as much as evaluating a routing rule.
@@ -100,6 +102,7 @@ _PINNED = int(Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES | Effect
 _TOO_OLD = ", but the data of {here} may be too old (max_staleness_seconds)"
 _TOO_FAR = ", but this node's MariaDB is {lag} transactions behind (max_lag)"
 _COUNTERS = ", but only the leader knows the next AUTO_INCREMENT value"
+_NOT_PLAIN = ", but it reaches a view or a virtual column that needs the leader"
 BEFORE_WRITE = "a plain read before the transaction's first write"
 _IF_SAME = ", if it reads InnoDB tables that are the same here as on the leader"
 _IS_SAME = Route(LOCAL, BEFORE_WRITE)
@@ -113,6 +116,7 @@ def route(
     consistency: SessionConsistency,
     views: Views,
     limits: SessionLimits,
+    schema: bytes = b"",
 ) -> Route:
     """Decide where a statement runs.
 
@@ -122,6 +126,7 @@ def route(
         consistency: the transactions that the session's reads must see.
         views: the current leader, and the local server's applied position.
         limits: how far the local server may lag.
+        schema: the session's default schema.
     """
     if (facts.node or facts.node_hint) and (chosen := _on_chosen_node(statement, facts)) is not None:
         return chosen
@@ -153,11 +158,14 @@ def route(
             bool(statement.passing) and statement.kind is Kind.OTHER and has_own_mask(statement.passing)
         )
         return Route(target, reason, wait, confirms, remark="" if view.writable else _NO_LEADER)
-    if snapshot is _TAKEN:
-        return Route(LOCAL, reason)
+    is_plain = not statement.opens or views.names.are_plain(statement.opens, schema)
+    if snapshot is _TAKEN and is_plain is not False:
+        return Route(LOCAL, reason, asks_names=not is_plain)
 
     confirms, progress = consistency.now is Level.STRONG, views.progress
     remark = "" if snapshot else _why_not_local(view)
+    if is_plain is False:
+        remark = _NOT_PLAIN
     lags = False
     if not remark:
         if limits.staleness.is_exceeded(progress.applied_sequence):
@@ -176,7 +184,7 @@ def route(
         remark = ", once it has applied what a majority confirms as committed"
     elif wait is not NO_WAIT and progress.applied_sequence < consistency.bound:
         remark = ", once it has applied transaction {required}"
-    return Route(LOCAL, reason, wait, confirms, remark)
+    return Route(LOCAL, reason, wait, confirms, remark, asks_names=not is_plain)
 
 
 def wait_for_replica(consistency: SessionConsistency, applied_sequence: int) -> Wait:

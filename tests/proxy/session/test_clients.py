@@ -206,7 +206,7 @@ async def test_temporary_table_made_by_a_procedure_is_read_where_it_is(servers: 
         await proxy.run(client)
 
 
-async def test_function_that_writes_runs_on_the_leader_and_a_view_that_hides_it_is_misjudged(
+async def test_function_that_writes_runs_on_the_leader_even_in_a_view(
     servers: Pair,
 ) -> None:
     async with cluster(servers) as proxy:
@@ -224,7 +224,7 @@ async def test_function_that_writes_runs_on_the_leader_and_a_view_that_hides_it_
                 rows(connection, "CREATE VIEW hidden AS SELECT writes() AS w")
                 assert rows(connection, "SELECT w FROM hidden") == [(7,)]
                 assert rows(connection, "SELECT COUNT(*) FROM log") == [(2,)]
-                assert proxy.listener.statistics.misjudged_reads == 1
+                assert proxy.listener.statistics.misjudged_reads == 0
                 for sql in ("DROP VIEW hidden", "DROP FUNCTION writes", "DROP TABLE log"):
                     rows(connection, sql)
 

@@ -18,6 +18,7 @@ from wolfscale.proxy.backend.pool import ConnectionPool
 from wolfscale.proxy.backend.position_requests import PositionRequests
 from wolfscale.proxy.cluster.consistency import SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
+from wolfscale.proxy.cluster.plain_names import Plainness
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.executor import Executor
@@ -55,7 +56,10 @@ class Following:
     def know(self, *texts: bytes) -> None:
         """Have texts classified, as the session's task does when they come for the first time."""
         for text in texts:
-            self.classifier.classify(text, self.runner.settings.mode)
+            names = list(self.classifier.classify(text, self.runner.settings.mode).opens)
+            self.views.names.note(
+                names, self.runner.journal.schema, Plainness(rebound=0, plain=[True] * len(names))
+            )
 
     def change(self, **fields: object) -> None:
         """Another view."""

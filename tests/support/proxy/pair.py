@@ -18,6 +18,7 @@ import trio
 
 from tests.support.mariadb import SCHEMAS_AND_ACCOUNTS, ScratchMariaDB
 from tests.support.waiting import until
+from wolfscale.app.proxies.name_lookup import NameLookup
 from wolfscale.app.proxies.session_relay import log_in_and_relay
 from wolfscale.mariadb_versions import Version, parse_version
 from wolfscale.mysql.binlog.events import thread_of_group
@@ -47,6 +48,7 @@ from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.listener import Listener
 from wolfscale.proxy.login.client_tls import ClientTls
+from wolfscale.replication.log.recent_changes import Rebindings
 from wolfscale.replication.mariadb.client_sessions import ClientSessions
 from wolfscale.statement_report import StatementReport
 
@@ -217,6 +219,9 @@ class Cluster:
             reuse_connections=reuse_connections,
         )
         self.tables = TableChanges(NodeCalls(_without_log))
+        self.rebindings = Rebindings()
+        """No log fills this index, so a name that a proxy has found plain stays so."""
+        self.plain_names = NameLookup(self._query_local, self.rebindings, self.views).plain_names
         self.intents: list[tuple[str, int]] = []
         self.address = ("127.0.0.1", 0)
         self.ids_given = 0
@@ -311,6 +316,13 @@ class Cluster:
         with contextlib.suppress(trio.BrokenResourceError):
             await stream.send_all(proxy_header)
         return stream
+
+    async def _query_local(self, sql: str) -> Any:
+        try:
+            async with await self.local.connect() as connection:
+                return await connection.query(sql)
+        except (ConnectionLost, ServerError) as error:
+            raise ControlLost(str(error)) from error
 
     async def accounts(self, user: str) -> Sequence[Account]:
         return parse_accounts(await self.account_rows(user))

@@ -7,6 +7,7 @@ from wolfscale.app.proxies.account_lookup import AccountLookup
 from wolfscale.app.proxies.error_calls import ErrorCalls
 from wolfscale.app.proxies.global_settings import GlobalSettingCalls
 from wolfscale.app.proxies.intent_calls import IntentCalls
+from wolfscale.app.proxies.name_lookup import NameLookup
 from wolfscale.app.proxies.node_queries import NodeQueries
 from wolfscale.app.proxies.procedure_calls import ProcedureCalls
 from wolfscale.app.proxies.session_calls import SessionCalls
@@ -31,6 +32,7 @@ def call_handlers(
     sessions: SessionCalls,
     statements: StatementSource,
     tables: TableWatch,
+    names: NameLookup,
     locks: LockCalls,
     ids: NodeIds,
     queries: NodeQueries,
@@ -46,6 +48,7 @@ def call_handlers(
     handlers.add(NodeCalls.follow_server, views.on_waits_for_server)
     handlers.add(NodeCalls.table_changes, tables.changes)
     handlers.add(NodeCalls.table_sources, tables.sources)
+    handlers.add(NodeCalls.plain_names, names.plain_names)
     handlers.add(NodeCalls.set_mark, intents.begin)
     handlers.add(NodeCalls.clear_mark, intents.end)
     handlers.add(NodeCalls.is_stateless, procedures.is_stateless)

@@ -13,6 +13,7 @@ import trio
 
 from wolfscale import logs
 from wolfscale.app.proxies.leader_links import KIND, LOGIN_KIND
+from wolfscale.app.proxies.leader_session import REBOUND_KIND
 from wolfscale.app.proxies.session_relay import log_in_and_relay, relay_session
 from wolfscale.changes import Changes
 from wolfscale.net.reactor import EventLoop
@@ -20,7 +21,7 @@ from wolfscale.net.shared_link import SharedLink
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.node.peers.acceptor import Acceptor, StreamHandler
 from wolfscale.proxy.backend import position_requests
-from wolfscale.proxy.cluster.confirmed_socket import Confirmer
+from wolfscale.proxy.cluster.confirmed_socket import Confirmer, confirmed
 from wolfscale.proxy.cluster.node_backends import open_local_socket
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.entrance import GIVE_WAY_SECONDS
@@ -54,6 +55,7 @@ class PeerSessions:
         handle(LOGIN_KIND, self.serve_shared)
         handle(KIND, self.serve_shared)
         handle("read-session", self.serve_reading)
+        handle(REBOUND_KIND, self.serve_reading)
         # Proxies of older releases open these kinds.
         handle("confirmed-session", self.serve_confirmed)
         handle("session", self.serve_unconfirmed)
@@ -90,10 +92,13 @@ class PeerSessions:
             finally:
                 link.close()
 
-    async def serve_reading(self, _kind: str, header: bytes, stream: NonblockingStream) -> None:
+    async def serve_reading(self, kind: str, header: bytes, stream: NonblockingStream) -> None:
         """Relay a session to this node's MariaDB; the remote proxy restricts the session to reads."""
         if await self._is(lambda view: view.database_ready or view.inspectable):
-            await self._relay(header, stream)
+            await self._relay(header, stream, self._with_rebound if kind == REBOUND_KIND else None)
+
+    def _with_rebound(self, data: bytes) -> bytes:
+        return confirmed(data, self._views.progress.rebound)
 
     async def _tell_positions(self, header: bytes, stream: NonblockingStream) -> None:
         """Respond to a proxy's `position_requests` while this node leads the term that it has named."""

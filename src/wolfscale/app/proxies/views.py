@@ -73,6 +73,7 @@ class ViewPublisher:
         self._lifecycle = lifecycle
         self._committed = CommittedSequence(node.log)
         self._statements = RecentStatements(node.log)
+        self.rebindings = self._statements.rebindings
         self._unlogged_lock = 0
         self._election_seconds = config.cluster.election_timeout_ms / 1000
         self._isolation = Isolation(config.proxy.write_wait_ms / 1000)
@@ -154,6 +155,7 @@ class ViewPublisher:
         committed = self._committed.value if lifecycle is None else lifecycle.committed_sequence
         applied = 0 if lifecycle is None else lifecycle.applied_sequence
         self._progress.note_redefined(self._statements.newest())
+        self._progress.note_rebound(self.rebindings.newest)
         self._progress.note(term=self._node.term, committed=committed, applied=applied)
 
     def _update_followers(self, view: View) -> None:
@@ -163,6 +165,7 @@ class ViewPublisher:
             database_ready=False,
             inspectable=False,
             database_socket=None,
+            rebound=self._progress.rebound,
             committed_sequence=self._progress.committed_sequence,
             applied_sequence=self._progress.applied_sequence,
         )

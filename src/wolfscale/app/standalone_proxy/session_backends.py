@@ -123,7 +123,8 @@ class SessionBackends:
         node = self._node
         if node is None:
             return await self.open_leader(proxy_header)
-        stream = await open_read_session(self._cluster.dialer, node.address, proxy_header)
+        progress = None if node.view.rebound is None else node.views.progress
+        stream = await open_read_session(self._cluster.dialer, node.address, proxy_header, progress)
         if node.lost.is_set():
             stream.close()
             raise OSError(f"the node {node.id} has just been lost")

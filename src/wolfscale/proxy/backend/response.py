@@ -5,7 +5,7 @@ arrives. The last chunk is returned to the caller, because an OK may be sent onl
 the transaction.
 """
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 from wolfscale.mysql.constants import MAX_PACKET_PAYLOAD, Capability, Status
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
@@ -191,6 +191,7 @@ async def relay_response(
     whole: bool = False,
     first: bytes | bytearray | None = None,
     sent: bool = False,
+    check: Callable[[], Awaitable[None]] | None = None,
 ) -> tuple[bytes | bytearray, bool]:
     """Forward a response to the client, except for its last chunk.
 
@@ -201,6 +202,7 @@ async def relay_response(
         whole: return the response in one piece, for a short response that the caller will change.
         first: a chunk that `feed` has already returned.
         sent: the client has already received part of the response.
+        check: a function that is awaited between `feed` and the client, and may raise.
 
     Returns:
         The unsent last chunk, and whether anything was sent before it. A LOAD DATA LOCAL file request does
@@ -219,6 +221,8 @@ async def relay_response(
             data, first = first, None
         else:
             data = feed(await _receive(backend, sent=sent))
+        if check is not None:
+            await check()
         if collected or (whole and not tracker.done):
             collected += data
             data = collected

@@ -9,6 +9,7 @@ another one with the highest bit set tells each new `Progress.definitions_versio
 """
 
 import struct
+import weakref
 
 from wolfscale.net.channels import Carrier, Channel
 from wolfscale.net.streams import NonblockingStream
@@ -118,3 +119,18 @@ def heads_of(stream: object) -> Heads | None:
     """Return the parser of a stream's commit-position headers, or None if the stream has no headers."""
     sock = stream.socket if isinstance(stream, NonblockingStream) else None
     return sock.heads if isinstance(sock, ConfirmedChannel) else None
+
+
+def take_rebound(stream: NonblockingStream, progress: Progress) -> None:
+    """Make a TLS stream strip headers that hold a replica's `Progress.rebound`, and note that number."""
+    heads, receive = Heads(), weakref.WeakMethod(stream.socket.recv)
+
+    def recv(size: int) -> bytes:
+        while data := receive()(size):  # type: ignore[misc]
+            if data := heads.feed(data):
+                progress.note_rebound(heads.committed_sequence)
+                break
+        return data
+
+    # The relay calls the socket itself, and closing the stream depends on the socket's class.
+    stream.socket.recv = recv  # type: ignore[method-assign]

@@ -11,6 +11,7 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.proxy.cluster.declared_calls import OnNewTerm, call
 from wolfscale.proxy.cluster.error_reports import ErrorReport
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
+from wolfscale.proxy.cluster.plain_names import Plainness
 from wolfscale.proxy.cluster.processes import Processes
 from wolfscale.statement_report import StatementOrder, StatementReport
 
@@ -83,6 +84,10 @@ class NodeCalls:
     @call("table_sources")
     async def table_sources(self, tables: Sequence[TableName]) -> Sources:
         """Return the slots in which the changes of these tables are published."""
+
+    @call("plain_names")
+    async def plain_names(self, names: Sequence[TableName], since: int | None) -> Plainness:
+        """Return which names are plain, and have been since the GTID sequence `since` if one is given."""
 
     @call("intent_begin", needs_leader=True, on_new_term=OnNewTerm.FAIL)
     async def set_mark(

@@ -20,6 +20,7 @@ class Progress:
         "_definitions",
         "_newest_term",
         "_place",
+        "_rebound",
         "_redefined",
         "_waiting",
     )
@@ -34,6 +35,7 @@ class Progress:
         numbers = numbers or SharedNumbers()
         self._applied, self._committed = numbers.applied, numbers.committed
         self._committed_by_term = numbers.committed_by_term
+        self._rebound = numbers.rebound
         self._redefined = numbers.redefined
         self._definitions = numbers.definitions
         self._newest_term = -1
@@ -64,6 +66,19 @@ class Progress:
         """Publish a newer value of `redefined`."""
         if sequence > self._redefined[0]:
             self._redefined[0] = sequence
+
+    @property
+    def rebound(self) -> int:
+        """Return a GTID sequence after which no name has come to stand for a view, or for another one.
+
+        It is published as early as `redefined`. See `replication.log.rebound_names`.
+        """
+        return self._rebound[0]
+
+    def note_rebound(self, sequence: int) -> None:
+        """Publish a newer value of `rebound`."""
+        if sequence > self._rebound[0]:
+            self._rebound[0] = sequence
 
     @property
     def known_sequence(self) -> int:

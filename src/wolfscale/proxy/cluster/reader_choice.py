@@ -187,6 +187,7 @@ def reader_view(base: View, view: View, *, ready: bool, crowded: bool = False) -
         elsewhere=True,
         is_leader=False,
         database_ready=ready,
+        rebound=view.rebound,
         applied_sequence=view.applied_sequence,
         crowded=ready and crowded,
     )

@@ -15,7 +15,7 @@ TERMS = 1 << 16
 """Commit positions are kept for this many terms. Pages that were never written use no memory."""
 TABLE_SLOTS = 1 << 16
 _FOR_PROCESS = 3
-_SINGLES = 7
+_SINGLES = 8
 _OTHERS = _SINGLES + 2 * TABLE_SLOTS + TERMS
 
 
@@ -45,6 +45,7 @@ class SharedNumbers:
         waiting: for each process, how many tasks wait for the node's positions to advance.
         applied: one number, the newest GTID sequence that the node's MariaDB has applied.
         committed: one number, the newest GTID sequence that the node knows to be committed.
+        rebound: one number, see `Progress.rebound`.
         redefined: one number, see `Progress.redefined`.
         examined, barrier, visible, tables, table_times: see `table_changes.PublishedChanges`.
         definitions: one number, the version of the definitions in the node's MariaDB while it is primary.
@@ -53,7 +54,7 @@ class SharedNumbers:
 
     __slots__ = (
         *("acknowledged", "applied", "barrier", "clients", "committed", "committed_by_term", "definitions"),
-        *("examined", "redefined", "table_times", "tables", "visible", "waiting"),
+        *("examined", "rebound", "redefined", "table_times", "tables", "visible", "waiting"),
     )
 
     def __init__(self, descriptor: int | None = None) -> None:
@@ -76,6 +77,7 @@ class SharedNumbers:
         self.applied, self.committed, self.redefined = rest[:1], rest[1:2], rest[2:3]
         self.examined, self.barrier, self.visible = rest[3:4], rest[4:5], rest[5:6]
         self.definitions = rest[6:7]
+        self.rebound = rest[_SINGLES - 1 : _SINGLES]
         rest = rest[_SINGLES:]
         self.tables, self.table_times = rest[:TABLE_SLOTS], rest[TABLE_SLOTS : 2 * TABLE_SLOTS]
         self.committed_by_term = rest[2 * TABLE_SLOTS :]

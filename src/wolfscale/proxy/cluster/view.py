@@ -7,6 +7,7 @@ import msgspec
 import trio
 
 from wolfscale.changes import Changes
+from wolfscale.proxy.cluster.plain_names import PlainNames
 from wolfscale.proxy.cluster.progress import Progress
 
 
@@ -27,6 +28,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
             `Views.progress` is shared with the node.
         applied_sequence: the newest GTID sequence that this node's MariaDB has applied; 0 if `Views.progress`
             is shared with the node.
+        rebound: `Progress.rebound` for a standalone proxy; None if the node's release does not keep it.
         database_ready: this node's MariaDB accepts connections, and may be given any statement.
         inspectable: a session that chooses this node gets its MariaDB, even if the data there is damaged.
         database_socket: the unix socket of this node's MariaDB.
@@ -55,6 +57,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     is_leader: bool = False
     committed_sequence: int = 0
     applied_sequence: int = 0
+    rebound: int | None = None
     database_ready: bool = False
     inspectable: bool = False
     database_socket: str | None = None
@@ -82,6 +85,7 @@ class Views:
         changes: the broadcast for each change of `current`, and of `progress` while a task is in
             `wait_until`.
         progress: the log's commit position and the applied position of the node's MariaDB.
+        names: what the node has said about the tables and views of its MariaDB.
         place: this worker's slot among those that follow the node.
         on_waits_for_server: the callback of `wait_applied`, which makes the node poll its MariaDB more often.
         missed_sequence: a GTID sequence that a read timed out waiting for on this node's MariaDB; 0 if none.
@@ -95,6 +99,7 @@ class Views:
         "current",
         "missed_at_login",
         "missed_sequence",
+        "names",
         "on_waits_for_server",
         "place",
         "progress",
@@ -109,6 +114,7 @@ class Views:
             progress: positions that another process or task updates; None takes them from each view.
         """
         self.progress = progress or Progress()
+        self.names = PlainNames(self.progress)
         self.changes = Changes()
         self.place = 0
         self.missed_sequence = 0
@@ -123,7 +129,10 @@ class Views:
         """Replace the current view, and notify the waiters."""
         self.current = view
         self.relayed_term = None if view.closed else view.term
+        if not view.database_ready:
+            self.names.clear()  # A repair changes definitions without the log.
         if self._comes_with_views:
+            self.progress.note_rebound(view.rebound or 0)
             self.progress.note(
                 term=view.term, committed=view.committed_sequence, applied=view.applied_sequence
             )

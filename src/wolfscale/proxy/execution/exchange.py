@@ -52,6 +52,8 @@ class Exchange:
         command: the command's first byte.
         sql: the command's SQL, until it is finished.
         runs_again: the command may already have run on a leader that was lost; see `second_runs`.
+        plain_at: the value of `Progress.rebound` at which the names of a local read were plain.
+        may_be_rebound: that number had grown when the response began, so `NameChecks.confirm` is due.
         calls: the follower of CALL statements, which may replace `statement` at the end of the response.
     """
 
@@ -59,7 +61,7 @@ class Exchange:
         *("_backends", "_capabilities", "_connections", "_consistency", "_deprecates_eof", "_earlier"),
         *("_facts", "_head_start", "_meter", "_records", "_rewriter", "_rewrites", "_settings"),
         *("_statistics", "_transaction", "_unlocked", "calls", "command", "connection", "runs_again", "sql"),
-        *("_flags", "statement"),
+        *("_flags", "_opens", "may_be_rebound", "plain_at", "statement"),
     )
 
     def __init__(
@@ -77,7 +79,10 @@ class Exchange:
         records: bool,
     ) -> None:
         self.connection, self.statement, self.command, self.sql = first, UNKNOWN, 0, b""
-        self.runs_again = False
+        self.runs_again = self.may_be_rebound = False
+        self.plain_at = 0
+        self._opens = False
+        """The current command is a local read whose names were admitted, and it has no response yet."""
         self._capabilities = client_capabilities
         self._rewrites = not client_capabilities & Capability.SESSION_TRACK
         self._deprecates_eof = bool(client_capabilities & Capability.DEPRECATE_EOF)
@@ -142,7 +147,10 @@ class Exchange:
         if statement.kind is _DIAGNOSTICS and (not connection.leader or self._transaction.is_read_only):
             prepares = command == _STMT_PREPARE
             self._flags = StatusRewriter(self._settings.status, connection.capabilities, prepares=prepares)
-        state = self._transaction.state
+        state, self.may_be_rebound = self._transaction.state, False
+        self._opens = (
+            connection is self._connections.reader and bool(statement.opens) and not isinstance(state, Split)
+        )
         if state.on_replica and isinstance(state, Split) and state.local.fresh:
             self._unlocked = state.local
         if (
@@ -163,6 +171,8 @@ class Exchange:
         Raises:
             RemoteProtocolError: the server has broken the protocol, or its response must not be used.
         """
+        if self._opens:
+            self._opens, self.may_be_rebound = False, self._backends.views.progress.rebound > self.plain_at
         if self._unlocked is not None:
             self._check_definitions(self._unlocked)
         connection = self.connection

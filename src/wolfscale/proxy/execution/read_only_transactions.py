@@ -24,7 +24,7 @@ from wolfscale.proxy.cluster.consistency import sequence_of
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.routing import Target
-from wolfscale.proxy.rules.queries import may_call_a_writer
+from wolfscale.proxy.rules.query_tokens import may_call_a_writer
 from wolfscale.proxy.rules.statement import UNKNOWN, Kind, Statement, Trait
 from wolfscale.proxy.state.settings_journal import belongs_to_leader
 from wolfscale.proxy.state.transaction.machine import READ_COMMITTED, REPEATABLE_READ, level_statement
@@ -129,7 +129,8 @@ class LocalTransactions:
             if not is_fresh and state.snapshot is Snapshot.UNKNOWN:
                 self._transaction.on_snapshot(Snapshot.TAKEN)
                 is_fresh = True
-            if is_fresh and await self._run_here(reader, statement, request, sql, may_decline=True):
+            is_local = is_fresh and await runner.name_checks.admit(statement)
+            if is_local and await self._run_here(reader, statement, request, sql, may_decline=True):
                 return True
         can_restart = state.snapshot is Snapshot.NEXT_READ and runner.facts.isolation == _isolation(state)
         if can_restart and _may_read_rows(statement):

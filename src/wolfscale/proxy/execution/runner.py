@@ -40,6 +40,7 @@ from wolfscale.proxy.execution.intent_mark import IntentMark, LeaderReplaced
 from wolfscale.proxy.execution.keepalive import Keepalive
 from wolfscale.proxy.execution.leader_opening import LOGGING_IN, may_follow_login
 from wolfscale.proxy.execution.leader_rows import LeaderRows
+from wolfscale.proxy.execution.name_checks import NameChecks
 from wolfscale.proxy.execution.outcomes import Outcomes
 from wolfscale.proxy.execution.prepared_requests import ExecuteRequest
 from wolfscale.proxy.execution.responses import Responses, is_sent_once
@@ -151,6 +152,11 @@ class Runner:
         return Freshness(self.connections, self._backends, self.consistency, self.limits)
 
     @cached_property
+    def name_checks(self) -> NameChecks:
+        """Return the object that keeps reads of some views from the replica."""
+        return NameChecks(self._backends, self.journal, self.exchange, self.limits.replica_seconds)
+
+    @cached_property
     def keepalive(self) -> Keepalive:
         """Return the sender of keepalives for the session's connections."""
         return Keepalive(self.connections)
@@ -213,7 +219,9 @@ class Runner:
 
     def route(self, statement: Statement) -> Route:
         """Decide where a statement of this session runs now."""
-        self.meter.route = route(statement, self.facts, self.consistency, self._backends.views, self.limits)
+        self.meter.route = route(
+            statement, self.facts, self.consistency, self.views, self.limits, self.journal.schema
+        )
         return self.meter.route
 
     async def run_locally(self, statement: Statement, request: Request, sql: bytes) -> bool:
@@ -225,6 +233,8 @@ class Runner:
                 return False
             if not await self.freshness.wait(chosen.wait):
                 self._statistics.stale_reads += 1
+                return False
+            if not await self.name_checks.admit(statement):
                 return False
             try:
                 if connection.applied_settings != self.journal.last_number:
@@ -273,8 +283,9 @@ class Runner:
             ReplicaAvailable: a replica can run the read now.
             ProxyError: see `Executor.execute`, which also lists the other errors.
         """
-        if statement is self.answers.misjudged:
-            # The query writes after all, for example through a function in a view, so it must not run twice.
+        is_plain = not statement.opens or self.views.names.are_plain(statement.opens, self.journal.schema)
+        if statement is self.answers.misjudged or (read is not None and is_plain is False):
+            # The query may write through a function in a view, so it must not run twice.
             statement = replace(statement, may_write=True)
         retry_until = trio.current_time() + self.limits.leader_seconds
         exchange, transaction = self.exchange, self.facts.transaction
@@ -448,7 +459,10 @@ class Runner:
             all_sent = await request.send(connection, payload)
         exchange.begin(connection, statement, command, sql, opens_cursor=with_cursor)
         try:
-            response = relay_response(connection, self._client, exchange.feed, whole=request.whole)
+            check = self.name_checks.confirm if statement.opens else None
+            response = relay_response(
+                connection, self._client, exchange.feed, whole=request.whole, check=check
+            )
             data, sent = await self.keepalive.while_away(response, connection)
         except ConnectionLost as error:
             if not all_sent:

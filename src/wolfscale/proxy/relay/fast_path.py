@@ -159,11 +159,14 @@ class FastPath(ResponsePath):
         ):
             return None  # The proxy holds FOUND_ROWS() or the like, which this statement reads or replaces.
         facts, connections, views = runner.facts, runner.connections, runner.views
-        chosen = self._meter.route = route(statement, facts, runner.consistency, views, runner.limits)
-        if chosen.wait is not NO_WAIT or chosen.confirms:
+        chosen = self._meter.route = route(
+            statement, facts, runner.consistency, views, runner.limits, runner.journal.schema
+        )
+        if chosen.wait is not NO_WAIT or chosen.confirms or chosen.asks_names:
             return None
         if chosen.target is not LOCAL:
             return self._writer_for(statement)
+        self.exchange.plain_at = views.names.rebound
         moves = (
             views.current.crowded
             and connections.credentials.reopens

@@ -134,7 +134,7 @@ class ResponsePath:
         if self.exchange.command == _STMT_PREPARE:
             return self._continue_preparing(connection)
         if not tracker.done:
-            return FALL_BACK if tracker.awaiting_client else SEND
+            return FALL_BACK if tracker.awaiting_client or self.exchange.may_be_rebound else SEND
         return self._conclude(connection)
 
     def release(self) -> Verdict:
@@ -158,10 +158,19 @@ class ResponsePath:
             return REPLAY
         return UNKNOWN
 
-    async def resume(self) -> None:
-        """Continue a response in the session's task after FALL_BACK. It raises as `Executor.execute` does."""
+    async def resume(self) -> bool:
+        """Continue a response in the task after FALL_BACK; return False if its command must run again.
+
+        Raises: as `Executor.execute`.
+        """
         self.connection = None
+        try:
+            await self._runner.name_checks.confirm()
+        except RemoteProtocolError:
+            self.exchange.connection.closed = True
+            return False
         await self._runner.resume(self.data, sent=self.sent)
+        return True
 
     async def report_lost(self) -> bool:
         """Report the outcome of a command to the client after UNKNOWN.
@@ -195,6 +204,7 @@ class ResponsePath:
             or due.asks_characteristics
             or due.asks_gtid
             or due.reports_corruption
+            or self.exchange.may_be_rebound
         ):
             return FALL_BACK
         return HOLD if due.awaits_commit else self._done()

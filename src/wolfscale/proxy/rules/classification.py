@@ -17,7 +17,8 @@ from wolfscale.proxy.rules.diagnostics import Asked, asked_by, keeps_found_rows,
 from wolfscale.proxy.rules.inspections import is_inspection
 from wolfscale.proxy.rules.nested_statements import running, with_dynamic_sql
 from wolfscale.proxy.rules.procedures import called_procedure
-from wolfscale.proxy.rules.queries import classify_query, may_call_a_writer
+from wolfscale.proxy.rules.queries import classify_query
+from wolfscale.proxy.rules.query_tokens import may_call_a_writer
 from wolfscale.proxy.rules.refusals import NESTED_KILL, Refusal, compound_refusal, passes_by_value, refusal_of
 from wolfscale.proxy.rules.replica_safe import SYSTEM_SCHEMAS
 from wolfscale.proxy.rules.statement import (

@@ -9,7 +9,7 @@ from collections.abc import Collection, Sequence
 
 from wolfscale.mysql.changed_tables import without_settings
 from wolfscale.mysql.lexer import LexerMode, Token, tokenize
-from wolfscale.proxy.rules.queries import may_call_a_writer
+from wolfscale.proxy.rules.query_tokens import may_call_a_writer
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.sql.database_names import named_databases
 from wolfscale.proxy.sql.splitting import is_compound, split_statements

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.lexer import Token, TokenKind, starts_with, words_of
 from wolfscale.proxy.rules.queries import classify_query, counter_read
 from wolfscale.proxy.rules.replica_safe import REPLICA_SAFE_SHOWS, SYSTEM_SCHEMAS
@@ -17,17 +18,21 @@ def classify_show(tokens: Sequence[Token]) -> Statement:
     if starts_with(rest, ("WARNINGS",)) or starts_with(rest, ("ERRORS",)) or starts_with(rest, ("COUNT",)):
         return Statement(kind=Kind.DIAGNOSTICS, reason="asks about the session's previous statement")
     if any(starts_with(rest, words) for words in REPLICA_SAFE_SHOWS) and not _names_system_schema(rest):
+        opens = frozenset[TableName]()
         # A WHERE clause takes expressions, which may call functions.
         if "WHERE" in words_of(rest):
             where = next(number for number, token in enumerate(rest) if token.word == "WHERE")
             query = (Token(TokenKind.WORD, "SELECT", "SELECT", 0, 0), *rest[where + 1 :])
-            if classify_query(query).kind is not Kind.READ:
+            if (condition := classify_query(query)).kind is not Kind.READ:
                 return other_statement(
                     "SHOW with a condition that is not plain", may_write=True, evaluates=True
                 )
+            opens = condition.opens
         if starts_with(rest, ("TABLE", "STATUS")) or starts_with(rest, ("CREATE", "TABLE")):
-            return counter_read()
-        return Statement(kind=Kind.READ, reason="shows what is the same on every node", evaluates=True)
+            return counter_read(opens)
+        return Statement(
+            kind=Kind.READ, reason="shows what is the same on every node", evaluates=True, opens=opens
+        )
     return other_statement("shows what may be one server's own", evaluates=True)
 
 
@@ -48,7 +53,9 @@ def classify_explain(tokens: Sequence[Token]) -> Statement:
     if word in QUERY_WORDS:
         inner = classify_query(rest)
         if inner.kind is Kind.READ:
-            return Statement(kind=Kind.READ, reason="explains a plain read", evaluates=True)
+            return Statement(
+                kind=Kind.READ, reason="explains a plain read", evaluates=True, opens=inner.opens
+            )
         return other_statement(
             "explains a query that is the leader's", may_write=inner.may_write, evaluates=True
         )

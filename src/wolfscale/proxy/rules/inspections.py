@@ -7,7 +7,7 @@ read-only connection, so MariaDB refuses what these rules cannot see, such as a 
 from collections.abc import Sequence
 
 from wolfscale.mysql.lexer import Token, words_of
-from wolfscale.proxy.rules.queries import only_reads
+from wolfscale.proxy.rules.query_tokens import only_reads
 from wolfscale.proxy.sql.scanner import QUERY_WORDS
 
 _EXPLAINING = frozenset({"EXPLAIN", "DESCRIBE", "DESC"})

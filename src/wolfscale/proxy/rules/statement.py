@@ -134,6 +134,7 @@ class Statement:
         shows_counters: whether it is a read that shows the next AUTO_INCREMENT values of tables.
         inspects: whether a node that the client has chosen may run it; see `inspections`.
         reads: the tables of a plain query, with "" for the default schema; None if they are not certain.
+        opens: each name in a read that may be a user's table or view, with one character for each byte.
         calls: the procedure of a CALL that runs nothing else; see `procedures.called_procedure`.
         profile: what transactions that began with this digest did; not part of the classification.
         digest: its name in the statistics, if it is cached or prepared; not part of the classification.
@@ -177,6 +178,7 @@ class Statement:
     shows_counters: bool = False
     inspects: bool = False
     reads: frozenset[TableName] | None = None
+    opens: frozenset[TableName] = frozenset()
     calls: TableName | None = None
     kill: bool = False
     user_variables: frozenset[str] | None = None
@@ -247,6 +249,7 @@ def on_leader(statement: Statement) -> Statement:
         shows_counters=False,
         inspects=False,
         reads=None,
+        opens=frozenset(),
         calls=None,
     )
 

@@ -14,7 +14,8 @@ from dataclasses import dataclass, replace
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.lexer import ELSE_NOTHING, WORD_CHARACTER, LexerMode, TokenKind, tokenize
-from wolfscale.proxy.rules.queries import may_nest_too_deeply, table_tokens, user_tables
+from wolfscale.proxy.rules.queries import user_tables
+from wolfscale.proxy.rules.query_tokens import may_nest_too_deeply, opened_tokens
 from wolfscale.proxy.rules.replica_safe import SYSTEM_SCHEMAS
 from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.rules.vocabulary import VOCABULARY
@@ -79,7 +80,7 @@ class Template:
 
     Attributes:
         statement: the classification of one such statement.
-        places: the indexes in `Structure.words` of the parts of each table in its `reads`.
+        places: the indexes in `Structure.words` of the parts of each table in its `opens`.
     """
 
     statement: Statement
@@ -89,8 +90,9 @@ class Template:
         """Return the classification of a statement, or None if one of its tables has an unusual name."""
         if not self.places:
             return replace(self.statement, digest=digest)
-        reads = structure.tables(self.places)
-        return None if reads is None else replace(self.statement, reads=reads, digest=digest)
+        if (opens := structure.tables(self.places)) is None:
+            return None
+        return replace(self.statement, reads=self.statement.reads and opens, opens=opens, digest=digest)
 
 
 def structure_of(sql: bytes, digest: bytes, mode: LexerMode) -> Structure | None:
@@ -153,11 +155,10 @@ def template_of(structure: Structure, statement: Statement) -> Template | None:
     tokens = tokenize(structure.key, LexerMode()).tokens
     words = (token for token in tokens if token.kind in (TokenKind.WORD, TokenKind.QUOTED))
     indexes = {token.start: index for index, token in enumerate(words)}
-    places = tuple(tuple(indexes[token.start] for token in parts) for parts in table_tokens(tokens) or ())
-    reads = structure.tables(places)
-    if reads is None or statement.reads not in (None, reads):
+    places = tuple(tuple(indexes[token.start] for token in parts) for parts in opened_tokens(tokens) or ())
+    if structure.tables(places) != statement.opens or statement.reads not in (None, statement.opens):
         return None
-    return Template(statement, () if statement.reads is None else places)
+    return Template(statement, places)
 
 
 def _unquoted(word: str) -> str:

@@ -307,11 +307,10 @@ class Session:
         try:
             if arrival is Arrival.UNKNOWN:
                 return await self._fast_path.report_lost()
-            await self._fast_path.resume()
+            return await self._fast_path.resume()
         except (TransactionLost, OutcomeUnknown) as error:
             await self._replay.recover(self._fast_path.exchange.statement, error)
             return False
-        return True
 
     async def _send_error(self, errno: int, sqlstate: str, message: str) -> None:
         self._runner.meter.end(time.monotonic(), errno)

@@ -3,7 +3,9 @@
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field, replace
 
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.lexer import decode_sql
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.errors import ProxyError
@@ -55,9 +57,14 @@ class Prepared:
 
     @property
     def routed(self) -> Statement:
-        """Return the classification, without its tables if their names belong to another default schema."""
-        is_elsewhere = self.statement.reads and self.schema != self.journal.schema
-        return replace(self.statement, reads=None) if is_elsewhere else self.statement
+        """Return the classification, which names the default schema if the session has another by now."""
+        statement = self.statement
+        if not statement.opens or self.schema == self.journal.schema:
+            return statement
+        opens = frozenset(
+            TableName(schema or decode_sql(self.schema), name) for schema, name in statement.opens
+        )
+        return replace(statement, reads=None, opens=opens)
 
     def note_context(self, connection: BackendConnection) -> None:
         """Record the schema and variables at prepare time, which MariaDB keeps for the statement."""

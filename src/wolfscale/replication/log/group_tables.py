@@ -6,7 +6,13 @@ from dataclasses import dataclass
 
 import trio
 
-from wolfscale.mysql.binlog.events import MAX_STATEMENT_BYTES, GroupFlag, parse_gtid_event, parse_query
+from wolfscale.mysql.binlog.events import (
+    MAX_STATEMENT_BYTES,
+    GroupFlag,
+    Statement,
+    parse_gtid_event,
+    parse_query,
+)
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, EventType, parse_header
 from wolfscale.mysql.binlog.row_estimates import mapped_table
@@ -93,8 +99,7 @@ def group_tables(gtid: Gtid, slices: Iterable[bytes | memoryview]) -> GroupTable
         elif header.type == EventType.TABLE_MAP:
             tables.add(TableName(*mapped_table(event)))
         else:
-            end = min(len(event), header.length - CHECKSUM_BYTES)
-            statement = parse_query(event, end=end, compressed=header.type == EventType.QUERY_COMPRESSED)
+            statement = _statement(event)
             if is_dummy(statement.sql.encode()):
                 return GroupTables(gtid=gtid, tables=frozenset(), is_statement=False, is_xa=False)
             named = statement.changed_tables
@@ -109,6 +114,18 @@ def group_tables(gtid: Gtid, slices: Iterable[bytes | memoryview]) -> GroupTable
         is_xa=bool(flags & XA_FLAGS),
         created=created,
     )
+
+
+def group_statements(slices: Iterable[bytes | memoryview]) -> list[Statement]:
+    """Return the statements among a group's events. It raises as `group_tables` does."""
+    kinds = (EventType.QUERY, EventType.QUERY_COMPRESSED)
+    return [_statement(event) for event in _naming_events(slices) if parse_header(event).type in kinds]
+
+
+def _statement(event: bytes) -> Statement:
+    header = parse_header(event)
+    end = min(len(event), header.length - CHECKSUM_BYTES)
+    return parse_query(event, end=end, compressed=header.type == EventType.QUERY_COMPRESSED)
 
 
 def _naming_events(slices: Iterable[bytes | memoryview]) -> Iterator[bytes]:

@@ -7,6 +7,7 @@ from time import monotonic
 
 import trio
 
+from wolfscale.app.proxies.name_lookup import session_columns
 from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.changed_tables import TableName
@@ -181,7 +182,7 @@ class TableWatch:
             "SELECT engine = 'InnoDB' AND table_type = 'BASE TABLE' FROM information_schema.tables "
             f"WHERE table_schema = {schema} AND table_name = {name}"
         )
-        if kind.value != "1":
+        if kind.value != "1" or (await self._query(session_columns(table))).rows:
             return None
         keys = await self._query(
             "SELECT unique_constraint_schema, referenced_table_name "

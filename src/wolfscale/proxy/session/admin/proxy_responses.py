@@ -10,7 +10,7 @@ from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.rewrites.new_ids import id_template
 from wolfscale.proxy.rewrites.process_tables import judged, mentions_processes, with_process_table
-from wolfscale.proxy.routing import Target, may_split
+from wolfscale.proxy.routing import Target, Wait, may_split
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.session.admin.process_lists import ProcessLists
@@ -70,7 +70,7 @@ class ProxyResponses:
         match asked:
             case Explain(sql):
                 await self._runner.connections.reselect_reader()
-                return self._explain(sql)
+                return await self._explain(sql)
             case ShowStatus(pattern):
                 await self._runner.connections.reselect_reader()
                 rows = [row for row in self._status() if pattern is None or is_like(row[0], pattern)]
@@ -110,7 +110,7 @@ class ProxyResponses:
         names = list(reported[0]) if reported else list(columns)
         return names, [[row.get(name, "") for name in names] for row in reported]
 
-    def _explain(self, sql: bytes) -> Rows:
+    async def _explain(self, sql: bytes) -> Rows:
         settings = self._runner.settings
         if mentions_processes(sql) and not settings.character_set:
             in_schema = self._runner.facts.system_schema
@@ -119,7 +119,12 @@ class ProxyResponses:
         statement = self._classifier.classify(
             ids.example() if ids else sql, settings.mode, character_set=settings.character_set
         )
+        is_admitted = not self._runner.route(statement).asks_names or await self._runner.name_checks.admit(
+            statement
+        )
         target, why = self._target(statement)
+        if not is_admitted and self._runner.route(statement).wait is Wait.NOTHING:
+            target, why = "leader", f"{why}, but {self._here} cannot tell now what its tables reach"
         columns = ("Runs on", "Because", "Kind", "Consistency", "Intent mark")
         kind = f"{_KINDS[statement.kind]}: {statement.reason}"
         level = self._runner.consistency.now.value

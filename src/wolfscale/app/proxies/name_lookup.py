@@ -1,0 +1,122 @@
+"""A node tells its proxies which names of its MariaDB are plain (`proxy.cluster.plain_names`).
+
+It reads only the definitions that a name reaches, with its own account, which sees all of them.
+"""
+
+import functools
+from collections.abc import Sequence
+
+import trio
+
+from wolfscale.errors import WolfScaleError
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.literals import literal
+from wolfscale.proxy.cluster.plain_names import Plainness
+from wolfscale.proxy.cluster.view import Views
+from wolfscale.proxy.rules.query_tokens import tables_of_plain_view
+from wolfscale.replication.log.recent_changes import Rebindings
+from wolfscale.replication.mariadb.lock_waits import Query
+
+_tables_of = functools.lru_cache(maxsize=256)(tables_of_plain_view)
+_OF_SESSION = "generation_expression REGEXP " + literal('@[@`"]|connection_id[(]')
+
+
+def session_columns(table: TableName) -> str:
+    """Return a query for a table's virtual columns that depend on the session or the server."""
+    return f"SELECT 1 FROM information_schema.columns {_where(table)} AND {_OF_SESSION}"
+
+
+class _InDoubt(WolfScaleError):
+    """A definition is about to change, or MariaDB cannot show it now."""
+
+
+class NameLookup:
+    """This class responds to the call `plain_names`.
+
+    Args:
+        query: runs a statement on the node's MariaDB, with the node's account.
+        rebindings: the index that has each rebinding before the node's MariaDB does.
+        views: the views with the applied position of that server.
+    """
+
+    def __init__(self, query: Query, rebindings: Rebindings, views: Views) -> None:
+        self._query = query
+        self._rebindings = rebindings
+        self._views = views
+        self._one_query = trio.Lock()
+
+    async def plain_names(self, names: Sequence[TableName], since: int | None) -> Plainness:
+        """Return which names are plain; see `NodeCalls.plain_names`."""
+        applied = self._views.progress.applied_sequence
+        stable = applied if since is None else min(applied, since)
+        found: list[tuple[bool | None, list[TableName]]] = []
+        for name in names:
+            try:
+                reached = await self._meanings(name)
+                found.append((await self._is_plain(reached, stable), reached))
+            except _InDoubt:
+                found.append((None, []))
+        # The server may have applied DDL while it was asked.
+        plain = [is_plain if self._are_stable(reached, stable) else None for is_plain, reached in found]
+        if None in plain:
+            self._views.on_waits_for_server()
+        return Plainness(rebound=self._rebindings.newest, plain=plain)
+
+    def _are_stable(self, tables: list[TableName], sequence: int) -> bool:
+        return all(self._rebindings.sequence_of(table) <= sequence for table in tables)
+
+    async def _is_plain(self, reached: list[TableName], stable: int) -> bool:
+        """Return whether some tables or views are plain, and append all that they reach to the list."""
+        for table in reached:
+            if not self._are_stable([table], stable):
+                raise _InDoubt
+            if not table.is_valid:
+                continue
+            definitions = await self._values(
+                f"SELECT view_definition FROM information_schema.views {_where(table)}"
+            )
+            if not definitions and await self._values(session_columns(table)):
+                return False
+            for definition in definitions:
+                # Commits would wait while this thread scanned a long definition.
+                if (opened := await trio.to_thread.run_sync(_tables_of, definition)) is None:
+                    return False
+                tables = {TableName(schema or table.schema, name) for schema, name in opened}
+                reached.extend(tables.difference(reached))
+        return True
+
+    async def _meanings(self, name: TableName) -> list[TableName]:
+        """Return the tables that a name's bytes may mean, since proxies cache for all character sets."""
+        if str(name).isascii():
+            return [name]
+        sets = await self._values(
+            "SELECT character_set_name FROM information_schema.character_sets "
+            "WHERE character_set_name NOT REGEXP '^(binary|ucs2|utf16|utf32)'"
+        )
+        schema, table = (f"X'{part.encode('latin-1').hex()}'" for part in name)
+        # A default schema is in UTF-8, whatever the client's character set.
+        selects = (
+            f"SELECT {_decoded(schema, of_schema)}, {_decoded(table, each)}"
+            for each in sets
+            for of_schema in (each, "utf8mb4")
+        )
+        async with self._one_query:
+            result = await self._query(" UNION ".join(selects))
+        return [TableName(row[0] or "", row[1] or "") for row in result.rows]
+
+    async def _values(self, sql: str) -> list[str]:
+        async with self._one_query:
+            result = await self._query(
+                f"SET STATEMENT lock_wait_timeout=1, sql_quote_show_create=1, sql_notes=0 FOR {sql}"
+            )
+        if result.warnings and not result.rows:
+            raise _InDoubt  # information_schema leaves out what it cannot open
+        return [row[0] or "" for row in result.rows]
+
+
+def _decoded(data: str, character_set: str) -> str:
+    return f"CONVERT(CONVERT({data} USING {character_set}) USING utf8mb4) COLLATE utf8mb4_bin"
+
+
+def _where(table: TableName) -> str:
+    return f"WHERE table_schema = {literal(table.schema)} AND table_name = {literal(table.name)}"

@@ -1,0 +1,68 @@
+"""A name is *plain* if a read of it evaluates nothing that needs the leader; a proxy remembers which are."""
+
+from collections.abc import Sequence
+from time import monotonic
+
+import msgspec
+import trio
+
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.proxy.cluster.progress import Progress
+
+MAX_NAMES = 65_536
+OTHER_SECONDS = 5.0
+"""A name that is not plain is remembered this long, since a table may replace a dropped view unnoticed."""
+_NONE = frozenset[TableName]()
+
+
+class Plainness(msgspec.Struct, frozen=True, kw_only=True):
+    """This response says for each of some names whether it is plain; None if the node cannot tell now.
+
+    It holds while `Progress.rebound` is no more than `rebound`.
+    """
+
+    rebound: int
+    plain: list[bool | None]
+
+
+class PlainNames:
+    """This cache has one node's responses, by default schema and by name as in `Statement.opens`.
+
+    Attributes:
+        rebound: the value of `Progress.rebound` for which the cache holds.
+        asking: the lock of the session that asks the node, whose response often serves those that wait.
+    """
+
+    __slots__ = ("_count", "_other_until", "_plain", "_progress", "asking", "rebound")
+
+    def __init__(self, progress: Progress) -> None:
+        self.rebound = self._count = 0
+        self.asking = trio.Lock()
+        self._progress = progress
+        self._plain: dict[bytes, set[TableName]] = {}
+        self._other_until: dict[tuple[bytes, TableName], float] = {}
+
+    def are_plain(self, names: frozenset[TableName], schema: bytes) -> bool | None:
+        """Return whether all names are plain, or None if the node must be asked."""
+        if self._progress.rebound > self.rebound:
+            return None
+        if names <= self._plain.get(schema, _NONE):
+            return True
+        now = monotonic()
+        return False if any(self._other_until.get((schema, name), 0) > now for name in names) else None
+
+    def note(self, names: Sequence[TableName], schema: bytes, response: Plainness) -> None:
+        """Remember a response of the node."""
+        if response.rebound != self.rebound or self._count > MAX_NAMES:
+            self.clear()
+            self.rebound = response.rebound
+        self._count += len(names)
+        for name, is_plain in zip(names, response.plain, strict=True):
+            if is_plain:
+                self._plain.setdefault(schema, set()).add(name)
+            elif is_plain is not None:
+                self._other_until[schema, name] = monotonic() + OTHER_SECONDS
+
+    def clear(self) -> None:
+        """Forget all responses."""
+        self._plain, self._other_until, self._count = {}, {}, 0
