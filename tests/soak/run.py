@@ -19,6 +19,7 @@ from tests.soak.timeline import Timeline, log_events
 from tests.soak.workloads.base import Stage, Workload
 from tests.soak.workloads.histories import Orm, Transfers, Writers
 from tests.soak.workloads.programs import Batches, Calls, Reports
+from tests.soak.workloads.refills import Refills
 from tests.soak.workloads.scripted import Accounts, Exports, LongMigrations, Migrations, Orders
 from tests.support.cluster.logs import assert_no_secret
 from tests.support.contents import contents
@@ -37,6 +38,7 @@ WORKLOADS = (
     Orders,
     Exports,
     Accounts,
+    Refills,
 )
 ROUND_SECONDS = 120.0
 """The faults of a round last so long. Rounds bound the histories, and the log that a restore applies."""

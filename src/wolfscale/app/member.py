@@ -60,6 +60,7 @@ from wolfscale.app.proxies.split.visible_calls import VisibleCalls
 from wolfscale.app.proxies.statement_calls import StatementCalls
 from wolfscale.app.proxies.views import ViewPublisher
 from wolfscale.app.proxies.workers import Workers, bind_clients
+from wolfscale.app.proxies.write_locks import WriteLockCalls
 from wolfscale.config import Config, parse_address
 from wolfscale.errors import WolfScaleError
 from wolfscale.net.timers import sleep_aligned
@@ -201,6 +202,9 @@ class _Member:
         self._locks = LockCalls(
             node, publisher, callers, lambda: parts.lifecycle.open_intents.count if parts else 0
         )
+        self._write_locks = WriteLockCalls(
+            node, publisher.views.progress, callers, announcement, self._publish_notice
+        )
         intents = IntentCalls(node, parts.lifecycle if parts else None, self._locks)
         errors = ErrorCalls(node, parts.lifecycle if parts else None)
         self._switch_overs = SwitchOvers(node, parts.lifecycle if parts else None, publisher.views)
@@ -249,6 +253,7 @@ class _Member:
                     tables=tables,
                     names=NameLookup(parts.database.query, publisher.rebindings, publisher.views),
                     locks=self._locks,
+                    write_locks=self._write_locks,
                     ids=self._ids,
                     queries=NodeQueries(self._status.status, self._gateway.confirmed_sequence),
                     log=node.log,
@@ -328,6 +333,7 @@ class _Member:
         nursery.start_soon(self._waits.watch)
         nursery.start_soon(self._publisher.run)
         nursery.start_soon(self._locks.run)
+        nursery.start_soon(self._write_locks.run)
         nursery.start_soon(self._ids.run)
         nursery.start_soon(self._partitions.run)
         nursery.start_soon(self._backups.run)
@@ -415,7 +421,7 @@ class _Member:
 
     async def _announce_witness(self) -> None:
         while True:
-            self._node.publish(encode_notice(self._notice()))
+            self._publish_notice()
             await sleep_aligned(PUBLISH_SECONDS)
 
     async def _run_lifecycle(self, lifecycle: Lifecycle, scope: trio.CancelScope, ended: trio.Event) -> None:
@@ -479,6 +485,9 @@ class _Member:
             requests=requests,
             ids_given=lambda: self._ids.given,
         )
+
+    def _publish_notice(self) -> None:
+        self._node.publish(encode_notice(self._notice()))
 
     def _notice(self) -> MemberNotice:
         if self._parts is None:

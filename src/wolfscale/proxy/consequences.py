@@ -55,6 +55,8 @@ class Decline(Enum):
     """A temporary table that a function or trigger created exists on the leader only."""
     LOCAL_SNAPSHOT = auto()
     """The local part of a split transaction has failed, or its first read may have taken no snapshot."""
+    WRITE_LOCKS = auto()
+    """Tables were locked for writing after the read was routed, so it may have seen half-done work."""
     CORRUPT_TABLE = auto()
     """The local server's files of a table are corrupt."""
 
@@ -106,6 +108,8 @@ def consequences(
     if not connection.leader:
         if is_corrupt:
             return Consequences(Decline.CORRUPT_TABLE, reports_corruption=True)
+        if facts.met_write_locks and (error is None or error.errno not in _INTERRUPTIONS):
+            return Consequences(Decline.WRITE_LOCKS)
         if isinstance(state, Split) and _ends_split(state, connection):
             return Consequences(Decline.LOCAL_SNAPSHOT)
         return Consequences(decline, error is None and statement.kind is Kind.SETTINGS)

@@ -150,6 +150,7 @@ class Listener:
             nursery.start_soon(worker.idle_sessions.run)
             nursery.start_soon(worker.positions.run)
             nursery.start_soon(report_table_locks, self._all_sessions, worker.lock_demand, self._backends)
+            nursery.start_soon(worker.lock_demand.write_locks.run, self._has_write_locks, self._backends)
             nursery.start_soon(worker.limits.staleness.run, self._confirmed_sequence)
             if self._reuse_connections:
                 nursery.start_soon(worker.pool.run)
@@ -181,6 +182,9 @@ class Listener:
     def _share_of_connections(self) -> float:
         """Return how many connections this worker's idle sessions may hold, by its share of the clients."""
         return self._server_connections * len(self._sessions) / max(1, self._worker.acknowledged.clients)
+
+    def _has_write_locks(self) -> bool:
+        return any(session.has_write_locks for session in self._all_sessions())
 
     def _all_sessions(self) -> list[Session]:
         return list(self._sessions.values())

@@ -11,7 +11,7 @@ import msgspec
 from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View, Views
-from wolfscale.proxy.rules.statement import Effect, Kind, Statement
+from wolfscale.proxy.rules.statement import Effect, Kind, Statement, Trait
 from wolfscale.proxy.rules.sync_wait import has_own_mask
 from wolfscale.proxy.sql.set_statement import Scope
 from wolfscale.proxy.state.facts import RoutingFacts
@@ -97,12 +97,14 @@ LOCAL, LEADER, FALLBACK, PREVIOUS, EITHER, CHOSEN, NOWHERE = Target
 NO_WAIT = Wait.NOTHING
 NOT_A_PLAIN_READ = "only plain reads leave the leader"
 _READ, _TAKEN = Kind.READ, Snapshot.TAKEN
+_NEW_SNAPSHOTS = (Snapshot.NEXT_READ, Snapshot.EACH_READ)
 _PLAIN_READ = Statement(kind=_READ, reason="a plain read")
 _PINNED = int(Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES | Effect.TABLE_LOCKS)
 _TOO_OLD = ", but the data of {here} may be too old (max_staleness_seconds)"
 _TOO_FAR = ", but this node's MariaDB is {lag} transactions behind (max_lag)"
 _COUNTERS = ", but only the leader knows the next AUTO_INCREMENT value"
 _NOT_PLAIN = ", but it reaches a view or a virtual column that needs the leader"
+_LOCKED = ", but {here} may show half-done work of LOCK TABLES ... WRITE"
 BEFORE_WRITE = "a plain read before the transaction's first write"
 _IF_SAME = ", if it reads InnoDB tables that are the same here as on the leader"
 _IS_SAME = Route(LOCAL, BEFORE_WRITE)
@@ -175,6 +177,9 @@ def route(
     if remark:
         wait = wait_for_leader(statement, facts, view) if view.is_leader and view.writable else Wait.REPLICA
         return Route(FALLBACK, reason, wait, confirms, remark, lags)
+    is_locked = progress.applied_sequence < progress.locked_until or facts.met_write_locks
+    if is_locked and heeds_write_locks(statement, facts, consistency, view):
+        return Route(FALLBACK, reason, NO_WAIT, confirms, _LOCKED)
     if statement.shows_counters and view.writable and snapshot is None:
         # A replica does not learn of the values that were reserved and not used.
         return Route(FALLBACK, reason, NO_WAIT, confirms, _COUNTERS)
@@ -203,6 +208,23 @@ def wait_for_leader(statement: Statement, facts: RoutingFacts, view: View) -> Wa
     if view.ending and _is_hard_to_repeat(statement, facts):
         return Wait.SUCCESSOR
     return NO_WAIT if view.writable else Wait.LEADER
+
+
+def heeds_write_locks(
+    read: Statement, facts: RoutingFacts, consistency: SessionConsistency, view: View
+) -> bool:
+    """Return whether a read needs the leader while its replica is short of `Progress.locked_until`.
+
+    The tables do not matter, since a lock reaches further than its statement shows: by views and triggers.
+    """
+    state = facts.transaction.state
+    return (
+        (Trait.USES_TABLES in read.traits or read.read_only_start)
+        and (state is IDLE or (isinstance(state, ReadOnly) and state.snapshot in _NEW_SNAPSHOTS))
+        and consistency.now is not Level.EVENTUAL
+        and view.writable
+        and not view.cut_off
+    )
 
 
 def may_split(facts: RoutingFacts, limits: SessionLimits) -> bool:

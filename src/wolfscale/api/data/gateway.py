@@ -163,7 +163,7 @@ class SqlGateway(Protocol):
         ...
 
     def replica(
-        self, *, until: float, database: str | None = None, read_only_seconds: float
+        self, *, until: float, database: str | None = None, read_only_seconds: float, heeds_locks: bool = True
     ) -> AbstractAsyncContextManager[Connection]:
         """Open a clean, read-only session on this node's MariaDB.
 
@@ -171,9 +171,10 @@ class SqlGateway(Protocol):
             until: the deadline for waiting for a free connection, on trio's clock.
             database: the default database.
             read_only_seconds: the session's statement timeout.
+            heeds_locks: the session must show no half-done work of `LOCK TABLES ... WRITE`.
 
         Raises:
-            NoReplicaError: the server accepts no sessions now.
+            NoReplicaError: the server accepts no sessions now, or the block may have read such work.
             ServerError: the server does not know the database.
         """
         ...

@@ -152,6 +152,7 @@ class Reader:
                 until=until,
                 database=request.database or self._gateway.default_database,
                 read_only_seconds=request.timeout_ms / 1000,
+                heeds_locks=request.consistency is not ReadConsistency.EVENTUAL,
             ) as connection:
                 return await _run(connection, request, sql, parameters)
         except ServerError as error:

@@ -297,7 +297,7 @@ class Gateway:
 
     @asynccontextmanager
     async def replica(
-        self, *, until: float, database: str | None = None, read_only_seconds: float
+        self, *, until: float, database: str | None = None, read_only_seconds: float, heeds_locks: bool = True
     ) -> AsyncIterator[Connection]:
         """Yield a pooled read-only session on this node's MariaDB."""
         async with self._replicas.slot(until) as slot:
@@ -307,6 +307,9 @@ class Gateway:
                 raise NoReplicaError("the MariaDB beside this node does not serve now")
             if too_old := self._why_too_old():
                 raise NoReplicaError(too_old)
+            applied = self._views.progress.applied_sequence
+            if heeds_locks:
+                self._check_unlocked(applied)
             try:
                 setup = _SESSION + _reading(read_only_seconds)
                 with trio.fail_after(OPEN_SECONDS):
@@ -321,6 +324,13 @@ class Gateway:
                 raise NoReplicaError(str(error)) from error
             async with self._replicas.using(connection), self._reporting(database, leader=False):
                 yield connection
+            if heeds_locks:
+                self._check_unlocked(applied)
+
+    def _check_unlocked(self, applied: int) -> None:
+        view = self._views.current
+        if applied < self._views.progress.locked_until and view.writable and not view.cut_off:
+            raise NoReplicaError("it may show half-done work of LOCK TABLES ... WRITE")
 
     async def wait_applied(self, sequence: int, seconds: float) -> bool:
         """Wait until this node's MariaDB has applied a GTID sequence; return whether it did in time."""

@@ -43,6 +43,7 @@ class Announcement:
         backups: the node's part in the automatic backups; updated by `BackupDuty`.
         closed: the databases that an import closes; updated by `ImportDuty`.
         import_state: the state of that import; updated by `ImportDuty`.
+        locked_until: `Progress.locked_until` by the term that this node leads; updated by `WriteLockCalls`.
         wants_vote: whether the member asks for a vote if it has none; updated by `SiteCalls`.
         directories: the directories that must not run out of disk space.
     """
@@ -55,6 +56,7 @@ class Announcement:
         self.hears: dict[str, bool] = {}
         self.backups = BackupNotice()
         self.closed: tuple[str, ...] = ()
+        self.locked_until: dict[int, int] = {}
         self.import_state = b""
         self.directories = [config.data_dir, config.data_dir / WAL_NAME]
         self._leader = leader
@@ -119,6 +121,7 @@ class Announcement:
             backups=self.backups,
             closed=self.closed,
             import_state=self.import_state,
+            locked_until=self.locked_until.get(notice.term, 0),
             priority=self._priority,
             wants_vote=self.wants_vote,
         )

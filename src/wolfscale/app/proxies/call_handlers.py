@@ -13,6 +13,7 @@ from wolfscale.app.proxies.procedure_calls import ProcedureCalls
 from wolfscale.app.proxies.session_calls import SessionCalls
 from wolfscale.app.proxies.split.lock_calls import LockCalls
 from wolfscale.app.proxies.split.table_watch import TableWatch
+from wolfscale.app.proxies.write_locks import WriteLockCalls
 from wolfscale.proxy.cluster.declared_calls import Handlers
 from wolfscale.proxy.cluster.node_calls import NodeCalls
 from wolfscale.proxy.cluster.view import Views
@@ -34,6 +35,7 @@ def call_handlers(
     tables: TableWatch,
     names: NameLookup,
     locks: LockCalls,
+    write_locks: WriteLockCalls,
     ids: NodeIds,
     queries: NodeQueries,
     log: ReplicatedLog,
@@ -53,6 +55,7 @@ def call_handlers(
     handlers.add(NodeCalls.clear_mark, intents.end)
     handlers.add(NodeCalls.is_stateless, procedures.is_stateless)
     handlers.add(NodeCalls.report_table_locks, locks.lock_tables)
+    handlers.add(NodeCalls.report_write_locks, write_locks.report)
     handlers.add(NodeCalls.is_overtaken, locks.is_overtaken)
     handlers.add(NodeCalls.is_written, partial(is_written, log))
     handlers.add(NodeCalls.groups_written_by, partial(groups_written, log))

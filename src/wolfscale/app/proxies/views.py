@@ -7,6 +7,7 @@ waits for a position is sent a message.
 
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from functools import lru_cache
 
 import msgspec
 import trio
@@ -75,6 +76,7 @@ class ViewPublisher:
         self._statements = RecentStatements(node.log)
         self.rebindings = self._statements.rebindings
         self._unlogged_lock = 0
+        self._decode_notice = lru_cache(maxsize=1)(decode_notice)
         self._election_seconds = config.cluster.election_timeout_ms / 1000
         self._isolation = Isolation(config.proxy.write_wait_ms / 1000)
         self._isolation_changes = Changes()
@@ -156,7 +158,17 @@ class ViewPublisher:
         applied = 0 if lifecycle is None else lifecycle.applied_sequence
         self._progress.note_redefined(self._statements.newest())
         self._progress.note_rebound(self.rebindings.newest)
+        # Locks end with their leader, but the replica may still be applying what was done under them.
+        self._progress.note_locked_until(self._locked_until() or min(self._progress.locked_until, committed))
         self._progress.note(term=self._node.term, committed=committed, applied=applied)
+
+    def _locked_until(self) -> int:
+        """Return what the leader has announced of write locks in this term; 0 if nothing."""
+        node = self._node
+        if node.is_leader:
+            return self._announcement.locked_until.get(node.term, 0)
+        notice = self._leader_notice()
+        return notice.locked_until if notice.term == node.term else 0
 
     def _update_followers(self, view: View) -> None:
         view = msgspec.structs.replace(
@@ -166,6 +178,7 @@ class ViewPublisher:
             inspectable=False,
             database_socket=None,
             rebound=self._progress.rebound,
+            locked_until=self._progress.locked_until,
             committed_sequence=self._progress.committed_sequence,
             applied_sequence=self._progress.applied_sequence,
         )
@@ -232,4 +245,4 @@ class ViewPublisher:
         """Return the leader's latest notice; it is empty if this node leads, or has none."""
         leader = self._node.leader
         published = self._node.notices.get(leader.id) if leader and leader.id != self._node.id else None
-        return MemberNotice() if published is None else decode_notice(published.data)
+        return MemberNotice() if published is None else self._decode_notice(published.data)

@@ -25,6 +25,7 @@ from wolfscale.proxy.cluster.control_stream import ControlClient, Handler
 from wolfscale.proxy.cluster.declared_calls import DECLARATIONS, OnNewTerm
 from wolfscale.proxy.cluster.isolation import Contact, Isolation
 from wolfscale.proxy.cluster.kill_calls import Killed
+from wolfscale.proxy.cluster.progress import STILL_LOCKED
 from wolfscale.proxy.cluster.reader_choice import (
     Candidate,
     Delay,
@@ -345,6 +346,10 @@ class FollowedCluster:
 
     async def _answer(self, node: FollowedNode, name: str, arguments: dict[str, Any]) -> Any:
         """Handle a node's request; report sessions to one node only, so that no session is counted twice."""
+        if name == "hear_of_write_locks":
+            with trio.move_on_after(QUERY_SECONDS):
+                await self.views.changes.wait_until(lambda: self.views.current.locked_until == STILL_LOCKED)
+            return True
         if self.handler is None or node is not self._asked:
             return {"sessions": [], "uploads": 0}.get(name, msgspec.to_builtins(Killed()))
         return await self.handler(name, arguments)

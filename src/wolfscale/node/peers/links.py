@@ -389,11 +389,12 @@ class Links:
         if inbox.history is not None:
             history, inbox.history = inbox.history, None
             self._on_history(peer, history)
-        if messages:
-            self._on_messages(peer, messages)
+        # A notice takes effect before the entries that were sent after it.
         if inbox.notice is not None:
             notice, inbox.notice = inbox.notice, None
             self._on_notice(peer, notice)
+        if messages:
+            self._on_messages(peer, messages)
         if ended:
             stream.close(farewell=False)
 

@@ -8,6 +8,7 @@ behind.
 from time import monotonic
 
 from wolfscale.changes import Changes
+from wolfscale.proxy.cluster.write_locks import WriteLocks
 
 RENEW_SECONDS = 0.5
 """The leader repeats its demand this often."""
@@ -22,14 +23,16 @@ class LockDemand:
         number: a number that changes with each message of the leader.
         locks_tables: the notifier that fires before a session of this worker locks tables.
         locked_at: when it last fired, by the monotonic clock.
+        write_locks: the reporter of those table locks that keep readers out.
     """
 
-    __slots__ = ("_until", "locked_at", "locks_tables", "number")
+    __slots__ = ("_until", "locked_at", "locks_tables", "number", "write_locks")
 
     def __init__(self) -> None:
         self.number = 0
         self.locks_tables = Changes()
         self.locked_at = 0.0
+        self.write_locks = WriteLocks()
         # A new worker has missed the beginning of a demand, and hears of it with the next renewal.
         self._until = monotonic() + 2 * RENEW_SECONDS
 

@@ -118,6 +118,10 @@ class NodeCalls:
             begins: a session is about to lock tables; otherwise it still has them locked.
         """
 
+    @call("write_locks", needs_leader=True, on_new_term=OnNewTerm.FAIL)
+    async def report_write_locks(self, *, term: int, holder: int, holds: bool) -> None:
+        """Have all reads come to the leader for `write_locks.LAPSE_SECONDS`, or no more for this holder."""
+
     @call("is_overtaken", needs_leader=True)
     async def is_overtaken(self, *, term: int, tables: Sequence[TableName], after: int) -> bool:
         """Return whether a statement after a GTID sequence may have needed one of these tables' locks."""

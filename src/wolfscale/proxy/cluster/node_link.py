@@ -1,6 +1,6 @@
 """`NodeLink` adds to a proxy's calls what it batches, what it remembers, and what older nodes need."""
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Sequence
 
 import msgspec
 
@@ -54,11 +54,11 @@ class NodeLink(NodeCalls):
 
     async def lock_tables(self, *, term: int, begins: bool) -> None:
         """Send `report_table_locks`, unless the node is of a release that lacks it."""
-        try:
-            await self.report_table_locks(term=term, begins=begins)
-        except ControlLost as error:
-            if UNKNOWN_REQUEST not in str(error):
-                raise
+        await _unless_unknown(self.report_table_locks(term=term, begins=begins))
+
+    async def write_locks(self, *, term: int, holder: int, holds: bool) -> None:
+        """Send `report_write_locks`, unless the node is of a release that lacks it."""
+        await _unless_unknown(self.report_write_locks(term=term, holder=holder, holds=holds))
 
     async def processes(self, *, described: bool = False) -> Processes:
         """Return the `process_list`, or as much of it as a node of an older release can describe."""
@@ -79,3 +79,11 @@ class NodeLink(NodeCalls):
         return await written(
             term=term, thread_id=thread_id, after=after, definition=definition, marked=marked
         )
+
+
+async def _unless_unknown(call: Awaitable[None]) -> None:
+    try:
+        await call
+    except ControlLost as error:
+        if UNKNOWN_REQUEST not in str(error):
+            raise

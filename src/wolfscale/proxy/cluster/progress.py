@@ -7,6 +7,9 @@ notified.
 
 from wolfscale.proxy.cluster.shared_numbers import TERMS, SharedNumbers
 
+STILL_LOCKED = 1 << 62
+"""`Progress.locked_until` has this value, which no replica reaches, while a session holds write locks."""
+
 
 class Progress:
     """Processes read the commit and applied positions through this object; only the node writes them."""
@@ -18,6 +21,7 @@ class Progress:
         "_committed",
         "_committed_by_term",
         "_definitions",
+        "_locked_until",
         "_newest_term",
         "_place",
         "_rebound",
@@ -38,6 +42,7 @@ class Progress:
         self._rebound = numbers.rebound
         self._redefined = numbers.redefined
         self._definitions = numbers.definitions
+        self._locked_until = numbers.locked_until
         self._newest_term = -1
         self._clients, self._acknowledged = numbers.clients, numbers.acknowledged
         self._waiting, self._place = numbers.waiting, place
@@ -79,6 +84,18 @@ class Progress:
         """Publish a newer value of `rebound`."""
         if sequence > self._rebound[0]:
             self._rebound[0] = sequence
+
+    @property
+    def locked_until(self) -> int:
+        """Return the GTID sequence below which a replica may show half-done work of `LOCK TABLES ... WRITE`.
+
+        It is published before the replica gets any of that work.
+        """
+        return self._locked_until[0]
+
+    def note_locked_until(self, sequence: int) -> None:
+        """Publish another value of `locked_until`."""
+        self._locked_until[0] = sequence
 
     @property
     def known_sequence(self) -> int:

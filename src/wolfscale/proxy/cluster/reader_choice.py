@@ -189,5 +189,6 @@ def reader_view(base: View, view: View, *, ready: bool, crowded: bool = False) -
         database_ready=ready,
         rebound=view.rebound,
         applied_sequence=view.applied_sequence,
+        locked_until=max(base.locked_until, view.locked_until),
         crowded=ready and crowded,
     )

@@ -15,7 +15,7 @@ TERMS = 1 << 16
 """Commit positions are kept for this many terms. Pages that were never written use no memory."""
 TABLE_SLOTS = 1 << 16
 _FOR_PROCESS = 3
-_SINGLES = 8
+_SINGLES = 9
 _OTHERS = _SINGLES + 2 * TABLE_SLOTS + TERMS
 
 
@@ -47,6 +47,7 @@ class SharedNumbers:
         committed: one number, the newest GTID sequence that the node knows to be committed.
         rebound: one number, see `Progress.rebound`.
         redefined: one number, see `Progress.redefined`.
+        locked_until: one number, see `Progress.locked_until`.
         examined, barrier, visible, tables, table_times: see `table_changes.PublishedChanges`.
         definitions: one number, the version of the definitions in the node's MariaDB while it is primary.
         committed_by_term: the commit position seen in each term, indexed by the term modulo `TERMS`.
@@ -55,6 +56,7 @@ class SharedNumbers:
     __slots__ = (
         *("acknowledged", "applied", "barrier", "clients", "committed", "committed_by_term", "definitions"),
         *("examined", "rebound", "redefined", "table_times", "tables", "visible", "waiting"),
+        "locked_until",
     )
 
     def __init__(self, descriptor: int | None = None) -> None:
@@ -78,6 +80,7 @@ class SharedNumbers:
         self.examined, self.barrier, self.visible = rest[3:4], rest[4:5], rest[5:6]
         self.definitions = rest[6:7]
         self.rebound = rest[_SINGLES - 1 : _SINGLES]
+        self.locked_until = rest[7:8]
         rest = rest[_SINGLES:]
         self.tables, self.table_times = rest[:TABLE_SLOTS], rest[TABLE_SLOTS : 2 * TABLE_SLOTS]
         self.committed_by_term = rest[2 * TABLE_SLOTS :]

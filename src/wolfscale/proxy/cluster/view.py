@@ -44,6 +44,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
         cut_off: no leader has been reachable for as long as a statement waits, so statements no longer wait.
         election_seconds: the node's election timeout; the default if an older node does not report it.
         closed: the databases that an import closes to clients' writes.
+        locked_until: see `Progress.locked_until`; 0 if `Views.progress` is shared with the node.
     """
 
     node: str = ""
@@ -71,6 +72,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     cut_off: bool = False
     election_seconds: float = 2.0
     closed: tuple[str, ...] = ()
+    locked_until: int = 0
 
 
 class Views:
@@ -133,6 +135,7 @@ class Views:
             self.names.clear()  # A repair changes definitions without the log.
         if self._comes_with_views:
             self.progress.note_rebound(view.rebound or 0)
+            self.progress.note_locked_until(view.locked_until)
             self.progress.note(
                 term=view.term, committed=view.committed_sequence, applied=view.applied_sequence
             )

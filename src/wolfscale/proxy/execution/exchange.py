@@ -19,7 +19,8 @@ from wolfscale.proxy.execution.diagnostics import Diagnostics
 from wolfscale.proxy.execution.services import WriteDelay
 from wolfscale.proxy.execution.stateless_calls import StatelessCalls
 from wolfscale.proxy.execution.statement_meter import StatementMeter
-from wolfscale.proxy.rules.statement import RUNS_PROGRAMS, UNKNOWN, Effect, Kind, Statement
+from wolfscale.proxy.routing import heeds_write_locks
+from wolfscale.proxy.rules.statement import RUNS_PROGRAMS, UNKNOWN, Effect, Kind, Statement, Trait
 from wolfscale.proxy.sql.set_statement import Scope
 from wolfscale.proxy.state.prepared_statement import Prepared
 from wolfscale.proxy.state.reuse import is_reusable_after
@@ -62,6 +63,7 @@ class Exchange:
         *("_facts", "_head_start", "_meter", "_records", "_rewriter", "_rewrites", "_settings"),
         *("_statistics", "_transaction", "_unlocked", "calls", "command", "connection", "runs_again", "sql"),
         *("_flags", "_opens", "may_be_rebound", "plain_at", "statement"),
+        "_applied",
     )
 
     def __init__(
@@ -90,6 +92,8 @@ class Exchange:
         self._flags: StatusRewriter | None = None
         self._unlocked: LocalPart | None = None
         """The current read is this split's first of a table whose lock it owes, and has no response yet."""
+        self._applied: int | None = None
+        """The replica had applied this GTID sequence before the current read, which has no response yet."""
         self._connections = connections
         self._backends = connections.backends
         self._settings = settings
@@ -139,8 +143,15 @@ class Exchange:
         head: ResultHead | None = None,
         *,
         opens_cursor: bool = False,
+        applied: int | None = None,
     ) -> None:
-        """Expect the response to a command; `head` and `opens_cursor` are as in `ResponseTracker.begin`."""
+        """Expect the response to a command; `head` and `opens_cursor` are as in `ResponseTracker.begin`.
+
+        A caller that has sent the command already gives the replica's position from before as `applied`.
+        """
+        self._applied, self._facts.met_write_locks = None, False
+        if not connection.leader:
+            self._applied = self._backends.views.progress.applied_sequence if applied is None else applied
         self.connection, self.statement, self.command, self.sql = connection, statement, command, sql
         connection.tracker.begin(command, head, opens_cursor=opens_cursor)
         self._rewriter = self._unlocked = self._flags = None
@@ -178,6 +189,10 @@ class Exchange:
         connection = self.connection
         tracker = connection.tracker
         end = tracker.feed(data)
+        if self._applied is not None:
+            if self._applied < self._backends.views.progress.locked_until:
+                self._check_write_locks()
+            self._applied = None
         if end < len(data):
             # Extra bytes are the server's error before it closes. The client must not get them.
             data = data[:end]
@@ -207,6 +222,19 @@ class Exchange:
         self._unlocked = None
         if self._backends.views.progress.redefined > split.ceiling and not split.owed.isdisjoint(split.fresh):
             raise RemoteProtocolError("a definition has changed during the read")
+
+    def _check_write_locks(self) -> None:
+        """Reject the response to a read that may have begun after the replica got work under a write lock."""
+        connection, statement, facts = self.connection, self.statement, self._facts
+        facts.met_write_locks = (
+            statement.kind is _READ
+            and self.command in (Command.QUERY, Command.STMT_EXECUTE)
+            and connection is self._connections.reader
+            and heeds_write_locks(statement, facts, self._consistency, self._backends.views.current)
+        )
+        # Only a complete response can be declined.
+        if facts.met_write_locks and not connection.tracker.done:
+            raise RemoteProtocolError("tables were locked during the read")
 
     def consequences(self) -> Consequences:
         """Decide what the complete response means for the session."""
@@ -283,6 +311,11 @@ class Exchange:
         if not writer.leader:
             return
         self._facts.autocommit = bool(response.status & _AUTOCOMMIT)
+        if statement.leaves_write_locks is not None:
+            if response.error is None:
+                self._facts.has_write_locks = statement.leaves_write_locks
+            elif not statement.one_result:
+                self._facts.has_write_locks |= Trait.LOCKS_FOR_WRITING in statement.traits
         if gtid is not None and gtid != writer.last_gtid:
             writer.last_gtid = gtid
             writer.may_have_logged = False

@@ -15,6 +15,7 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.limits import SessionLimits
+from wolfscale.proxy.cluster.lock_demand import LockDemand
 from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.state.tracking import SettingsTracker
@@ -76,13 +77,25 @@ class IntentMark:
                 ended = finished or request.cut_short
                 await self._backends.node.intent_end(number, term=writer.term, finished=ended)
 
-    async def demand_locks(self, writer: BackendConnection) -> None:
-        """Have split transactions take their owed locks before LOCK TABLES. It raises as `around` does."""
-        with self._connections.waits.named("Waiting for table metadata lock"):
-            await self._ask(
-                lambda: self._backends.node.lock_tables(term=writer.term, begins=True), writer.term
-            )
-        self._connections.waits.check()
+    @asynccontextmanager
+    async def locking(
+        self, writer: BackendConnection, demand: LockDemand, *, writes: bool
+    ) -> AsyncIterator[None]:
+        """Prepare the cluster for the table locks that the enclosed block takes. It raises as `around` does.
+
+        Split transactions take their owed locks; with `writes`, all reads come to the leader too.
+        """
+        backends, waits, term = self._backends, self._connections.waits, writer.term
+        with demand.write_locks.locking() if writes else contextlib.nullcontext(0) as holder:
+            with waits.named("Waiting for table metadata lock"):
+                if writes:
+                    await self._ask(
+                        lambda: backends.node.write_locks(term=term, holder=holder, holds=True), term
+                    )
+                await self._ask(lambda: backends.node.lock_tables(term=term, begins=True), term)
+            waits.check()
+            demand.on_lock_tables()
+            yield
 
     def _tables(self, writer: BackendConnection, payload: bytes) -> frozenset[TableName] | None:
         """Return the tables that a command's only statement names, or None for any other command."""

@@ -51,7 +51,7 @@ from wolfscale.proxy.execution.user_variable_reads import UserVariableReads
 from wolfscale.proxy.execution.waits import LeaderWait
 from wolfscale.proxy.routing import Route, Target, Wait, route, wait_for_leader
 from wolfscale.proxy.rules.closed_databases import closed_database
-from wolfscale.proxy.rules.statement import Effect, Kind, Statement
+from wolfscale.proxy.rules.statement import Effect, Kind, Statement, Trait
 from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 from wolfscale.proxy.state.tracking import SettingsTracker
@@ -328,9 +328,11 @@ class Runner:
                 writer.closed = True
                 continue
             try:
-                if statement.effects & Effect.TABLE_LOCKS:
-                    await self._intent_mark.demand_locks(writer)
-                    self.lock_demand.on_lock_tables()
+                locking = (
+                    self._locking(writer, statement)
+                    if statement.effects & Effect.TABLE_LOCKS
+                    else nullcontext()
+                )
                 around: AbstractAsyncContextManager[None] = (
                     self._intent_mark.around(writer, request, payload) if statement.intent else nullcontext()
                 )
@@ -352,7 +354,7 @@ class Runner:
                         statistics=self._statistics,
                         intent_mark=partial(self._intent_mark.around, writer, request),
                     ).around(statement, request, payload)
-                async with steps as command, around:
+                async with locking, steps as command, around:
                     done = await self._send(
                         writer,
                         statement,
@@ -384,6 +386,10 @@ class Runner:
                 )
             if scope.cancelled_caught:
                 raise NoLeader(self.limits.leader_seconds, "the leader's MariaDB is read-only")
+
+    def _locking(self, writer: BackendConnection, statement: Statement) -> AbstractAsyncContextManager[None]:
+        writes = Trait.LOCKS_FOR_WRITING in statement.traits
+        return self._intent_mark.locking(writer, self.lock_demand, writes=writes)
 
     async def _check_open(
         self, writer: BackendConnection, statement: Statement, request: Request, sql: bytes
@@ -447,6 +453,7 @@ class Runner:
         exchange.note_sent(connection, statement, payload, prepared)
         if request.once or with_cursor or (command in _EXECUTIONS and prepared is None):
             self.facts.transaction.on_unrecorded()
+        applied = self.views.progress.applied_sequence
         if connection.is_pending:
             with self.connections.waits.named(LOGGING_IN):
                 await finish_login(connection, payload)
@@ -457,7 +464,7 @@ class Runner:
                 all_sent = await request.send(connection, payload)
         else:
             all_sent = await request.send(connection, payload)
-        exchange.begin(connection, statement, command, sql, opens_cursor=with_cursor)
+        exchange.begin(connection, statement, command, sql, opens_cursor=with_cursor, applied=applied)
         try:
             check = self.name_checks.confirm if statement.opens else None
             response = relay_response(

@@ -27,6 +27,7 @@ from wolfscale.proxy.rules.statement import (
     Effect,
     Kind,
     Statement,
+    Trait,
     on_leader,
     other_statement,
 )
@@ -101,9 +102,11 @@ def _never_local(statement: Statement, tokens: Tokens) -> Statement:
 
 
 def _combine(classified: list[Statement], tokens: Tokens, mode: LexerMode, node_account: str) -> Statement:
-    effects = Effect.NONE
+    effects, leaves_write_locks = Effect.NONE, None
     for statement in classified:
         effects |= statement.effects
+        if statement.leaves_write_locks is not None:
+            leaves_write_locks = statement.leaves_write_locks
     refusal = next((statement.refusal for statement in classified if statement.refusal is not None), None)
     assignments = tuple(item for statement in classified for item in statement.assignments)
     if refusal is None and assigns_mode(assignments):
@@ -124,6 +127,7 @@ def _combine(classified: list[Statement], tokens: Tokens, mode: LexerMode, node_
         schema=any(statement.schema for statement in classified),
         may_write=True,
         one_result=False,
+        leaves_write_locks=leaves_write_locks,
         prepares=classified[-1].prepares,
         releases=classified[-1].releases,
         # How the SQL parses in the other mode depends on its literals.
@@ -228,7 +232,11 @@ def _classify_by_words(
             return other_statement("opens tables for one session", effects=Effect.HANDLERS)
         case "LOCK" | "UNLOCK":
             locks = Effect.TABLE_LOCKS if first == "LOCK" else Effect.UNLOCKS_TABLES
-            return other_statement("locks or unlocks tables", effects=locks)
+            writes = "WRITE" in words_of(tokens)
+            traits = frozenset({Trait.LOCKS_FOR_WRITING} if writes else ())
+            return other_statement(
+                "locks or unlocks tables", effects=locks, traits=traits, leaves_write_locks=writes
+            )
         case "FLUSH" | "BACKUP":
             locking = first == "BACKUP" or {"LOCK", "EXPORT"} & words_of(tokens)
             return other_statement(

@@ -89,6 +89,8 @@ class Trait(Enum):
     ON_DUPLICATE_KEY = auto()
     ALTERS = auto()
     """The statement is ALTER TABLE, CREATE INDEX or DROP INDEX, which may be logged in two phases."""
+    LOCKS_FOR_WRITING = auto()
+    """The statement is a LOCK TABLES with WRITE."""
     USES_FILE = auto()
     READS_INSERT_ID = auto()
     SETS_INSERT_ID = auto()
@@ -129,6 +131,8 @@ class Statement:
         releases: whether it ends the session (COMMIT RELEASE); None if completion_type decides.
         savepoint: whether it is a savepoint statement, or a ROLLBACK with further clauses.
         begins: whether it begins a transaction, and so ends an open one.
+        leaves_write_locks: whether the session has tables locked for writing if it succeeds; None if that
+            stays as it was.
         prepares: whether it prepares an XA transaction, which outlives the connection.
         read_only_start: whether it is START TRANSACTION READ ONLY.
         shows_counters: whether it is a read that shows the next AUTO_INCREMENT values of tables.
@@ -173,6 +177,7 @@ class Statement:
     savepoint: bool = False
     source: tuple[int, int] | None = None
     begins: bool = False
+    leaves_write_locks: bool | None = None
     prepares: bool = False
     read_only_start: bool = False
     shows_counters: bool = False
@@ -210,6 +215,8 @@ class Statement:
             and not self.releases
             and not self.asks
         )
+        if self.begins:
+            object.__setattr__(self, "leaves_write_locks", False)
         object.__setattr__(self, "relayable", relayable)
         object.__setattr__(self, "sets_globals", sets_globals(self.assignments))
 

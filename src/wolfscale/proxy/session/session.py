@@ -201,6 +201,11 @@ class Session:
         return bool((self._facts.effects | running) & Effect.TABLE_LOCKS) and self._leader_id is not None
 
     @property
+    def has_write_locks(self) -> bool:
+        """Return whether the session may have tables locked for writing on the present leader."""
+        return self._facts.has_write_locks and self._leader_id is not None
+
+    @property
     def owes_locks(self) -> bool:
         """Return whether the session's transaction has read tables that it has not locked on the leader."""
         state = self._facts.transaction.state

@@ -18,6 +18,8 @@ class RoutingFacts:
         node_hint: the node that the current statement's hint chooses, or "".
         prepared_in: the default schema of the prepared statement that is being executed, or None.
         effects: the state that earlier statements have left on the leader.
+        has_write_locks: whether the session may have tables locked for writing.
+        met_write_locks: whether another session's write locks have spoiled the local run of this read.
         isolation: the session's isolation level, as MariaDB spells it.
         system_schema: whether the default schema is a system schema, so that unqualified names may refer to
             system tables.
@@ -35,6 +37,8 @@ class RoutingFacts:
     node_hint: str = ""
     prepared_in: bytes | None = None
     effects: Effect = Effect.NONE
+    has_write_locks: bool = False
+    met_write_locks: bool = False
     isolation: bytes = REPEATABLE_READ
     system_schema: bool = False
     profiles: bool = False
@@ -44,6 +48,7 @@ class RoutingFacts:
     def begin_anew(self) -> None:
         """Reset the facts after the session has lost all state except its login."""
         self.effects = Effect.NONE
+        self.has_write_locks = False
         self.transaction.reset()
         self.splits = None
         self.profiles = False

@@ -144,7 +144,7 @@ class SettingsTracker:
             self._note_user_variables(connection, statement, sql, mode)
         if statement.effects:
             self.journal.effects |= statement.effects & ~_NO_STATE
-            if done and statement.effects & Effect.UNLOCKS_TABLES:
+            if done and statement.effects & Effect.UNLOCKS_TABLES and not statement.leaves_write_locks:
                 self.journal.effects &= ~Effect.TABLE_LOCKS
             may_release = self.journal.effects & Effect.USER_LOCKS and statement.is_opaque
             if (done and statement.effects & Effect.USER_LOCKS) or may_release:

@@ -349,6 +349,8 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         backups: the member's part in the automatic backups.
         closed: the databases that an import closes to clients' writes; valid only if `writable`.
         import_state: the state of that import as JSON; empty without one.
+        locked_until: the GTID sequence that a replica must have applied to show no half-done work of
+            `LOCK TABLES ... WRITE` in `term`; beyond any while such a lock is held.
     """
 
     state: DatabaseState = DatabaseState.STOPPED
@@ -394,6 +396,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     backups: BackupNotice = BackupNotice()
     closed: tuple[str, ...] = ()
     import_state: bytes = b""
+    locked_until: int = 0
 
 
 _MAX_BYTES = 64 * 1024

@@ -1,0 +1,61 @@
+"""A worker tells the leader while any of its sessions holds or awaits `LOCK TABLES ... WRITE`.
+
+Replicas have no such locks, so the cluster's reads run on the leader meanwhile (`app.proxies.write_locks`).
+"""
+
+import secrets
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+
+import trio
+
+from wolfscale.changes import Changes
+from wolfscale.proxy.cluster.backends import Backends
+from wolfscale.proxy.errors import ControlLost
+
+POLL_SECONDS = 0.05
+"""A worker looks this often whether its sessions have released their locks."""
+RENEW_SECONDS = 1.0
+LAPSE_SECONDS = 10.0
+"""The leader takes a worker that is silent for this long to be gone, and its locks with it."""
+
+
+class WriteLocks:
+    """This object renews and ends the reports that one worker's sessions send before they lock tables."""
+
+    __slots__ = ("_changes", "_holder", "_locking")
+
+    def __init__(self) -> None:
+        self._holder = 0
+        """This number is new after each release, so that a release that arrives late ends no later lock."""
+        self._locking = 0
+        self._changes = Changes()
+
+    @contextmanager
+    def locking(self) -> Iterator[int]:
+        """Yield the holder that a session must report, which lasts at least until the end of the block."""
+        self._holder = self._holder or 1 + secrets.randbits(62)
+        self._locking += 1
+        self._changes.notify()
+        try:
+            yield self._holder
+        finally:
+            self._locking -= 1
+
+    async def run(self, are_held: Callable[[], bool], backends: Backends) -> None:
+        """Report to the leader until cancelled; `are_held` returns whether any session has write locks."""
+
+        async def report(holder: int, *, holds: bool) -> None:
+            with suppress(ControlLost):
+                await backends.node.write_locks(term=backends.views.current.term, holder=holder, holds=holds)
+
+        while True:
+            await self._changes.wait_until(lambda: self._holder != 0)
+            reported_at = trio.current_time()
+            while self._locking or are_held():
+                if trio.current_time() >= reported_at + RENEW_SECONDS:
+                    reported_at = trio.current_time()
+                    await report(self._holder, holds=True)
+                await trio.sleep(POLL_SECONDS)
+            holder, self._holder = self._holder, 0
+            await report(holder, holds=False)

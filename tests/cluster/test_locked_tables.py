@@ -1,0 +1,193 @@
+"""No read shows the half-done work of a session that holds LOCK TABLES ... WRITE."""
+
+import os
+import signal
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
+import pymysql
+import pytest
+import trio
+from pymysql.constants import CLIENT
+
+from tests.support.cluster.http import Http
+from tests.support.cluster.proxy import reads_at, rows, standalone_proxy
+from tests.support.mariadb import ScratchMariaDB
+from tests.support.proxy.raw_client import RawClient
+from tests.support.waiting import until, until_blocking
+from wolfscale.demo import Part
+from wolfscale.demo.accounts import ACCOUNT, PASSWORD
+from wolfscale.mysql.client import Connection
+
+pytestmark = pytest.mark.cluster
+
+SETTINGS = {"proxy": {"workers": 1}}
+FILL = "INSERT INTO prices VALUES (1), (2), (3)"
+COUNT = "SELECT COUNT(*) FROM prices"
+SCHEMA = (
+    "CREATE OR REPLACE TABLE prices (id INT PRIMARY KEY)",
+    "CREATE OR REPLACE TABLE gate (n INT PRIMARY KEY) SELECT 0 n",
+    "CREATE OR REPLACE VIEW priced AS SELECT id FROM prices",
+    FILL,
+)
+READ_ONLY = "START TRANSACTION READ ONLY"
+STARTS = ((), (READ_ONLY,), ("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED", READ_ONLY))
+
+
+def run(client, *statements):
+    for sql in statements:
+        rows(client, sql)
+
+
+def outcome(client, sql):
+    try:
+        return rows(client, sql)
+    except pymysql.MySQLError as error:
+        return error.args[0]
+
+
+def wait_local(client):
+    until_blocking(lambda: reads_at(client) != "leader", "reads to be local")
+
+
+def wait_moved(client):
+    """Wait until a member has heard of a lock; until then it shows the rows from before."""
+    until_blocking(lambda: reads_at(client) == "leader", "reads to move")
+
+
+def kill_workers(cluster, number):
+    for worker in cluster.process_ids(number, Part.NODE)[1:]:
+        os.kill(worker, signal.SIGKILL)
+
+
+@pytest.fixture
+def followers(cluster):
+    return cluster.followers(trio.run(cluster.wait_writable))
+
+
+@pytest.fixture
+def job(cluster, followers):
+    with cluster.clients.connect(followers[1], client_flag=CLIENT.MULTI_STATEMENTS) as job:
+        run(job, *SCHEMA)
+        trio.run(cluster.wait_level)
+        yield job
+
+
+@pytest.fixture
+def reader(cluster, followers, job):
+    with cluster.clients.connect(followers[0]) as reader:
+        wait_local(reader)
+        yield reader
+
+
+def refills(job, connect, before=lambda _reader: None, locked=lambda _reader: None):
+    """Return what a reader that does not wait gets during and after refills, in each kind of transaction."""
+    seen = []
+    for start in STARTS:
+        with connect() as reader:
+            before(reader)
+            run(reader, "SET lock_wait_timeout = 0", *start)
+            run(job, "LOCK TABLES prices WRITE", "DELETE FROM prices")
+            locked(reader)
+            seen += [outcome(reader, f"SELECT COUNT(*) FROM {name}") for name in ("prices", "priced")]
+            run(job, FILL, "UNLOCK TABLES")
+            seen += [outcome(reader, COUNT), outcome(reader, "COMMIT")]
+    return seen
+
+
+async def test_reads_wait_for_a_write_lock_as_on_a_plain_server(cluster, followers, job):
+    with ScratchMariaDB() as plain:
+        plain.execute("CREATE DATABASE shop")
+        connect = partial(plain.pymysql, database="shop")
+        with connect() as plain_job:
+            run(plain_job, *SCHEMA)
+            expected = refills(plain_job, connect)
+    assert expected[:3] == [1205, 1205, [(3,)]]
+    for number in followers:
+        assert refills(job, partial(cluster.clients.connect, number), wait_local, wait_moved) == expected
+    async with standalone_proxy(cluster) as proxy:
+        assert refills(job, proxy.connect, wait_local) == expected
+
+
+@pytest.mark.parametrize("start", STARTS)
+async def test_read_that_was_routed_before_the_lock_runs_again(cluster, followers, job, reader, start):
+    waiting = "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'SELECT COUNT%FROM gate%'"
+    run(reader, *start)
+    with ThreadPoolExecutor() as threads, await cluster.admin(followers[0]) as replica:
+        run(replica, "LOCK TABLES demo.gate WRITE")
+        read = threads.submit(rows, reader, "SELECT COUNT(*) FROM gate, prices")
+        await until(lambda: read.done() or rows(replica, waiting), "the read to reach the replica")
+        if read.done():
+            run(reader, "COMMIT")  # A starved replica has left it to the leader.
+        run(job, "LOCK TABLES prices WRITE", "DELETE FROM prices")
+        await cluster.wait_row_count(followers[0], "SELECT * FROM demo.prices", 0)
+        run(replica, "UNLOCK TABLES")
+        await cluster.wait_row_count(followers[0], waiting, 0)
+        run(job, FILL, "UNLOCK TABLES")
+        assert read.result() == [(3,)]
+
+
+async def test_replica_that_is_amid_the_work_is_not_read_after_the_unlock(cluster, followers, job, reader):
+    with await cluster.admin(followers[0]) as replica:
+        run(replica, "BEGIN", "SELECT * FROM demo.gate LOCK IN SHARE MODE")
+        run(job, "LOCK TABLES prices WRITE, gate WRITE", "DELETE FROM prices")
+        await cluster.wait_row_count(followers[0], "SELECT * FROM demo.prices", 0)
+        run(job, "UPDATE gate SET n = 1", FILL, "UNLOCK TABLES")
+        wait_local(job)
+        assert rows(reader, COUNT) == [(3,)]
+        before = f"0-1-{(await cluster.status_of(followers[0])).applied.sequence}"
+        assert await Http(cluster).rows(followers[0], COUNT, database="demo", after=before) == [[3]]
+    wait_local(reader)
+
+
+async def test_read_that_was_prepared_on_the_replica_waits(job, reader):
+    stream = await trio.open_tcp_stream(reader.host, reader.port)
+    async with await Connection.connect(user=ACCOUNT, password=PASSWORD, stream=stream) as connection:
+        client = RawClient(connection)
+        await client.query("SET lock_wait_timeout = 0")
+        prepared = await client.prepare("SELECT CONCAT(COUNT(*)) FROM demo.prices")
+        assert client.first_value(await client.execute(prepared)) == b"3"
+        run(job, "LOCK TABLES prices WRITE", "DELETE FROM prices")
+        wait_moved(reader)
+        await client.execute(prepared)
+        assert client.tracker.error.errno == 1205
+
+
+@pytest.mark.parametrize(
+    "end", ["UNLOCK TABLES", "BEGIN", "LOCK TABLES prices READ", "LOCK TABLES gate WRITE; UNLOCK TABLES"]
+)
+def test_reads_return_to_the_replica_however_the_lock_ends(job, reader, end):
+    run(job, "UNLOCK TABLES; LOCK TABLES prices WRITE")
+    wait_moved(reader)
+    assert rows(reader, "SELECT /* wolfscale_consistency = eventual */ COUNT(*) FROM prices") == [(3,)]
+    run(job, end)
+    wait_local(reader)
+
+
+def test_lock_that_fails_keeps_no_read_on_the_leader(job):
+    assert outcome(job, "LOCK TABLES missing WRITE") == 1146
+    wait_local(job)
+
+
+async def test_new_worker_knows_of_the_lock_which_lapses_with_its_own(cluster, followers, job):
+    run(job, "LOCK TABLES prices WRITE", "DELETE FROM prices")
+    await cluster.wait_row_count(followers[0], "SELECT * FROM demo.prices", 0)
+    kill_workers(cluster, followers[0])
+    with cluster.clients.connect(followers[0]) as reader:
+        run(reader, "SET lock_wait_timeout = 0")
+        assert outcome(reader, COUNT) == 1205
+        kill_workers(cluster, followers[1])
+        wait_local(reader)
+
+
+async def test_reads_go_on_when_the_lock_is_lost_with_the_majority(cluster, followers, job, reader):
+    lost = [await cluster.wait_writable(), followers[1]]
+    run(job, "LOCK TABLES prices WRITE")
+    wait_moved(reader)
+    cluster.kill_together(lost)
+    assert rows(reader, COUNT) == [(3,)]
+    for number in lost:
+        cluster.launch(number)
+    await cluster.wait_serving()
+    with cluster.clients.connect(cluster.followers(await cluster.wait_writable())[0]) as later:
+        wait_local(later)

@@ -1,0 +1,54 @@
+"""A job refills a table under LOCK TABLES ... WRITE, and readers must never find it half done."""
+
+import itertools
+import random
+import time
+
+from tests.soak.workloads.base import Stage, Workload
+from tests.support.cluster.clients import Client
+from tests.support.cluster.proxy import rows, status
+
+SHARE_OF_REFILLS = 0.03
+"""Refills are rare, since each moves the reads of all workloads to the leader."""
+
+
+class Refills(Workload):
+    """Each refill first leaves one row with its negated number, which tells a reader whose work it has seen.
+
+    A refill that fails stays half done, as on one MariaDB. Nothing is promised to a node that reaches no
+    leader, or beside a member of a release that does not announce locks.
+    """
+
+    SCHEMA = ("CREATE OR REPLACE TABLE refilled (id INT PRIMARY KEY, refill INT) SELECT 1 id, 0 refill",)
+    CLIENTS = 2
+    PAUSE_SECONDS = 0.2
+
+    def __init__(self, stage: Stage, chance: random.Random) -> None:
+        super().__init__(stage, chance)
+        self._numbers = itertools.count(1)
+        self._finished: set[tuple[int, str]] = set()
+        self._seen_half_done: set[tuple[int, str]] = set()
+        """Both sets have refills with the term in which that happened."""
+
+    def step(self, client: Client, chance: random.Random) -> None:
+        term = self._term(client)
+        if chance.random() < SHARE_OF_REFILLS:
+            number, found = next(self._numbers), self._finished
+            rows(client, "LOCK TABLES refilled WRITE WAIT 5")
+            rows(client, f"REPLACE INTO refilled VALUES (1, {-number})")
+            time.sleep(2 * self.PAUSE_SECONDS)
+            rows(client, f"REPLACE INTO refilled VALUES (1, {number})")
+            rows(client, "UNLOCK TABLES")
+        else:
+            [(number,)], found = rows(client, "SELECT -refill FROM refilled"), self._seen_half_done
+        if number > 0 and term and term == self._term(client):
+            found.add((number, term))
+
+    async def check(self, leader: int) -> None:
+        passed = self._seen_half_done & self._finished
+        assert self.stage.cluster.shape.released or not passed, f"reads have passed these locks: {passed}"
+
+    def _term(self, client: Client) -> str:
+        """Return the term of the client's node, or "" if it may reach no leader."""
+        has_leader = status(client, "writable") == "ON" and not self.stage.silence
+        return status(client, "term") if has_leader else ""
