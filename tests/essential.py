@@ -53,6 +53,7 @@ PROMISES = {
         "proxy/login/test_accounts.py",
         "proxy/login/test_client_tls.py",
         "proxy/login/test_origin.py::test_header_that",
+        "proxy/login/test_servers.py::test_login_that_moves",
         "proxy/session/test_session_isolation.py",
         "proxy/session/test_statement_list.py",
     ],

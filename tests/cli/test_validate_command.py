@@ -58,7 +58,7 @@ def named_options(directory: Path, capsys: pytest.CaptureFixture[str], keys: str
         ("--require_secure_transport=1", "[proxy]\ntls = false", ["warning: require_secure_transport"] * 2),
         ("--tls-version=TLSv1.3", "[api]\ntls = true", ["note: tls_version"]),
         ("--secure-timestamp=yes --skip-networking", "", ["note: secure_timestamp", "note: skip_networking"]),
-        ("--max-connect-errors=3", "", ["note: max_connect_errors"]),
+        ("--max-connect-errors=3", "", []),
         ("--sql-mode=WRONG", "", ["warning: MariaDB's options were not checked"]),
     ],
 )

@@ -1,22 +1,41 @@
 """Logins at servers that are set up in another way: with TLS, with names of hosts, with limits."""
 
-from collections.abc import Iterator
+import base64
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager
 
 import pymysql
 import pytest
 import trio
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from tests.support.mariadb import give_to_server_user, scratch_directory
-from tests.support.proxy.logins import command_line, refusal
-from tests.support.proxy.pair import PASSWORD, Pair, cluster, rows
+from tests.support.proxy.logins import command_line, offered, refusal
+from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
+from tests.support.proxy.raw_client import OLD_CLIENT, raw_client
 from tests.support.waiting import until
+from wolfscale.mysql.commands import ChangeUser
+from wolfscale.mysql.constants import NATIVE_PASSWORD, Command
+from wolfscale.mysql.handshake import (
+    HandshakeResponse,
+    build_handshake_response,
+    parse_auth_switch,
+    parse_greeting,
+)
+from wolfscale.mysql.transport import PacketStream
+from wolfscale.proxy.backend.server_tls import begin_tls
 from wolfscale.proxy.login.client_tls import ClientTls
+from wolfscale.proxy.session.commands import HOSTS
 from wolfscale.security.certificates import ServerCertificate
 
 pytestmark = pytest.mark.mariadb
 
 _CERTIFICATE = ServerCertificate.from_secret(b"a secret of sixteen", "n", ("127.0.0.1",))
-_USERS = ("guarded", "signing", "shown")
+_USERS = ("guarded", "signing", "shown", "keyed", "keyed_tls", "either", "open")
+_KEY = Ed25519PrivateKey.from_private_bytes(b"k" * 32)
+_BY_KEY = f"ed25519 USING '{base64.b64encode(_KEY.public_key().public_bytes_raw()).decode().rstrip('=')}'"
+_COUNTED = "127.0.0.2"
+"""MariaDB counts no errors for 127.0.0.1."""
 
 
 @pytest.fixture(scope="module")
@@ -37,6 +56,10 @@ def servers() -> Iterator[Pair]:
         f"CREATE USER guarded@'%' IDENTIFIED BY '{PASSWORD}' REQUIRE SSL",
         f"CREATE USER signing@'%' IDENTIFIED VIA ed25519 USING PASSWORD('{PASSWORD}') REQUIRE SSL",
         f"CREATE USER shown@'%' IDENTIFIED BY '{PASSWORD}' REQUIRE X509",
+        f"CREATE USER keyed@'%' IDENTIFIED VIA {_BY_KEY}",
+        f"CREATE USER keyed_tls@'%' IDENTIFIED VIA {_BY_KEY} REQUIRE SSL",
+        f"CREATE USER either@'%' IDENTIFIED VIA {NATIVE_PASSWORD} USING PASSWORD('x') OR {_BY_KEY}",
+        "CREATE USER open@'%'",
         *(f"GRANT ALL ON demo.* TO {user}@'%'" for user in _USERS),
     )
     pair.catch_up()
@@ -152,3 +175,89 @@ async def test_address_that_is_blocked_for_its_errors_is_alone_with_that(servers
             await proxy.run(from_address, "127.0.0.1")
     finally:
         servers.replica.execute("FLUSH HOSTS", "SET GLOBAL max_connect_errors = 100")
+
+
+@pytest.fixture
+def strict(servers: Pair) -> Iterator[Pair]:
+    """The servers, of which the replica blocks a host or an account after one error."""
+    servers.replica.execute("SET GLOBAL max_connect_errors = 1, max_password_errors = 1", "FLUSH LOCAL HOSTS")
+    yield servers
+    servers.replica.execute(
+        "SET GLOBAL max_connect_errors = DEFAULT, max_password_errors = DEFAULT", "FLUSH LOCAL HOSTS"
+    )
+
+
+@asynccontextmanager
+async def _login_begun(proxy: Cluster, user: str) -> AsyncIterator[PacketStream]:
+    """A client at the counted address that has sent its handshake response, with TLS if that is offered."""
+    with trio.socket.socket() as sock:
+        await sock.bind((_COUNTED, 0))
+        await sock.connect(proxy.address)
+        packets = PacketStream(trio.SocketStream(sock))
+        fields = {"user": user.encode(), "database": b"demo", "plugin": NATIVE_PASSWORD.encode()}
+        greeting = parse_greeting(await packets.read())
+        flag = await begin_tls(packets, greeting, HandshakeResponse(capabilities=OLD_CLIENT, **fields))
+        await packets.write(
+            build_handshake_response(HandshakeResponse(capabilities=OLD_CLIENT | flag, **fields))
+        )
+        yield packets
+
+
+async def _sign(packets: PacketStream) -> None:
+    while (switch := parse_auth_switch(await packets.read())).plugin == NATIVE_PASSWORD:
+        await packets.write(b"")
+    await packets.write(_KEY.sign(switch.data))
+    assert (await packets.read())[0] == 0
+
+
+async def _is_blocked(servers: Pair, proxy: Cluster) -> bool:
+    """Whether the counted address is refused, once the replica has ended all of its logins."""
+    logins = (
+        "SELECT 1 FROM information_schema.PROCESSLIST "
+        "WHERE COMMAND IN ('Connect', 'Change user', 'Killed') AND USER != 'system user'"
+    )
+    await until(lambda: not servers.replica.execute(logins))
+    async with _login_begun(proxy, "open") as packets:
+        return b"is blocked" in await packets.read()
+
+
+@pytest.mark.parametrize("user", ["keyed", "keyed_tls", "either"])
+async def test_login_that_moves_to_the_leader_blocks_neither_host_nor_account(
+    strict: Pair, user: str
+) -> None:
+    async with cluster(strict, tls=tls()) as proxy:
+        for _ in range(2):
+            async with _login_begun(proxy, user) as packets:
+                await _sign(packets)
+        assert not await _is_blocked(strict, proxy)
+
+
+@pytest.mark.parametrize("user", [b"keyed", b"either"])
+async def test_change_of_user_that_needs_the_leader_does_not_block_the_host(
+    strict: Pair, user: bytes
+) -> None:
+    async with cluster(strict) as proxy, _login_begun(proxy, "open") as packets:
+        assert (await packets.read())[0] == 0
+        await packets.command(ChangeUser(user=user, collation=45, plugin=NATIVE_PASSWORD.encode()).build())
+        await _sign(packets)
+        assert not await _is_blocked(strict, proxy)
+
+
+async def test_login_that_the_proxy_refuses_does_not_block_the_host(strict: Pair) -> None:
+    async with cluster(strict, tls=offered(required=True)) as proxy:
+        assert (await refusal(proxy, bind_address=_COUNTED, ssl_disabled=True))[0] == 3159
+        assert not await _is_blocked(strict, proxy)
+
+
+@pytest.mark.parametrize(
+    "flush", [b"%cFLUSH HOSTS" % Command.QUERY, bytes((Command.REFRESH, HOSTS))], ids=["statement", "command"]
+)
+async def test_flush_hosts_unblocks_a_host_on_a_follower(strict: Pair, flush: bytes) -> None:
+    async with cluster(strict) as proxy:
+        async with await trio.open_tcp_stream(*proxy.address, local_address=_COUNTED) as stream:
+            assert await stream.receive_some()
+        assert await _is_blocked(strict, proxy)
+        async with raw_client(proxy) as client:
+            assert (await client.command(flush))[0][0] == 0
+        strict.catch_up()
+        assert not await _is_blocked(strict, proxy)

@@ -5,7 +5,6 @@ from collections.abc import Iterator, Mapping
 from wolfscale.config import Config, parse_address
 from wolfscale.config.addresses import is_loopback
 from wolfscale.replication.mariadb.hardening import (
-    blocks_hosts_early,
     encryption_option,
     requires_tls,
     tls_1_3_only,
@@ -61,12 +60,6 @@ def option_effects(config: Config, hardening: Mapping[str, str]) -> Iterator[Opt
             "store differ between the servers",
             remedy="set it to REPLICATION, restart the node, and run `wolfscale verify`",
             harmful=True,
-        )
-    if blocks_hosts_early(hardening):
-        yield OptionEffect(
-            option="max_connect_errors",
-            effect="a follower counts each login by ed25519 or parsec as an error, until it blocks the host",
-            remedy="set skip_name_resolve if accounts use these plugins, which turns the counting off",
         )
     if encryption := encryption_option(hardening):
         yield OptionEffect(

@@ -16,6 +16,7 @@ from wolfscale.mysql.handshake import (
     parse_auth_switch,
     parse_greeting,
 )
+from wolfscale.mysql.proxy_protocol import build_v1
 from wolfscale.mysql.results import EOF_HEADER
 from wolfscale.mysql.session_reset import expect_ok, queue_change_user, read_change_user
 from wolfscale.mysql.transport import PacketStream
@@ -29,6 +30,20 @@ CLEAR_TEXT = frozenset({"dialog", "mysql_clear_password"})
 
 _LAST_OF_LOGIN = 0xFF
 """The handshake response has one byte for the collation id, so higher ids need COM_CHANGE_USER."""
+_FROM_LOOPBACK = build_v1(("127.0.0.1", 1))
+_ABANDON_SECONDS = 0.1
+
+
+async def abandon_login(packets: PacketStream) -> None:
+    """Close a server's connection in the middle of a login, without blaming the client's host.
+
+    MariaDB counts a broken handshake towards the host's `max_connect_errors`, and a wrong auth response
+    towards the account's `max_password_errors`. But it takes another PROXY header in place of any packet of
+    a login, and counts nothing for 127.0.0.1. No packet may follow, since it would come from that address.
+    """
+    with trio.move_on_after(_ABANDON_SECONDS, shield=True), contextlib.suppress(ConnectionLost):
+        await packets.send_raw(_FROM_LOOPBACK)
+    await packets.aclose_forcefully()
 
 
 async def log_in(
@@ -67,6 +82,10 @@ async def log_in(
         with contextlib.suppress(ConnectionLost):
             await packets.write(build_handshake_response(handshake_response))
         await _finish(packets, credentials)
+    except BaseException:
+        await abandon_login(packets)
+        raise
+    try:
         if is_named_later:
             await _change_user(packets, credentials)
         connection = BackendConnection(

@@ -13,7 +13,7 @@ from wolfscale.mysql.results import rewrite_ok
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
-from wolfscale.proxy.cluster.accounts import AuthResponse
+from wolfscale.proxy.cluster.accounts import ED25519, PARSEC, AuthResponse
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.login.authentication import (
@@ -21,6 +21,7 @@ from wolfscale.proxy.login.authentication import (
     LeaderWanted,
     LoginRefused,
     authenticate,
+    find_accounts,
     prove,
 )
 from wolfscale.proxy.login.client_tls import is_secure
@@ -29,6 +30,8 @@ from wolfscale.proxy.sql.node_choice import user_and_node
 from wolfscale.proxy.sql.set_statement import role_command
 
 _IN_UTF8 = bytes((Command.QUERY,)) + b"SET NAMES utf8mb4"
+_FOR_ONE_CONNECTION = frozenset({ED25519, PARSEC, "gssapi", "caching_sha2_password"})
+"""These server plugins ask for an auth response that opens no further connection."""
 
 
 async def relay_change_user(
@@ -82,6 +85,8 @@ async def relay_change_user(
             await carrier.packets.command(payload)
             return await authenticate(client, carrier.packets, proof, secure=secure, final=final, kept=kept)
 
+    if not connection.leader and await _begins_on_leader(backends, user):
+        connection = await leader()
     try:
         ok = await change(connection, final=connection.leader)
     except LeaderWanted:
@@ -102,6 +107,16 @@ async def relay_change_user(
         leader_only=leader_only(proven, proof, connection),
     )
     return connection, credentials, rewrite_ok(ok, connection.capabilities, before.client_capabilities)
+
+
+async def _begins_on_leader(backends: Backends, user: str) -> bool:
+    """Return whether to pass over the local server, since the user's plugin may need the leader.
+
+    MariaDB counts an abandoned COM_CHANGE_USER against the client's host, and takes no PROXY header in it.
+    """
+    methods = [method for account in await find_accounts(backends, user) for method in account.methods]
+    needs_leader = [method.plugin in _FOR_ONE_CONNECTION for method in methods]
+    return any(needs_leader) and (all(needs_leader) or backends.views.current.writable)
 
 
 @asynccontextmanager

@@ -37,7 +37,7 @@ from wolfscale.mysql.results import build_error, parse_ok, rewrite_ok
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
-from wolfscale.proxy.backend.login import log_in_again
+from wolfscale.proxy.backend.login import abandon_login, log_in_again
 from wolfscale.proxy.backend.pool import ConnectionPool
 from wolfscale.proxy.backend.server_tls import begin_tls
 from wolfscale.proxy.cluster.accounts import Account, Authenticated, AuthResponse
@@ -164,7 +164,7 @@ async def relay_login(
 
         async def connect() -> LoginServer:
             opened = await _connect(client, backends, proxy_header)
-            on_failure.push_async_callback(opened.packets.aclose_forcefully)
+            on_failure.push_async_exit(opened.close)
             return opened
 
         # Greet the client. If a pooled connection may serve it, no server is needed for that.
@@ -196,6 +196,7 @@ async def relay_login(
             # Otherwise a new connection gets the client's auth response, converted to its own challenge.
             server = await connect()
             if greeting.capabilities & ~NOT_RELAYED & ~server.greeting.capabilities:
+                await abandon_login(server.packets)
                 raise ConnectionLost("another server answers than the one that the client was greeted for")
             kept = KeptChallenge(greeting.salt, user, backends)
             response = replace(response, answer=await kept.answer(proof, server.greeting.salt))
@@ -212,11 +213,17 @@ async def relay_login(
             ok = await authenticate(client, server.packets, proof, secure=encrypted, final=server.leader)
         except LeaderWanted as wanted:
             first = wanted.payload
-            if (leader := await ask_leader(backends, proxy_header, response, tls=tls_account)) is not None:
-                on_failure.push_async_callback(leader.packets.aclose_forcefully)
-                await server.packets.aclose_forcefully()
+            try:
+                leader = await ask_leader(backends, proxy_header, response, tls=tls_account)
+            except (ConnectionLost, RemoteProtocolError):
+                await abandon_login(server.packets)
+                raise
+            if leader is not None:
+                on_failure.push_async_exit(leader.close)
+                await abandon_login(server.packets)
                 server, first = leader, await past_refused(leader.packets, proof)
             ok = await authenticate(client, server.packets, proof, secure=encrypted, final=True, first=first)
+        server.has_accepted = True
 
         # Verify the client's auth response: on the server's unix socket, its OK is not enough.
         connection = _connection_to(server, response, ok)
@@ -252,7 +259,7 @@ async def _connect(client: PacketStream, backends: Backends, proxy_header: bytes
         try:
             return LoginServer(packets, leader, term, parse_greeting(await server_word(packets)))
         except BaseException as error:
-            await packets.aclose_forcefully()
+            await abandon_login(packets)
             if isinstance(error, ServerError):
                 await client.write(build_error(error.errno, error.sqlstate, error.message))
                 raise LoginRefused from error

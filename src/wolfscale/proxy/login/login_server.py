@@ -7,10 +7,11 @@ import trio
 from msgspec.structs import replace
 
 from wolfscale import logs
-from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.handshake import Greeting, HandshakeResponse, build_handshake_response, parse_greeting
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import RECEIVE_BYTES
+from wolfscale.proxy.backend.login import abandon_login
 from wolfscale.proxy.backend.server_tls import begin_tls
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.view import Views
@@ -26,14 +27,26 @@ _without_files = logs.Repetition()
 _NO_PLUGIN = b"wolfscale"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class LoginServer:
-    """A login server is a MariaDB connection that has sent its greeting for a client's login."""
+    """A login server is a MariaDB connection that has sent its greeting for a client's login.
+
+    Attributes:
+        has_accepted: the server has sent its OK.
+    """
 
     packets: PacketStream
     leader: bool
     term: int
     greeting: Greeting
+    has_accepted: bool = False
+
+    async def close(self, _type: object, error: BaseException | None, _traceback: object) -> None:
+        """Close the connection after a failed login, which counts only if the client has broken it off."""
+        if self.has_accepted or isinstance(error, ConnectionLost | RemoteProtocolError):
+            await self.packets.aclose_forcefully()
+        else:
+            await abandon_login(self.packets)
 
 
 async def wait_for_accounts(views: Views) -> int:
@@ -143,6 +156,6 @@ async def ask_leader(
         await packets.aclose_forcefully()
         raise ProxyError(error.errno, error.sqlstate, error.message, fatal=True) from error
     except BaseException:
-        await packets.aclose_forcefully()
+        await abandon_login(packets)
         raise
     return LoginServer(packets, True, view.term, greeting)

@@ -260,12 +260,11 @@ class Commands:
 def refresh_text(payload: bytes) -> bytes | None:
     """Return the statement to run in place of a COM_REFRESH, or None if that affects one server only.
 
-    RESET is then refused like the statement. FLUSH PRIVILEGES as a statement is logged and reaches all
-    servers.
+    RESET is then refused like the statement. FLUSH as a statement is logged and reaches all servers.
     """
     bits = payload[1] if len(payload) > 1 else 0
     if bits & MASTER:
         return b"RESET MASTER"
     if bits & SLAVE:
         return b"RESET SLAVE"
-    return b"FLUSH PRIVILEGES" if bits == GRANT else None
+    return {GRANT: b"FLUSH PRIVILEGES", HOSTS: b"FLUSH HOSTS"}.get(bits)

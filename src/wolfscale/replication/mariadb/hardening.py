@@ -21,12 +21,10 @@ _NEUTRAL = {
     "init_connect": "",
     "innodb_encrypt_log": "OFF",
     "innodb_encrypt_tables": "OFF",
-    "max_connect_errors": "100",
     "max_password_errors": "4294967295",
     "max_user_connections": "0",
     "require_secure_transport": "OFF",
     "secure_timestamp": "NO",
-    "skip_name_resolve": "OFF",
     "ssl_cipher": "",
     "tls_version": "TLSv1.2,TLSv1.3",
 }
@@ -64,13 +62,6 @@ def requires_tls(hardening: Mapping[str, str]) -> bool:
 def tls_1_3_only(hardening: Mapping[str, str]) -> bool:
     """Return whether the server refuses TLS 1.2, the oldest version that WolfScale accepts."""
     return hardening.get("tls_version") == "TLSv1.3"
-
-
-def blocks_hosts_early(hardening: Mapping[str, str]) -> bool:
-    """Return whether the server blocks a host after fewer broken logins than it does by default."""
-    default = _NEUTRAL["max_connect_errors"]
-    limit = hardening.get("max_connect_errors", default)
-    return int(limit) < int(default) and "skip_name_resolve" not in hardening
 
 
 def encryption_option(hardening: Mapping[str, str]) -> str | None:
