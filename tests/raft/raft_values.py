@@ -21,6 +21,9 @@ from wolfscale.raft.messages import (
     HeartbeatResponse,
     InstallBase,
     PreVoteResponse,
+    ReadRequest,
+    ReadResponse,
+    Receipt,
     RequestPreVote,
     RequestVote,
     TimeoutNow,
@@ -81,4 +84,7 @@ MESSAGES: st.SearchStrategy[Message] = st.one_of(
     st.builds(Heartbeat, term=TERMS, commit_index=INDEXES, round=NUMBERS),
     st.builds(HeartbeatResponse, term=TERMS, round=NUMBERS),
     st.builds(TimeoutNow, term=TERMS),
+    st.builds(ReadRequest, term=TERMS, number=NUMBERS, wants_lease=st.booleans()),
+    st.builds(ReadResponse, term=TERMS, number=NUMBERS, index=INDEXES, lease_index=INDEXES),
+    st.builds(Receipt, term=TERMS, index=INDEXES),
 )

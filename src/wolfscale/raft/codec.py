@@ -14,6 +14,9 @@ All integers are big-endian. A message is one type byte, then:
     8 Heartbeat          term u64, commit_index u64, round u64
     9 HeartbeatResponse  term u64, round u64
     10 TimeoutNow        term u64
+    11 ReadRequest       term u64, number u64, wants_lease u8
+    12 ReadResponse      term u64, number u64, index u64, lease_index u64
+    13 Receipt           term u64, index u64
 
     entry       term u64, kind u8, length u32, data; its index follows from prev_index and its position
     membership  version u8 (1), next_number u32, count u16, then each member
@@ -32,6 +35,9 @@ from wolfscale.raft.messages import (
     InstallBase,
     Message,
     PreVoteResponse,
+    ReadRequest,
+    ReadResponse,
+    Receipt,
     RequestPreVote,
     RequestVote,
     TimeoutNow,
@@ -50,6 +56,9 @@ _INSTALL_BASE = struct.Struct(">BQQQ")
 _HEARTBEAT = struct.Struct(">BQQQ")
 _HEARTBEAT_RESPONSE = struct.Struct(">BQQ")
 _TIMEOUT_NOW = struct.Struct(">BQ")
+_READ_REQUEST = struct.Struct(">BQQB")
+_READ_RESPONSE = struct.Struct(">BQQQQ")
+_RECEIPT = struct.Struct(">BQQ")
 _ENTRY = struct.Struct(">QBI")
 _MEMBERSHIP = struct.Struct(">BIH")
 _MEMBER = struct.Struct(">IB")
@@ -86,6 +95,12 @@ def encode_message(message: Message) -> bytes:
             return _HEARTBEAT.pack(8, message.term, message.commit_index, message.round)
         case HeartbeatResponse():
             return _HEARTBEAT_RESPONSE.pack(9, message.term, message.round)
+        case ReadRequest():
+            return _READ_REQUEST.pack(11, message.term, message.number, message.wants_lease)
+        case ReadResponse():
+            return _READ_RESPONSE.pack(12, message.term, message.number, message.index, message.lease_index)
+        case Receipt():
+            return _RECEIPT.pack(13, message.term, message.index)
         case RequestPreVote():
             return _REQUEST_PRE_VOTE.pack(1, message.term, message.last_index, message.last_term)
         case PreVoteResponse():
@@ -277,6 +292,21 @@ def _timeout_now(data: bytes) -> Message:
     return TimeoutNow(term=Term(term))
 
 
+def _read_request(data: bytes) -> Message:
+    _, term, number, wants_lease = _whole(_READ_REQUEST, data)
+    return ReadRequest(term=Term(term), number=number, wants_lease=_flag(wants_lease))
+
+
+def _read_response(data: bytes) -> Message:
+    _, term, number, index, lease_index = _whole(_READ_RESPONSE, data)
+    return ReadResponse(term=Term(term), number=number, index=Index(index), lease_index=Index(lease_index))
+
+
+def _receipt(data: bytes) -> Message:
+    _, term, index = _whole(_RECEIPT, data)
+    return Receipt(term=Term(term), index=Index(index))
+
+
 _DECODERS: dict[int, Callable[[bytes], Message]] = {
     1: _request_pre_vote,
     2: _pre_vote_response,
@@ -288,4 +318,7 @@ _DECODERS: dict[int, Callable[[bytes], Message]] = {
     8: _heartbeat,
     9: _heartbeat_response,
     10: _timeout_now,
+    11: _read_request,
+    12: _read_response,
+    13: _receipt,
 }

@@ -1,6 +1,7 @@
 """The Raft core implements one member, and has no clock, socket, disk or randomness of its own."""
 
 from collections.abc import Callable, Sequence
+from math import inf
 from random import Random
 
 from wolfscale.errors import InvariantError
@@ -8,6 +9,8 @@ from wolfscale.raft.election import Election
 from wolfscale.raft.errors import NotLeader, ProposalDropped
 from wolfscale.raft.following import Following
 from wolfscale.raft.leadership import Leadership
+from wolfscale.raft.lease import Clock, Lease
+from wolfscale.raft.lease_grants import LeaseGrants
 from wolfscale.raft.log import LogReader, RaftLog
 from wolfscale.raft.membership import MembershipHistory, find_memberships
 from wolfscale.raft.messages import (
@@ -18,6 +21,9 @@ from wolfscale.raft.messages import (
     InstallBase,
     Message,
     PreVoteResponse,
+    ReadRequest,
+    ReadResponse,
+    Receipt,
     RequestPreVote,
     RequestVote,
     TimeoutNow,
@@ -55,6 +61,7 @@ class Raft:
         random: Random,
         memberships: Sequence[tuple[Index, Membership]] | None = None,
         new_token: Callable[[], bytes] = bytes,
+        clock: Clock | None = None,
     ) -> None:
         """Start a member from its durable log, term and vote.
 
@@ -67,6 +74,7 @@ class Raft:
             memberships: all `MEMBERSHIP` entries of the log, oldest first, if the owner knows them; otherwise
                 the whole log is scanned for them.
             new_token: returns the token for the first entry of a term that this member leads.
+            clock: the clock of read leases; with None the member neither holds nor honours one.
         """
         last_term = log.term(log.last_index)
         if last_term > hard_state.term:
@@ -85,6 +93,9 @@ class Raft:
         self._following = Following(self._state)
         self._leadership: Leadership | None = None
         self._new_token = new_token
+        self._clock = clock
+        self.lease = Lease(self._state, clock)
+        """The owner reads the results of `confirm_reads` here, after it has taken the Readys."""
         self._number = 0
         self._own_responses: list[tuple[int, Message]] = []
         self._reported_hard_state = hard_state
@@ -190,6 +201,26 @@ class Raft:
             NotLeader: this member does not lead.
         """
         self._leading().read(context)
+
+    def confirm_reads(self, *, wants_lease: bool = False) -> int:
+        """Ask the leader what is committed, and return the number that `lease.confirmed` will then reach.
+
+        A request may get no response, so the owner repeats it.
+        """
+        state, request = self._state, self.lease.request(wants_lease=wants_lease)
+        if self._leadership is not None:
+            self._leadership.on_read_request(state.id, request)
+        elif state.leader is not None:
+            state.send(state.leader, request)
+        return request.number
+
+    def report_receipt(self) -> bool:
+        """Tell the leader of entries that wait for the disk, if a lease needs that; return whether so."""
+        leader = self._state.leader
+        if leader is None or (receipt := self.lease.receipt()) is None:
+            return False
+        self._state.send(leader, receipt)
+        return True
 
     def link_lost(self, peer: NodeId) -> None:
         """Handle a lost link to a peer: if the peer is the leader, skip the election timeout."""
@@ -332,6 +363,11 @@ class Raft:
         return self._leadership is None or self._leadership.awaits_disk
 
     @property
+    def held_until(self) -> float:
+        """Return the time at which `ready` must be called, since a lease that holds up a commit ends."""
+        return inf if self._leadership is None else self._leadership.grants.held_until
+
+    @property
     def membership(self) -> Membership:
         """Return the current membership, which may not be committed yet."""
         return self._state.membership
@@ -388,7 +424,7 @@ class Raft:
         state = self._state
         state.role = Role.LEADER
         state.leader = state.id
-        self._leadership = Leadership(state, self._new_token())
+        self._leadership = Leadership(state, self._new_token(), self.lease, LeaseGrants(state, self._clock))
 
     def _become_follower(self, term: Term, leader: NodeId | None) -> None:
         state = self._state
@@ -440,6 +476,12 @@ class Raft:
             case HeartbeatResponse():
                 if self._leadership is not None:
                     self._leadership.on_heartbeat_response(sender, message)
+            case ReadRequest() if self._leadership is not None:
+                self._leadership.on_read_request(sender, message)
+            case ReadResponse():
+                self.lease.on_response(message)
+            case Receipt() if self._leadership is not None:
+                self._leadership.on_receipt(sender, message)
             case InstallBase():
                 self._hear_leader(sender)
                 self._following.on_install_base(sender, message)

@@ -129,6 +129,7 @@ class Following:
         response may have been lost, so the duplicate is sent with the next tick, unless a newer response
         replaces it.
         """
+        self._state.matched = max(self._state.matched, index)
         response = AppendResponse(
             term=self._state.term, accepted=True, index=index, hint_index=Index(0), hint_term=Term(0)
         )

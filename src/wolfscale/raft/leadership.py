@@ -8,6 +8,8 @@ from collections.abc import Iterator, Sequence
 
 from wolfscale.raft.codec import encode_membership
 from wolfscale.raft.errors import MembershipRefused, ProposalDropped, TransferRefused
+from wolfscale.raft.lease import Lease
+from wolfscale.raft.lease_grants import LeaseGrants
 from wolfscale.raft.membership import check_single_step
 from wolfscale.raft.messages import (
     Append,
@@ -15,6 +17,9 @@ from wolfscale.raft.messages import (
     Heartbeat,
     HeartbeatResponse,
     InstallBase,
+    ReadRequest,
+    ReadResponse,
+    Receipt,
     TimeoutNow,
 )
 from wolfscale.raft.progress import Progress, Stream
@@ -31,18 +36,22 @@ class Leadership:
     __slots__ = (
         "_heartbeat_elapsed",
         "_is_witness",
+        "_lease",
         "_progress",
         "_reads",
         "_shared",
         "_state",
         "_transfer_elapsed",
         "_voting",
+        "grants",
         "term_start",
         "transfer_to",
     )
 
-    def __init__(self, state: State, token: bytes) -> None:
+    def __init__(self, state: State, token: bytes, lease: Lease, grants: LeaseGrants) -> None:
         self._state = state
+        self._lease = lease
+        self.grants = grants
         self._heartbeat_elapsed = 0
         self._transfer_elapsed = 0
         self._reads = ReadQueue()
@@ -219,6 +228,7 @@ class Leadership:
             agreement, _ = state.log.find_agreement(response.hint_index, response.hint_term)
             progress.rejected(response.index, agreement)
             return
+        self.grants.on_received(sender, response.index)
         if progress.accepted(response.index) and response.index > state.commit_index:
             self.maybe_commit()
         self._maybe_transfer(sender)
@@ -237,7 +247,34 @@ class Leadership:
         progress.nudged = progress.match_index < state.log.last_index
         if response.round > progress.acked_round:
             progress.acked_round = response.round
-            self._release_reads()
+            self.grants.on_round(sender, response.round, self._release_reads())
+
+    def on_receipt(self, sender: NodeId, receipt: Receipt) -> None:
+        """Commit the entries that have waited only for this holder of a lease."""
+        if receipt.index > self._state.log.last_index:
+            self._state.ignored_messages += 1
+            return
+        self.grants.on_received(sender, receipt.index)
+        self.maybe_commit()
+
+    def on_read_request(self, sender: NodeId, request: ReadRequest) -> None:
+        """Respond to a member, or to this leader itself, once a majority has confirmed the term."""
+        state, progress = self._state, self._progress.get(sender)
+        if not self.term_start_committed or (progress is None and sender != state.id):
+            return
+        is_granted = request.wants_lease and self.grants.grant(sender)
+        response = ReadResponse(
+            term=state.term,
+            number=request.number,
+            index=state.commit_index,
+            # The commit index would not do: a member that restarts loses entries whose receipts count here.
+            lease_index=state.log.last_index if is_granted else Index(0),
+        )
+        # The request confirms the term for its sender. A lease needs the round, which shows who is prompt.
+        if progress in self._voting and majority(1 + len(self._voting)) <= 2 and not request.wants_lease:
+            state.send(sender, response)
+        else:
+            self._reads.add((sender, response), response.index)
 
     def link_up(self, peer: NodeId) -> None:
         """Probe a follower after a new link, since messages in flight on the old link are lost."""
@@ -246,8 +283,11 @@ class Leadership:
             progress.probe()
 
     def maybe_commit(self) -> None:
-        """Commit up to the last entry that a majority has on disk, if it is of this term (thesis 3.6.2)."""
-        state, index = self._state, self._majority_index()
+        """Commit up to the last entry that a majority has on disk and all holders of leases have received.
+
+        That entry must be of this term (thesis 3.6.2).
+        """
+        state, index = self._state, self.grants.limit(self._majority_index())
         if index > state.commit_index and index >= self.term_start:
             had_term_start = self.term_start_committed
             state.commit(index)
@@ -267,10 +307,18 @@ class Leadership:
         durable = [progress.match_index for progress in self._voting]
         return Index(reached_by_majority([self._state.log.persisted_index, *durable]))
 
-    def _release_reads(self) -> None:
+    def _release_reads(self) -> int:
+        """Release the reads of the newest round that a majority has confirmed, and return that round."""
         acked = [progress.acked_round for progress in self._voting]
         round = reached_by_majority([self._reads.round, *acked])
-        self._state.reads += self._reads.confirmed(round)
+        for context, index in self._reads.confirmed(round):
+            if isinstance(context, bytes):
+                self._state.reads.append((context, index))
+            elif context[0] == self._state.id:
+                self._lease.on_response(context[1])
+            else:
+                self._state.send(*context)
+        return round
 
     # Leadership transfer
 
@@ -311,6 +359,8 @@ class Leadership:
         committed, since no further commit will bring it then.
         """
         state, log = self._state, self._state.log
+        if self.grants.has_expired:
+            self.maybe_commit()
         if self._reads.begin_round():
             self._send_heartbeats()
             self._release_reads()

@@ -97,6 +97,35 @@ class TimeoutNow(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     term: Term
 
 
+class ReadRequest(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """A member asks the leader for a read index (thesis 6.4), and perhaps for a read lease."""
+
+    term: Term
+    number: int
+    wants_lease: bool
+
+
+class ReadResponse(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """The leader responds to a `ReadRequest` once a majority has confirmed its term."""
+
+    term: Term
+    number: int
+    index: Index
+    """This was the commit index when the request arrived."""
+    lease_index: Index
+    """The lease is valid once the member's log matches up to this index; 0 grants none."""
+
+
+class Receipt(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """The holder of a lease reports that its log matches up to `index`, which is not on its disk yet."""
+
+    term: Term
+    index: Index
+
+
+LEASE_MESSAGES = (ReadRequest, ReadResponse, Receipt)
+"""Releases before 0.5.0 cannot decode these messages."""
+
 Message = (
     RequestPreVote
     | PreVoteResponse
@@ -108,4 +137,7 @@ Message = (
     | Heartbeat
     | HeartbeatResponse
     | TimeoutNow
+    | ReadRequest
+    | ReadResponse
+    | Receipt
 )

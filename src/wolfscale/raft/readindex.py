@@ -1,12 +1,15 @@
 """A read waits until a majority confirms that the leader still led when the read arrived (thesis 6.4).
 
-Reads that arrive between two Readys share one round of heartbeats. No clock is trusted: there are no
-leases.
+Reads that arrive between two Readys share one round of heartbeats. No clock is trusted.
 """
 
 from collections import deque
 
-from wolfscale.raft.types import Index
+from wolfscale.raft.messages import ReadResponse
+from wolfscale.raft.types import Index, NodeId
+
+Context = bytes | tuple[NodeId, ReadResponse]
+"""A read is the owner's, or it is a member's request with the response that it will get."""
 
 
 class ReadQueue:
@@ -17,11 +20,11 @@ class ReadQueue:
     def __init__(self) -> None:
         self.round = 0
         """Heartbeats carry this number, which identifies the latest round of read confirmation."""
-        self._early: list[bytes] = []
-        self._arrived: list[tuple[bytes, Index]] = []
-        self._waiting: deque[tuple[int, bytes, Index]] = deque()
+        self._early: list[Context] = []
+        self._arrived: list[tuple[Context, Index]] = []
+        self._waiting: deque[tuple[int, Context, Index]] = deque()
 
-    def add(self, context: bytes, commit_index: Index | None) -> None:
+    def add(self, context: Context, commit_index: Index | None) -> None:
         """Queue a read that must see `commit_index`; None defers it until the term's first commit."""
         if commit_index is None:
             self._early.append(context)
@@ -42,7 +45,7 @@ class ReadQueue:
         self._arrived.clear()
         return True
 
-    def confirmed(self, round: int) -> list[tuple[bytes, Index]]:
+    def confirmed(self, round: int) -> list[tuple[Context, Index]]:
         """Remove and return the reads that are confirmed once a majority has responded to `round`."""
         reads = []
         while self._waiting and self._waiting[0][0] <= round:

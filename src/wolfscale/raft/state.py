@@ -30,6 +30,7 @@ class State:
         "ignored_messages",
         "leader",
         "log",
+        "matched",
         "memberships",
         "messages",
         "now",
@@ -56,6 +57,8 @@ class State:
         self.role = Role.FOLLOWER
         self.leader: NodeId | None = None
         self.commit_index = log.base.index
+        self.matched = Index(0)
+        """A follower's log is known to match that of the current term's leader up to this index."""
         self.now = 0
         self.messages: list[tuple[NodeId, Message]] = []
         self.after_persist: list[tuple[NodeId, Message]] = []
@@ -103,6 +106,7 @@ class State:
             raise InvariantError(f"{self.id} would go back from term {self.term} to {term}")
         if term > self.term:
             self.hard_state = HardState(term=term, vote=None)
+            self.matched = Index(0)
 
     def cast_vote(self, vote: NodeId) -> None:
         """Vote for a candidate; a member may vote for only one candidate in each term."""

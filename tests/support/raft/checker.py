@@ -3,6 +3,7 @@
 The checker sees what a god would see: every member's log and disk. It knows nothing of how the core works.
 """
 
+from collections import Counter
 from collections.abc import Iterable
 
 from tests.support.raft.disk import ORIGIN, Disk
@@ -28,6 +29,8 @@ class Checker:
         self._committed_in: dict[Term, Index] = {}
         self._commit_seen: dict[NodeId, Index] = {}
         self._reads: dict[bytes, Index] = {}
+        self.covered: Counter[str] = Counter()
+        """How often `covers` has checked each promise."""
 
     def base_chain(self, index: Index, term: Term) -> int:
         """The chain at a base that a member installs."""
@@ -143,6 +146,15 @@ class Checker:
         """The member takes these peers to have another history, which Raft alone never brings about."""
         if conflicts:
             raise Violation("one history", f"{id} finds {conflicts}")
+
+    def covers(self, promise: str, id: NodeId, disk: Disk, index: Index) -> None:
+        """A member takes its log to hold the entries up to a committed index, on disk or not."""
+        self.covered[promise] += 1
+        log = disk.shown
+        if index > log.last_index or (
+            index > log.base.index and log.chain(index) != self._committed[index][0]
+        ):
+            raise Violation(promise, f"{id} reads without the committed entry {index}")
 
     def read_started(self, context: bytes) -> None:
         """Somebody asks a member for a read index."""

@@ -75,6 +75,8 @@ def any_weather(chance: random.Random) -> Weather:
 class Schedule:
     """One seed's run of one cluster."""
 
+    TICK_SECONDS = 0.0
+
     def __init__(self, seed: int, *, weather: Weather | None = None, raft: type[Raft] = Raft) -> None:
         self.seed = seed
         self._random = random.Random(seed)
@@ -86,12 +88,14 @@ class Schedule:
             witnesses=self._random.choice([0, 0, 1]) if voters == 3 else 0,
             raft=raft,
             max_append_bytes=self._random.choice([1, 64, 1 << 20]),
+            tick_seconds=self.TICK_SECONDS,
         )
         if seed % 4 == 0:
             self.cluster.older = set(list(self.cluster.members)[::2])
         self._proposals = 0
+        self._paused: set[NodeId] = set()
         self.weather = weather or any_weather(self._random)
-        self._is_seeded = weather is None and raft is Raft
+        self._is_seeded = weather is None and raft is Raft and type(self) is Schedule
         self._events: list[tuple[float, Callable[[], None]]] = [
             (self.weather.propose, self._propose),
             (self.weather.read, self._read),
@@ -127,8 +131,8 @@ class Schedule:
             again = (
                 f"python -m tests.support.raft.schedule {self.seed} {ticks}"
                 if self._is_seeded
-                else f"Schedule({self.seed}, weather={self.weather}, raft={self.cluster.raft_type.__name__})"
-                f".run({ticks})"
+                else f"{type(self).__name__}({self.seed}, weather={self.weather}, "
+                f"raft={self.cluster.raft_type.__name__}).run({ticks})"
             )
             error.add_note(
                 f"tick {passed} of seed {self.seed}; to play it again:\n    {again}{self.cluster.describe()}"
@@ -140,7 +144,7 @@ class Schedule:
 
     def _tick(self) -> None:
         for id in self.cluster.running:
-            if self._happens(self.weather.clock):
+            if self._happens(self.weather.clock) and id not in self._paused:
                 self.cluster.tick(id)
         for chance, event in self._events:
             if self._happens(chance):
@@ -148,7 +152,7 @@ class Schedule:
         for _ in range(POLLS):
             self._deliver()
             for id in self.cluster.running:
-                if self._happens(self.weather.sync):
+                if self._happens(self.weather.sync) and id not in self._paused:
                     self.cluster.persist(id, self._random.choice([1, 2, 1 << 30]))
 
     def _deliver(self) -> None:
@@ -158,7 +162,7 @@ class Schedule:
         network.clear()
         self._random.shuffle(waiting)
         for envelope in waiting:
-            if not self._happens(self.weather.deliver):
+            if not self._happens(self.weather.deliver) or envelope.receiver in self._paused:
                 network.append(envelope)
             elif not self._happens(self.weather.lose):
                 if self._happens(self.weather.repeat):
@@ -258,6 +262,30 @@ class Schedule:
         id = self._any_running()
         if id is not None:
             self.cluster.compact(id)
+
+
+class LeaseSchedule(Schedule):
+    """A run in which members also ask for leases, by drifting clocks, and are paused."""
+
+    TICK_SECONDS = 0.01
+
+    def _tick(self) -> None:
+        cluster = self.cluster
+        # Most ticks are short, so that members count as prompt and a lease outlasts an election.
+        cluster.elapse(self._random.choice([0.0005] * 8 + [0.02, 0.06]))
+        self._paused = {id for id in sorted(self._paused) if not self._happens(0.03)}
+        if self._happens(0.01):
+            self._paused.add(self._random.choice(list(cluster.members)))
+        super()._tick()
+
+    def _deliver(self) -> None:
+        super()._deliver()
+        for id in self.cluster.running:
+            if id not in self._paused:
+                if self._happens(0.08):
+                    self.cluster.confirm(id, wants_lease=self._happens(0.7))
+                if self.cluster.members[id].disk.queue:
+                    self.cluster.act(id, Raft.report_receipt)
 
 
 def main(arguments: list[str]) -> None:

@@ -66,6 +66,10 @@ class SimulatedMember:
         self.disk = Disk(base)
         self.raft: Raft | None = None
         self.reads: list[tuple[bytes, Index]] = []
+        self.seconds = 0.0
+        """The member's own clock, which starts again with the member."""
+        self.asked: dict[int, Index] = {}
+        """What was committed when each of its read requests was made."""
 
     @property
     def running(self) -> Raft:
@@ -85,6 +89,7 @@ class Cluster:
         raft: the core to run; tests put broken ones here.
         max_append_bytes: small values cut replication into many messages.
         sync: whether disks finish at once.
+        tick_seconds: the length of a tick in `run`; with 0 the members have no clocks, and no leases.
     """
 
     MAX_MESSAGES = 400
@@ -100,7 +105,9 @@ class Cluster:
         raft: type[Raft] = Raft,
         max_append_bytes: int = 64,
         sync: bool = False,
+        tick_seconds: float = 0.0,
     ) -> None:
+        self.tick_seconds = tick_seconds
         self.random = random.Random(seed)
         self.checker = Checker()
         self.network: deque[Envelope] = deque()
@@ -145,6 +152,12 @@ class Cluster:
         """The leader of the latest term."""
         return self.leaders[0]
 
+    @property
+    def holders(self) -> list[NodeId]:
+        """The members that hold a lease by their own clocks."""
+        running = self.running if self.tick_seconds else ()
+        return [id for id in running if self.members[id].seconds < self.raft(id).lease.until]
+
     def raft(self, id: NodeId) -> Raft:
         """A running member's core."""
         return self.members[id].running
@@ -180,9 +193,17 @@ class Cluster:
             member.guard.committed(min(raft.commit_index, raft.persisted_index))
             member.disk.history = member.guard.history
             self.checker.observe(id, raft, self._disks())
+            self._check_reads(member)
             if not (self.sync and member.disk.queue):
                 return
             self._sync(member, len(member.disk.queue))
+
+    def _check_reads(self, member: SimulatedMember) -> None:
+        for id in self.holders:
+            self.checker.covers("read leases", id, self.members[id].disk, self.checker.max_committed)
+        lease = member.running.lease
+        for number in [number for number in member.asked if number <= lease.confirmed and lease.is_covered]:
+            self.checker.covers("confirmed reads", member.id, member.disk, member.asked.pop(number))
 
     def _disks(self) -> dict[NodeId, Disk]:
         return {id: member.disk for id, member in self.members.items()}
@@ -241,6 +262,17 @@ class Cluster:
         self.act(id, lambda raft: raft.read_index(context))
         return context
 
+    def confirm(self, id: NodeId, *, wants_lease: bool = True) -> None:
+        """Let a member ask its leader what is committed."""
+        number = self.raft(id).confirm_reads(wants_lease=wants_lease)
+        self.members[id].asked[number] = self.checker.max_committed
+        self._drain(id)
+
+    def elapse(self, seconds: float) -> None:
+        """Advance all clocks; those of members with an odd number run 14 % faster."""
+        for id, member in self.members.items():
+            member.seconds += seconds * (1.14 if int(id[1:]) % 2 else 1.0)
+
     def transfer(self, id: NodeId, to: NodeId | None = None) -> None:
         """Ask a member to hand leadership over."""
         self.act(id, lambda raft: raft.transfer_leadership(to))
@@ -278,6 +310,7 @@ class Cluster:
     def start(self, id: NodeId) -> None:
         """Start a member from its disk."""
         member = self.members[id]
+        member.seconds, member.asked = 0.0, {}
         member.raft = self.raft_type(
             config=RaftConfig(
                 id=id,
@@ -291,6 +324,7 @@ class Cluster:
             hard_state=member.disk.hard_state,
             random=random.Random(self.random.getrandbits(64)),
             new_token=lambda: b"" if id in self.older else self._tokens.randbytes(TOKEN_BYTES),
+            clock=(lambda: member.seconds) if self.tick_seconds else None,
         )
         member.guard = HistoryGuard(member.raft, member.disk.shown, member.disk.history)
         member.told = member.guard.history
@@ -363,6 +397,7 @@ class Cluster:
         for passed in range(ticks):
             if until():
                 return passed
+            self.elapse(self.tick_seconds)
             for id in self.running:
                 self.tick(id)
             self.deliver_all()

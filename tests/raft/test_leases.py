@@ -1,0 +1,218 @@
+"""No entry is committed that the holder of a read lease lacks, and no holder delays commits for long."""
+
+import os
+import secrets
+from collections import Counter
+from dataclasses import replace
+from unittest.mock import patch
+
+import pytest
+
+from tests.raft.raft_scenes import N1, N2, N3, N4, carry, make_leader, sent
+from tests.support.raft.checker import Violation
+from tests.support.raft.schedule import LeaseSchedule, Weather
+from tests.support.raft.simulator import Cluster
+from wolfscale.raft import Raft, Suffrage, lease
+from wolfscale.raft.leadership import Leadership
+from wolfscale.raft.lease_grants import LeaseGrants
+from wolfscale.raft.messages import (
+    Append,
+    Heartbeat,
+    HeartbeatResponse,
+    ReadRequest,
+    ReadResponse,
+)
+
+CHAOS = os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos"
+STEP = 0.01
+
+
+def leased(**shape):
+    cluster = Cluster(0, tick_seconds=STEP, **shape)
+    make_leader(cluster, N1)
+    cluster.elapse(1)
+    renew(cluster, 3)
+    return cluster
+
+
+def renew(cluster, times=1):
+    for _ in range(times):
+        cluster.elapse(0.1)
+        for id in cluster.running:
+            cluster.confirm(id)
+        cluster.deliver_all()
+
+
+def seconds_to_commit(cluster):
+    raft = cluster.raft(cluster.leader)
+    cluster.propose(raft.id, b"event")
+    return STEP * cluster.run(100, until=lambda: raft.commit_index == raft.last_index)
+
+
+def deliver_without_disk(cluster, slow):
+    for _ in range(3):
+        while cluster.network:
+            cluster.deliver()
+        for id in cluster.running:
+            if id != slow:
+                cluster.persist(id)
+
+
+def test_simulation_with_drift_pauses_and_elections_keeps_reads_fresh():
+    covered = Counter()
+    for seed in [secrets.randbelow(1 << 32) for _ in range(1000)] if CHAOS else range(20):
+        schedule = LeaseSchedule(seed)
+        schedule.run(600 if CHAOS else 200)
+        covered += schedule.cluster.checker.covered
+    assert covered["read leases"] > 5000
+    assert covered["confirmed reads"] > 200
+
+
+def forget_earlier_leases(self, state, clock, init=LeaseGrants.__init__):
+    init(self, state, clock)
+    self._voters.clear()
+
+
+def skip_the_majority(self, release=Leadership._release_reads):
+    with patch.object(self, "_voting", []):
+        return release(self)
+
+
+BUGS = {
+    "commits do not wait": (LeaseGrants, "limit", lambda _, durable: durable),
+    "a new leader does not wait": (LeaseGrants, "__init__", forget_earlier_leases),
+    "no margin for drift": (lease, "LEASE_SECONDS", lease.HOLD_SECONDS),
+    "valid before the log matches": (lease.Lease, "_holds", lambda *_: True),
+    "granted by a deposed leader": (Leadership, "_release_reads", skip_the_majority),
+}
+FIRST_SEEDS = {"no margin for drift": 67, "granted by a deposed leader": 37}
+"""The search for a rare bug begins at a seed that is known to find it."""
+
+
+@pytest.mark.parametrize("bug", BUGS)
+def test_simulation_planted_lease_bug_is_found(bug):
+    def run():
+        for seed in range(FIRST_SEEDS.get(bug, 0), 500):
+            LeaseSchedule(seed, weather=Weather(read=0, depose=0.03)).run(200)
+
+    with patch.object(*BUGS[bug]), pytest.raises(Violation, match=r"read leases|confirmed reads"):
+        run()
+
+
+@pytest.mark.parametrize("shape", ["learners", "witnesses"])
+def test_lease_is_for_voters_with_data_only(shape):
+    cluster = leased(**{shape: 1})
+    assert cluster.holders == [N1, N2, N3]
+    assert cluster.raft(N4).lease.is_covered
+    cluster.isolate(N4)
+    assert seconds_to_commit(cluster) == 0
+
+
+def test_commit_needs_a_holders_receipt_but_not_its_disk():
+    cluster = leased()
+    leader = cluster.raft(N1)
+    cluster.propose(N1, b"event")
+    deliver_without_disk(cluster, N3)
+    assert leader.commit_index < leader.last_index
+    cluster.act(N3, Raft.report_receipt)
+    deliver_without_disk(cluster, N3)
+    assert cluster.raft(N3).persisted_index < leader.commit_index == leader.last_index
+
+
+def test_restarted_holder_gets_no_lease_without_the_entries_of_its_receipts():
+    cluster = leased()
+    cluster.propose(N1, b"event")
+    cluster.receive(next(envelope for envelope in cluster.network if envelope.receiver == N3))
+    cluster.network.clear()
+    cluster.act(N3, Raft.report_receipt)
+    cluster.deliver()
+    cluster.crash(N3)
+    cluster.start(N3)
+    leader = cluster.raft(N1)
+    index, term = leader.commit_index, leader.term
+    empty = Append(term=term, prev_index=index, prev_term=term, commit_index=index, entries=())
+    cluster.act(N3, lambda raft: raft.step(N1, empty))
+    cluster.confirm(N3)
+    for kind in (ReadRequest, Heartbeat, HeartbeatResponse, ReadResponse):
+        carry(cluster, kind)
+    assert cluster.raft(N3).lease.is_covered
+    assert N3 not in cluster.holders
+    cluster.deliver_all()
+    assert N3 in cluster.holders
+
+
+def test_silent_holder_delays_commits_once_and_returns_later_each_time():
+    cluster, absences = leased(), []
+    for _ in range(4):
+        cluster.isolate(N3)
+        assert 0.3 < seconds_to_commit(cluster) < 0.5
+        assert seconds_to_commit(cluster) == 0
+        cluster.heal()
+        absences.append(0)
+        while N3 not in cluster.holders:
+            renew(cluster)
+            absences[-1] += 1
+            assert absences[-1] < 500
+    assert absences[0] < 30
+    assert absences[-1] > 5 * absences[0]
+
+
+@pytest.mark.parametrize("was_near", [False, True])
+def test_distant_voter_has_no_lease_and_its_reads_are_confirmed(was_near):
+    cluster, held, late = Cluster(0, tick_seconds=STEP, sync=True), 0, []
+    cluster.isolate(*([] if was_near else [N3]))
+    make_leader(cluster, N1)
+    cluster.elapse(1)
+    renew(cluster, 3)
+    cluster.heal()
+    for step in range(500):
+        cluster.elapse(STEP)
+        due, late = late, []
+        for envelope in due:
+            cluster.receive(envelope)
+        if step % 10 == 0:
+            cluster.confirm(N3)
+        cluster.tick(N1)
+        cluster.propose(N1, b"event")
+        while cluster.network:
+            envelope = cluster.network.popleft()
+            (late.append if N3 in (envelope.sender, envelope.receiver) else cluster.receive)(envelope)
+        held += cluster.raft(N1).commit_index < cluster.raft(N1).last_index
+    assert 0 < held * STEP <= 0.5 if was_near else not held
+    assert N3 not in cluster.holders
+    assert len(cluster.members[N3].asked) <= 1
+
+
+def test_new_leader_waits_only_for_a_voter_that_it_does_not_hear():
+    cluster = leased()
+    cluster.transfer(N1, N2)
+    cluster.deliver_all()
+    assert cluster.raft(N2).term_start_committed
+    renew(cluster, 3)
+    cluster.isolate(N2)
+    make_leader(cluster, N3)
+    assert cluster.holders == [N2]
+    assert 0.3 < seconds_to_commit(cluster) < 0.5
+
+
+@pytest.mark.parametrize("suffrage", [None, Suffrage.LEARNER, Suffrage.WITNESS])
+def test_new_leader_honours_the_lease_of_a_voter_that_is_being_taken_out(suffrage):
+    cluster = leased()
+    old = cluster.raft(N1).membership
+    cluster.isolate(N3)
+    cluster.change(
+        N1, old.with_member(replace(old.get(N3), suffrage=suffrage)) if suffrage else old.without(N3)
+    )
+    cluster.deliver_all()
+    make_leader(cluster, N2)
+    assert cluster.holders == [N3]
+    assert 0.3 < seconds_to_commit(cluster) < 0.5
+
+
+@pytest.mark.parametrize(("voters", "asker", "at_once"), [(3, N2, True), (3, N4, False), (4, N2, False)])
+def test_confirmation_needs_no_heartbeats_if_asker_and_leader_are_a_majority(voters, asker, at_once):
+    cluster = leased(voters=voters, learners=1)
+    cluster.confirm(asker, wants_lease=False)
+    cluster.deliver()
+    assert bool(sent(cluster, ReadResponse)) == at_once
+    assert bool(sent(cluster, Heartbeat)) != at_once
