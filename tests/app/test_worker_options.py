@@ -26,6 +26,7 @@ def test_options_arrive_as_they_were(certificates: CertificateFiles | None, tls:
         certificates=certificates,
         listen_descriptor=3,
         control_descriptor=4,
+        reads_descriptor=7,
         peers_descriptor=6,
         numbers_descriptor=5,
         place=1,

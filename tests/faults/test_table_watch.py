@@ -52,7 +52,9 @@ async def test_table_is_unchanged_unless_a_commit_reaches_it(monkeypatch):
                 raise ControlLost(str(error)) from error
             return msgspec.to_builtins(response)
 
-        watch = TableWatch(member.log, member.database.query, ask_visible, views, numbers)
+        watch = TableWatch(
+            member.log, member.log, lambda: False, member.database.query, ask_visible, views, numbers
+        )
         proxies = TableChanges(NodeCalls(ask), numbers), TableChanges(NodeCalls(ask))
 
         async def unchanged(*between):

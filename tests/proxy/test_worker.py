@@ -93,12 +93,15 @@ async def test_worker_serves_what_its_control_stream_tells_and_ends_with_it(
 def _options(
     listening: socket.socket, control: socket.socket, peers: socket.socket, memory: int
 ) -> WorkerOptions:
+    reads, node_end = socket.socketpair()
+    node_end.close()  # At the level `node` the worker asks nothing.
     return WorkerOptions(
         name="n1",
         secret=b"secret",
         certificates=None,
         listen_descriptor=listening.detach(),
         control_descriptor=control.detach(),
+        reads_descriptor=reads.detach(),
         peers_descriptor=peers.detach(),
         numbers_descriptor=memory,
         place=1,

@@ -72,6 +72,8 @@ def _why_not(status: NodeStatus, wanted: WantedRole, past: RecentPast) -> str:
         return reason
     if not had_writes and (reason := _why_no_writes(status)):
         return reason
+    if status.reads_unconfirmed:
+        return _why_no_writes(status) or "no leader confirms this node's reads"
     if wanted is WantedRole.REPLICA and not _has_fresh_follower(status, past):
         # All followers may be applying one long statement, which would empty a followers-only pool.
         return ""

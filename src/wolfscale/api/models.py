@@ -470,6 +470,8 @@ class NodeStatus(Shown):
         schema_changes: the schema changes that are running on any member.
         backup: the automatic backups; None if no live member has a target.
         importing: the import that is not finished; None without one, or without a writable leader.
+        read_lease: true while this node holds a read lease, so that commits wait until it has received them.
+        reads_unconfirmed: true while no leader responds, so that the level `cluster` reads like `node`.
     """
 
     id: str
@@ -493,6 +495,8 @@ class NodeStatus(Shown):
     schema_changes: tuple[SchemaChangeStatus, ...] = ()
     backup: BackupStatus | None = None
     importing: ImportStatus | None = None
+    read_lease: bool = False
+    reads_unconfirmed: bool = False
 
 
 class ClusterStatus(Shown):

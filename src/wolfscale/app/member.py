@@ -179,7 +179,6 @@ class _Member:
         self._ids = NodeIds(NodePlace(node), config.data_dir)
         self._workers: Workers | None = None
         self._partitions = Partitions(node, announcement)
-        self._status = NodeStatusSource(node, self._notice, self._proxy_status, self._partitions)
         self._recorder = Recorder(
             node=node,
             storage=storage,
@@ -197,6 +196,9 @@ class _Member:
             numbers,
             config,
             announcement,
+        )
+        self._status = NodeStatusSource(
+            node, self._notice, self._proxy_status, self._partitions, lambda: publisher.leases.is_cut_off
         )
         callers: set[Caller] = set()
         self._locks = LockCalls(
@@ -240,7 +242,15 @@ class _Member:
             visible = VisibleCalls(node, parts.database, parts.lifecycle)
             procedures = ProcedureCalls(node, parts.lifecycle, parts.database)
             if memory is not None:
-                tables = TableWatch(node.log, parts.database.query, visible.ask, publisher.views, numbers)
+                tables = TableWatch(
+                    node.log,
+                    node.reads.log,
+                    publisher.leases.has_readers,
+                    parts.database.query,
+                    visible.ask,
+                    publisher.views,
+                    numbers,
+                )
                 handlers = call_handlers(
                     views=publisher.views,
                     accounts=accounts,

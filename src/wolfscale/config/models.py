@@ -130,6 +130,7 @@ class Durability(StrEnum):
 class Consistency(StrEnum):
     """The consistency level determines which earlier writes a read must see."""
 
+    CLUSTER = "cluster"
     NODE = "node"
     SESSION = "session"
     EVENTUAL = "eventual"
@@ -460,10 +461,10 @@ class ProxyConfig(Section):
         description="How long a read waits for the local server to have the writes that it must see, in "
         "milliseconds, before it runs on the leader.",
     )
-    consistency: Annotated[Consistency, Field(strict=False)] = Field(
-        default=Consistency.NODE,
-        description='What reads must have seen: `"node"`, `"session"`, `"eventual"`, `"strong"` or '
-        '`"leader"`; see docs/consistency.md. A session can choose another level.',
+    consistency: Annotated[Consistency, Field(strict=False)] | None = Field(
+        default=None,
+        description='What reads must have seen: `"cluster"` (the default of a voter), `"node"` (of others), '
+        '`"session"`, `"eventual"`, `"strong"` or `"leader"`; see docs/consistency.md.',
     )
     local_transaction_reads: bool = Field(
         default=True,

@@ -18,6 +18,7 @@ import trio
 from wolfscale import logs
 from wolfscale.changes import Changes
 from wolfscale.errors import InvariantError, WolfScaleError
+from wolfscale.host.clock import boot_seconds
 from wolfscale.net.reactor import EventLoop
 from wolfscale.node.clock import Ticker
 from wolfscale.node.errors import NodeStopped
@@ -60,6 +61,8 @@ class Driver:
     Attributes:
         commits: a notifier that fires as soon as the commit index advances, for code that acts on each
             commit.
+        receipts: a notifier that fires when the log has new entries, before any peer is told of that.
+        confirmations: a notifier that fires after that one, when `raft.lease` has changed.
     """
 
     def __init__(
@@ -80,7 +83,9 @@ class Driver:
         self.raft, self.guard = self._new_raft()
         """Other code may read the Raft core and its guard, but must change them through the driver."""
         self.changes = changes
-        self.commits = Changes()
+        self.commits, self.receipts, self.confirmations = Changes(), Changes(), Changes()
+        self._has_received = False
+        self._confirmed = 0, -inf
         self.commit_index = storage.base.index
         """All entries up to this index are committed, and durable on this node."""
         self.failure: WolfScaleError | OSError | None = None
@@ -220,6 +225,12 @@ class Driver:
         self._mark()
         return await outcome.wait()
 
+    def confirm_reads(self, *, wants_lease: bool) -> int:
+        """Ask the leader what is committed, without waiting; see `Raft.confirm_reads`."""
+        number = self.raft.confirm_reads(wants_lease=wants_lease)
+        self._mark()
+        return number
+
     def _new_raft(self) -> tuple[Raft, HistoryGuard]:
         raft = Raft(
             config=self._config,
@@ -228,6 +239,7 @@ class Driver:
             random=random.Random(),
             memberships=self.storage.memberships(),
             new_token=partial(secrets.token_bytes, TOKEN_BYTES),
+            clock=boot_seconds,
         )
         return raft, HistoryGuard(raft, self.storage, self.storage.history_file.stored)
 
@@ -377,6 +389,8 @@ class Driver:
                     self._advance()
             is_idle = self.raft.last_index == self._notified_index and not self.writer.busy
             self._loop.due_at = self._ticker.put_off(self.raft.quiet_ticks if is_idle else 0)
+            if (held_until := self.raft.held_until) != inf:
+                self._loop.due_at = min(self._loop.due_at, monotonic() + held_until - boot_seconds())
         finally:
             self._passing = False
 
@@ -388,8 +402,10 @@ class Driver:
                 return
             self._share_history()
             self._flush()
+            if self.writer.write():
+                continue
             # A follower blocks briefly: it has nothing else to do, and its leader awaits the write.
-            if not self.writer.write() and (self.raft.is_leader or not self._disk.wait()):
+            if self.raft.is_leader or not (self._disk.wait() or self.raft.report_receipt()):
                 return
 
     def _share_history(self) -> None:
@@ -404,6 +420,12 @@ class Driver:
             # Another Ready can exist only if the core has had an input meanwhile.
             ready = self.raft.ready() if self._take(ready) else None
         self._proposed_bytes = 0
+        if self._has_received:
+            self._has_received = False
+            self.receipts.notify()
+        if (confirmed := (self.raft.lease.confirmed, self.raft.lease.until)) != self._confirmed:
+            self._confirmed = confirmed
+            self.confirmations.notify()
         commit_index = min(self.raft.commit_index, self.raft.persisted_index)
         if commit_index > self.commit_index:
             self.commit_index = commit_index
@@ -416,6 +438,7 @@ class Driver:
         """Execute a Ready; return whether doing so may have given the core a new input."""
         if ready.entries or ready.base is not None:
             self.storage.handed_out(ready.entries, ready.base)
+            self._has_received = True
             self.guard.handed_out(ready)
             self._share_history()
         for peer, message in ready.messages:

@@ -89,3 +89,17 @@ class CommittedLog:
     def find_sequence(self, sequence: int) -> Index | None:
         """Return the index of the entry, committed or not, that ends the group with this GTID sequence."""
         return self._storage.find_key(sequence)
+
+
+class ReceivedLog(CommittedLog):
+    """This view treats every entry as committed, so its end may be replaced by another leader's entries."""
+
+    @property
+    def changes(self) -> Changes:
+        """Return the notifier that fires for new entries, before the leader is told of them."""
+        return self._driver.receipts
+
+    @property
+    def commit_index(self) -> Index:
+        """Return the index of the last entry that can be read."""
+        return self._storage.last_index

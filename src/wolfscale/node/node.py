@@ -38,6 +38,7 @@ from wolfscale.node.peers.links import KIND, OLDER_KIND, Links
 from wolfscale.node.peers.listener import Listener
 from wolfscale.node.peers.rpc import RpcClient, RpcHandler, RpcServer
 from wolfscale.node.peers.tls import Credentials
+from wolfscale.node.reads import Reads
 from wolfscale.node.statistics import RaftStatistics
 from wolfscale.node.status import NodeStatus, Notice, build_status
 from wolfscale.node.storage.raft_storage import RaftStorage
@@ -106,6 +107,8 @@ class Node:
         )
         self.log = CommittedLog(self._driver)
         """The replication package reads and appends to the Raft log through this view."""
+        self.reads = Reads(self._driver, self._links)
+        """The node's proxies get their read leases through this view."""
         self.acceptor = Acceptor(dialer.credentials)
         """The acceptor serves the streams that other nodes open."""
         self._listener = Listener(self.acceptor, options.bind_address)

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 import trio
 
+from wolfscale.host.clock import boot_seconds
 from wolfscale.node.driver import Driver
 from wolfscale.node.membership.keeper import MembershipKeeper
 from wolfscale.node.peers.acceptor import Acceptor, AcceptorStatus
@@ -67,6 +68,7 @@ class NodeStatus:
         persisted_readys: the number of Readys that those writes made durable.
         dropped_ticks: the number of ticks lost because the process was stopped or starved.
         disk_problem: the reason why the log cannot be written now (the disk is full or hangs), or None.
+        has_lease: True if the node holds a read lease.
     """
 
     id: NodeId
@@ -92,6 +94,7 @@ class NodeStatus:
     members: tuple[MemberStatus, ...]
     links: tuple[LinkStatus, ...]
     acceptor: AcceptorStatus
+    has_lease: bool = False
 
 
 def build_status(
@@ -154,5 +157,6 @@ def build_status(
         disk_problem=driver.writer.problem,
         members=tuple(map(describe, raft.membership.members)),
         links=tuple(linked.values()),
+        has_lease=boot_seconds() < driver.raft.lease.until,
         acceptor=acceptor.status(),
     )

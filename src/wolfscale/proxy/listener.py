@@ -20,7 +20,6 @@ from wolfscale.net.hangups import Hangups
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.pool import ConnectionPool
-from wolfscale.proxy.backend.position_requests import PositionRequests
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
@@ -116,7 +115,6 @@ class Listener:
             hangups=Hangups(),
             head_start=HeadStart(),
             lock_demand=LockDemand(),
-            positions=PositionRequests(backends.views),
             idle_sessions=IdleSessions(),
             held_connections=HeldConnections(self._share_of_connections),
             pool=ConnectionPool(),
@@ -148,7 +146,6 @@ class Listener:
             nursery.start_soon(worker.relay.run)
             nursery.start_soon(worker.hangups.run)
             nursery.start_soon(worker.idle_sessions.run)
-            nursery.start_soon(worker.positions.run)
             nursery.start_soon(report_table_locks, self._all_sessions, worker.lock_demand, self._backends)
             nursery.start_soon(worker.lock_demand.write_locks.run, self._has_write_locks, self._backends)
             nursery.start_soon(worker.limits.staleness.run, self._confirmed_sequence)

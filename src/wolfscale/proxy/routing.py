@@ -8,6 +8,7 @@ from enum import Enum, auto
 
 import msgspec
 
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View, Views
@@ -54,6 +55,8 @@ class Wait(Enum):
     NOTHING = auto()
     APPLY = auto()
     """The local server must first apply the transactions that the session must see."""
+    RECEIVED = auto()
+    """The local server must first apply the received entries that may touch the read's tables."""
     POSITION = auto()
     """The session has read on the leader, so it must first fetch the leader's GTID position."""
     REPLICA = auto()
@@ -77,7 +80,7 @@ class Route(msgspec.Struct, frozen=True):
         target: the connection that takes the statement.
         reason: the explanation that WOLFSCALE EXPLAIN shows.
         wait: the event that must happen first.
-        confirms: a majority must confirm the commit index before anything else, as for a strong read.
+        confirms: a majority must first confirm what is committed: the read is strong, or has no lease.
         remark: the continuation of `reason`. EXPLAIN fills in `{here}`, `{lag}` and `{required}`.
         lags: the local server would run the statement if it were not too far behind.
         asks_names: after `wait`, the node must say that the read's names are plain, or the leader runs it.
@@ -98,6 +101,7 @@ NO_WAIT = Wait.NOTHING
 NOT_A_PLAIN_READ = "only plain reads leave the leader"
 _READ, _TAKEN = Kind.READ, Snapshot.TAKEN
 _NEW_SNAPSHOTS = (Snapshot.NEXT_READ, Snapshot.EACH_READ)
+_CLUSTER, _STRONG = Level.CLUSTER, Level.STRONG
 _PLAIN_READ = Statement(kind=_READ, reason="a plain read")
 _PINNED = int(Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES | Effect.TABLE_LOCKS)
 _TOO_OLD = ", but the data of {here} may be too old (max_staleness_seconds)"
@@ -119,6 +123,7 @@ def route(
     views: Views,
     limits: SessionLimits,
     schema: bytes = b"",
+    is_confirmed: bool = False,
 ) -> Route:
     """Decide where a statement runs.
 
@@ -129,6 +134,7 @@ def route(
         views: the current leader, and the local server's applied position.
         limits: how far the local server may lag.
         schema: the session's default schema.
+        is_confirmed: the leader has confirmed what is committed since the statement arrived.
     """
     if (facts.node or facts.node_hint) and (chosen := _on_chosen_node(statement, facts)) is not None:
         return chosen
@@ -164,7 +170,12 @@ def route(
     if snapshot is _TAKEN and is_plain is not False:
         return Route(LOCAL, reason, asks_names=not is_plain)
 
-    confirms, progress = consistency.now is Level.STRONG, views.progress
+    level, lease, progress = consistency.now, views.lease, views.progress
+    confirms = sees_all = level is _STRONG
+    if is_confirmed:
+        confirms, sees_all = False, True
+    elif level is _CLUSTER and view.confirms_reads and (statement.reads or statement.reads is None):
+        confirms, sees_all = lease is None or not lease.holds(view.term), True
     remark = "" if snapshot else _why_not_local(view)
     if is_plain is False:
         remark = _NOT_PLAIN
@@ -184,12 +195,29 @@ def route(
         # A replica does not learn of the values that were reserved and not used.
         return Route(FALLBACK, reason, NO_WAIT, confirms, _COUNTERS)
 
-    wait = wait_for_replica(consistency, progress.applied_sequence)
-    if confirms:
+    wait, applied = NO_WAIT, progress.applied_sequence
+    if not sees_all:
+        wait = wait_for_replica(consistency, applied)
+    elif applied < consistency.required or (
+        lease is not None
+        and applied < lease.tables.received
+        and applied < lease.tables.newest_change(tables_to_see(statement, facts), schema)
+    ):
+        wait = Wait.RECEIVED
+    if confirms and level is _STRONG:
         remark = ", once it has applied what a majority confirms as committed"
-    elif wait is not NO_WAIT and progress.applied_sequence < consistency.bound:
+    elif wait is not NO_WAIT and applied < consistency.bound:
         remark = ", once it has applied transaction {required}"
+    elif wait is Wait.RECEIVED:
+        remark = ", once it has applied the newest changes of its tables"
     return Route(LOCAL, reason, wait, confirms, remark, asks_names=not is_plain)
+
+
+def tables_to_see(read: Statement, facts: RoutingFacts) -> frozenset[TableName] | None:
+    """Return the tables that must be fresh for a read; None for all, as when later reads use its snapshot."""
+    state = facts.transaction.state
+    is_alone = state is IDLE or (isinstance(state, ReadOnly) and state.snapshot is Snapshot.EACH_READ)
+    return read.reads if is_alone else None
 
 
 def wait_for_replica(consistency: SessionConsistency, applied_sequence: int) -> Wait:
@@ -344,6 +372,8 @@ def _why_not_split(
         return "wolfscale_consistency is 'leader'"
     if (isolation := facts.transaction.isolation(facts.isolation)) not in (REPEATABLE_READ, READ_COMMITTED):
         return f"its isolation level is {isolation.decode()}"
+    if isolation == READ_COMMITTED and (view.elsewhere or not view.confirms_reads):
+        return "READ COMMITTED needs a node's read lease"
     if not view.writable or view.ending or not (view.database_ready or view.elsewhere):
         return "the leader or the local server is not ready"
     return _why_pinned(facts)

@@ -18,6 +18,7 @@ from wolfscale.proxy.execution.freshness import Freshness
 from wolfscale.proxy.execution.waits import Waits
 from wolfscale.proxy.routing import route, wait_for_replica
 from wolfscale.proxy.state.facts import RoutingFacts
+from wolfscale.proxy.state.settings_journal import SettingsJournal
 
 SECONDS = 5.0
 
@@ -36,9 +37,10 @@ def freshness(views: Views, written: int) -> Freshness:
 
 
 def freshness_of(views: Views, consistency: SessionConsistency) -> Freshness:
-    connections: Any = SimpleNamespace(waits=Waits(), writer=None)
-    backends: Any = SimpleNamespace(views=views)
-    return Freshness(connections, backends, consistency, SessionLimits(replica_seconds=SECONDS))
+    connections: Any = SimpleNamespace(waits=Waits(), writer=None, backends=SimpleNamespace(views=views))
+    return Freshness(
+        connections, RoutingFacts(), SettingsJournal(), consistency, SessionLimits(replica_seconds=SECONDS)
+    )
 
 
 async def may_read(reads: Freshness) -> bool:

@@ -16,7 +16,7 @@ from tests.support.proxy.raw_client import raw_client
 from tests.support.waiting import until
 from wolfscale.mysql.constants import Command
 from wolfscale.proxy.cluster.limits import SessionLimits
-from wolfscale.proxy.cluster.view import node_name
+from wolfscale.proxy.cluster.node_names import node_name
 from wolfscale.proxy.session.admin.process_list import INFO_CHARACTERS, command_name, shown_text
 
 

@@ -15,7 +15,6 @@ from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
 from wolfscale.proxy.backend.pool import ConnectionPool
-from wolfscale.proxy.backend.position_requests import PositionRequests
 from wolfscale.proxy.cluster.consistency import SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.plain_names import Plainness
@@ -125,7 +124,7 @@ def following(
         limits=limits,
         statistics=statistics,
     )
-    splits = SplitTransactions(runner, PositionRequests(runner.views))
+    splits = SplitTransactions(runner)
     fast_path = FastPath(
         client_capabilities=client,
         runner=runner,

@@ -62,11 +62,13 @@ class NodeStatusSource:
         own_notice: Callable[[], MemberNotice],
         proxy: Callable[[], ProxyStatus | None],
         partitions: Partitions,
+        is_cut_off: Callable[[], bool],
     ) -> None:
         self._node = node
         self._own_notice = own_notice
         self._proxy = proxy
         self._partitions = partitions
+        self._is_cut_off = is_cut_off
         self._started = time.monotonic()
 
     def status(self) -> NodeStatus:
@@ -141,6 +143,8 @@ class NodeStatusSource:
             schema_changes=schema_changes(members, notices),
             backup=backup_status(own, {one.name: notices[NodeId(one.id)] for one in members if one.alive}),
             importing=announced_import(leading),
+            read_lease=seen.has_lease,
+            reads_unconfirmed=self._is_cut_off(),
         )
 
 

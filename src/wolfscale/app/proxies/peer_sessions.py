@@ -7,7 +7,6 @@ the kind of a stream early enough, and those that no worker can take.
 
 import socket
 from collections.abc import Callable
-from contextlib import suppress
 
 import trio
 
@@ -20,7 +19,6 @@ from wolfscale.net.reactor import EventLoop
 from wolfscale.net.shared_link import SharedLink
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.node.peers.acceptor import Acceptor, StreamHandler
-from wolfscale.proxy.backend import position_requests
 from wolfscale.proxy.cluster.confirmed_socket import Confirmer, confirmed
 from wolfscale.proxy.cluster.node_backends import open_local_socket
 from wolfscale.proxy.cluster.view import View, Views
@@ -30,6 +28,8 @@ log = logs.logger("wolfscale.app.member")
 
 NEWS_SECONDS = 1.0
 """A session waits this long for the local view, as peers may learn first that this node leads or serves."""
+_POSITIONS = b"positions of term "
+"""A proxy of 0.4.0 opens this channel for reads in READ COMMITTED, and sends them here if it is closed."""
 
 
 class PeerSessions:
@@ -76,9 +76,7 @@ class PeerSessions:
 
         async def serve_one(header: bytes, channel: NonblockingStream) -> None:
             try:
-                if header.startswith(position_requests.HEADER):
-                    await self._tell_positions(header, channel)
-                else:
+                if not header.startswith(_POSITIONS):
                     await (self.serve_confirmed(kind, header, channel) if header else self._log_in(channel))
             except trio.BrokenResourceError as error:
                 log.debug("a stream ended", kind=kind, reason=str(error))
@@ -99,24 +97,6 @@ class PeerSessions:
 
     def _with_rebound(self, data: bytes) -> bytes:
         return confirmed(data, self._views.progress.rebound)
-
-    async def _tell_positions(self, header: bytes, stream: NonblockingStream) -> None:
-        """Respond to a proxy's `position_requests` while this node leads the term that it has named."""
-        views, channel, term = self._views, stream.socket, self._views.current.term
-        confirm, ended = Confirmer(views.progress, term).confirm, trio.Event()
-
-        def respond() -> None:
-            with suppress(OSError):
-                request = channel.recv(1)
-                if request and views.current.is_leader and views.current.term == term:
-                    channel.send(confirm(request))
-                    return
-            self._loop.forget(stream.descriptor)
-            ended.set()
-
-        if header == position_requests.HEADER + b"%d" % term:
-            self._loop.watch(stream.descriptor, respond)
-            await ended.wait()
 
     async def _log_in(self, stream: NonblockingStream) -> None:
         self._count(1)

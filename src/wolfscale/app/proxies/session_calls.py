@@ -11,8 +11,8 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.control_stream import Caller
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
+from wolfscale.proxy.cluster.node_names import node_name
 from wolfscale.proxy.cluster.processes import COLUMNS, NodeProcesses, Processes, Row, merged
-from wolfscale.proxy.cluster.view import node_name
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle

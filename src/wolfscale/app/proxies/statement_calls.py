@@ -16,9 +16,9 @@ import trio
 from wolfscale.app.proxies.member_calls import ask_others
 from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.control_stream import Caller
+from wolfscale.proxy.cluster.node_names import node_name
 from wolfscale.proxy.cluster.statement_rows import statement_rows
 from wolfscale.proxy.cluster.statement_totals import Entry, StatementTable
-from wolfscale.proxy.cluster.view import node_name
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.statement_report import StatementOrder, StatementReport, StatementRow
 

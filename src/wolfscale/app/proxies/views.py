@@ -15,6 +15,7 @@ import trio
 from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.node.leader_change import missing_for_majority
 from wolfscale.app.proxies.local_reads import LocalReads
+from wolfscale.app.proxies.read_leases import ReadLeases
 from wolfscale.changes import Changes
 from wolfscale.config import Config
 from wolfscale.mysql.changed_tables import TableName
@@ -78,6 +79,8 @@ class ViewPublisher:
         self._unlogged_lock = 0
         self._decode_notice = lru_cache(maxsize=1)(decode_notice)
         self._election_seconds = config.cluster.election_timeout_ms / 1000
+        self.leases = ReadLeases(node, numbers, self._election_seconds)
+        """This object publishes the node's read lease while `run` is running."""
         self._isolation = Isolation(config.proxy.write_wait_ms / 1000)
         self._isolation_changes = Changes()
         self._followers = 0
@@ -85,7 +88,8 @@ class ViewPublisher:
 
     async def run(self) -> None:
         """Update the views after each change of their inputs, and at no other time, until cancelled."""
-        sources, moving = [self._node.changes, self._isolation_changes], [self._node.log.changes]
+        sources = [self._node.changes, self._isolation_changes, self.leases.changes]
+        moving = [self._node.log.changes]
         if self._lifecycle is not None:
             sources.append(self._lifecycle.changes)
             moving.append(self._lifecycle.applied_changes)
@@ -98,6 +102,7 @@ class ViewPublisher:
             for changes in moving:
                 stack.enter_context(changes.calling(self._on_progress))
             async with trio.open_nursery() as nursery:
+                nursery.start_soon(self.leases.run)
                 for changes in sources:
                     nursery.start_soon(self._follow, changes)
                 while True:
@@ -196,6 +201,7 @@ class ViewPublisher:
             node=node.id,
             address=member.address if member is not None else "",
             number=node.number,
+            votes=member is not None and member.votes,
             term=node.term,
             leader=leader.id if leader else None,
             leader_address=leader.address if leader else None,
@@ -206,6 +212,7 @@ class ViewPublisher:
             tls_1_3_only=any(map(tls_1_3_only, hardenings)),
             peers=tuple(member.address for member in node.membership.members),
             cut_off=self._is_cut_off(),
+            confirms_reads=self.leases.confirms_reads,
             election_seconds=self._election_seconds,
         )
         if database is None or lifecycle is None:

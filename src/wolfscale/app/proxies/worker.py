@@ -29,6 +29,7 @@ from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.control_stream import ControlClient
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.node_backends import ControlledBackends, open_local_socket
+from wolfscale.proxy.cluster.read_lease import ReadLease
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
 from wolfscale.proxy.cluster.staleness import Staleness
 from wolfscale.proxy.cluster.view import View, Views
@@ -67,6 +68,8 @@ async def _run(options: WorkerOptions) -> None:
     stream = trio.SocketStream(trio.socket.from_stdlib_socket(control_socket))
     numbers = SharedNumbers(options.numbers_descriptor)
     control = ControlClient(stream, numbers, options.place)
+    lease = ReadLease(numbers, socket.socket(fileno=options.reads_descriptor), control.tables)
+    control.views.lease = lease
     acknowledged = Acknowledged(numbers, options.place)
     os.close(options.numbers_descriptor)
 
@@ -82,6 +85,7 @@ async def _run(options: WorkerOptions) -> None:
         async with stream, trio.open_nursery() as nursery:
             await nursery.start(control.run)
             nursery.start_soon(leader_links.run)
+            nursery.start_soon(lease.run)
             listener = Listener(
                 ControlledBackends(
                     control,
@@ -94,7 +98,7 @@ async def _run(options: WorkerOptions) -> None:
                     replica_seconds=options.read_wait,
                     leader_seconds=options.write_wait,
                     transaction_replay=options.transaction_replay,
-                    consistency=Level(options.consistency),
+                    consistency=Level(options.consistency) if options.consistency else None,
                     local_transaction_reads=options.local_transaction_reads,
                     max_lag=options.max_lag,
                     staleness=Staleness(options.max_staleness),

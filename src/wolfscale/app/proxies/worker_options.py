@@ -16,6 +16,7 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
         certificates: the operator's certificate, key and CA files, if configured.
         listen_descriptor: the listening socket for clients.
         control_descriptor: the socket of the control stream.
+        reads_descriptor: the socket for the requests of `ReadLease`.
         peers_descriptor: the socket over which the node passes connections from other nodes' proxies.
         numbers_descriptor: the shared memory for `Acknowledged` and `Progress`.
         place: this worker's slot in the shared memory.
@@ -24,7 +25,7 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
         write_wait: the seconds that a statement waits for a leader.
         read_wait: the seconds that a read waits for the local MariaDB.
         transaction_replay: whether an open transaction is replayed on a new leader.
-        consistency: the default consistency level of reads, which a session may override.
+        consistency: the consistency level until a session chooses one; None lets the node's vote decide.
         local_transaction_reads: whether a transaction's reads before its first write may run locally.
         max_lag: the lag in transactions up to which the local MariaDB serves reads; 0 for no limit.
         max_staleness: the data age in seconds up to which the local MariaDB serves reads; 0 for no limit.
@@ -40,6 +41,7 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
     certificates: CertificateFiles | None
     listen_descriptor: int
     control_descriptor: int
+    reads_descriptor: int
     peers_descriptor: int
     numbers_descriptor: int
     place: int
@@ -47,7 +49,7 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
     server_connections: int
     write_wait: float
     read_wait: float
-    consistency: str
+    consistency: str | None
     max_lag: int
     tls: TlsOptions | None
     log_format: LogFormat

@@ -162,7 +162,8 @@ class Workers:
     async def _keep_running(self, number: int) -> None:
         ends = logs.Repetition()
         while not self._draining:
-            code = await self._run_one(number)
+            with self._publisher.leases.serving() as reads:
+                code = await self._run_one(number, reads)
             report = self._reports.pop(number, {})
             report.pop("sessions", None)
             self._past.update(report)
@@ -172,10 +173,10 @@ class Workers:
                 )
             await trio.sleep(RESTART_SECONDS)
 
-    async def _run_one(self, number: int) -> int:
+    async def _run_one(self, number: int, reads: socket.socket) -> int:
         ours, theirs = socket.socketpair()
         with theirs:
-            child = self._spawn(theirs, place=number + 1)
+            child = self._spawn(theirs, reads, place=number + 1)
         self._children[number] = child
         try:
             stream = trio.SocketStream(trio.socket.from_stdlib_socket(ours))
@@ -190,10 +191,11 @@ class Workers:
             self._ends.notify()
             await child.end()
 
-    def _spawn(self, control: socket.socket, place: int) -> Child:
+    def _spawn(self, control: socket.socket, reads: socket.socket, place: int) -> Child:
         descriptors = (
             self._listener.fileno(),
             control.fileno(),
+            reads.fileno(),
             self._descriptor_passing.descriptor,
             self._numbers_descriptor,
         )
@@ -213,6 +215,7 @@ class Workers:
         self,
         listen_descriptor: int,
         control_descriptor: int,
+        reads_descriptor: int,
         peers_descriptor: int,
         numbers_descriptor: int,
         place: int,
@@ -224,6 +227,7 @@ class Workers:
             certificates=certificate_files(self._config),
             listen_descriptor=listen_descriptor,
             control_descriptor=control_descriptor,
+            reads_descriptor=reads_descriptor,
             peers_descriptor=peers_descriptor,
             numbers_descriptor=numbers_descriptor,
             place=place,

@@ -52,7 +52,7 @@ async def _run(config: Config, listen: str, peers: tuple[str, ...]) -> int:
         replica_seconds=config.proxy.read_wait_ms / 1000,
         leader_seconds=config.proxy.write_wait_ms / 1000,
         transaction_replay=config.proxy.transaction_replay,
-        consistency=Level(config.proxy.consistency),
+        consistency=Level(config.proxy.consistency or Level.NODE),
         local_transaction_reads=config.proxy.local_transaction_reads,
         max_lag=config.proxy.max_lag,
         staleness=Staleness(config.proxy.max_staleness_seconds),

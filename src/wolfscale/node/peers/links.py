@@ -24,7 +24,7 @@ from wolfscale.node.peers.dialer import USER_TIMEOUTS_MS, Dialer, describe
 from wolfscale.node.peers.mailboxes import MAX_NOTICE_BYTES, Inbox, Outbox, SharedEncoder
 from wolfscale.raft.errors import RaftError
 from wolfscale.raft.history import History
-from wolfscale.raft.messages import Message
+from wolfscale.raft.messages import LEASE_MESSAGES, Message
 from wolfscale.raft.types import Member, NodeId
 
 log = logs.logger("wolfscale.node.links")
@@ -70,6 +70,7 @@ class RaftHello(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     address: str
     recipient: str
+    leases: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -100,6 +101,7 @@ class _Link:
         "crowded",
         "error",
         "incoming",
+        "leases",
         "lost_streams",
         "opened_at",
         "outbox",
@@ -118,6 +120,8 @@ class _Link:
         self.stated: str | None = None
         self.takes_history = False
         """This flag is set while an outgoing stream of `KIND` is open."""
+        self.leases: bool | None = None
+        """The peer's newest stream has said whether it knows read leases; None if it has opened none."""
         self.outbox = Outbox(encoder.encode)
         self.unsent: memoryview | bytes = b""
         """These bytes of a batch did not fit into the socket's send buffer."""
@@ -213,7 +217,10 @@ class Links:
     def send(self, peer: NodeId, message: Message) -> None:
         """Queue a message for the next `flush` without blocking; the message may be dropped."""
         link = self._links.get(peer)
-        if link is not None:
+        if link is None:
+            return
+        # A peer that is not connected may return with an older release.
+        if (link.leases and link.incoming and link.outgoing) or not isinstance(message, LEASE_MESSAGES):
             link.outbox.put(message)
 
     def send_history(self) -> None:
@@ -300,6 +307,11 @@ class Links:
         link = self._links.get(peer)
         return link is not None and link.outgoing is not None
 
+    def is_older(self, peer: NodeId) -> bool:
+        """Return whether the peer ran a release without read leases when it was last heard."""
+        link = self._links.get(peer)
+        return link is not None and link.leases is False
+
     def status(self) -> tuple[LinkStatus, ...]:
         """Return the status of every peer's link, sorted by node id."""
         return tuple(
@@ -339,6 +351,7 @@ class Links:
         previous, link.incoming = link.incoming, stream
         # The peer knows its own address best; the local membership may not have that address yet.
         link.stated = hello.address
+        link.leases = hello.leases
         self._update()
         link.retry.set()
         if previous is not None:
@@ -448,7 +461,9 @@ class Links:
 
     async def _connect(self, link: _Link) -> None:
         await self._before_dialing(link.address)
-        hello = RaftHello(sender=self._id, name=self._name, address=self.address, recipient=link.peer)
+        hello = RaftHello(
+            sender=self._id, name=self._name, address=self.address, recipient=link.peer, leases=True
+        )
         header = msgspec.msgpack.encode(hello)
         dial = partial(self._dialer.open_nonblocking_stream, header=header, timeout=OPEN_TIMEOUT)
         try:

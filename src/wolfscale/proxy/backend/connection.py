@@ -25,7 +25,7 @@ from wolfscale.proxy.backend.tracked_variables import (
     misreported_variables,
     setup_statement,
 )
-from wolfscale.proxy.cluster.confirmed_socket import Heads, heads_of
+from wolfscale.proxy.cluster.confirmed_socket import heads_of
 from wolfscale.proxy.rules.refusals import WATCHED_VARIABLES
 from wolfscale.proxy.rules.sync_wait import REPORTED_SYNC_WAIT
 
@@ -143,12 +143,6 @@ class BackendConnection:
     def redefined_sequence(self) -> int | None:
         """Return `Progress.redefined` as the leader last sent it; None if it sends none."""
         return self._heads.redefined_sequence if self._heads is not None else None
-
-    def note_positions(self, heads: Heads) -> None:
-        """Store the positions that the same leader has sent on another channel."""
-        if (own := self._heads) is not None:
-            own.committed_sequence = max(own.committed_sequence, heads.committed_sequence)
-            own.redefined_sequence = max(own.redefined_sequence or 0, heads.redefined_sequence or 0)
 
     @property
     def definitions_version(self) -> int:

@@ -1,13 +1,16 @@
-"""Consistency levels decide what a local read must see: by default, the writes of all the node's sessions."""
+"""Consistency levels decide what a local read must see: by default, every acknowledged write."""
 
 from enum import StrEnum
 
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
+from wolfscale.proxy.cluster.view import Views
 
 
 class Level(StrEnum):
     """A consistency level says which writes a read must see."""
 
+    CLUSTER = "cluster"
+    """A read sees all writes that any proxy has acknowledged; without a leader, what it sees at `node`."""
     NODE = "node"
     """A read sees all writes that the same proxy has acknowledged, and all that its session has seen."""
     SESSION = "session"
@@ -18,6 +21,9 @@ class Level(StrEnum):
     """A read sees everything that was committed when it began, as confirmed by a majority."""
     LEADER = "leader"
     """Every read runs on the leader's server."""
+
+
+_CLUSTER, _NODE = Level.CLUSTER, Level.NODE
 
 
 def sequence_of(gtid: str) -> int:
@@ -33,27 +39,47 @@ class SessionConsistency:
         required: the newest GTID sequence that this session has written or seen.
         leader_was_read: a statement on the leader may have shown commits newer than `required`, whose numbers
             are unknown. The next local read asks the leader for its position first.
-        level: the session's consistency level.
         hint: the current statement's own level; None if it has none.
         sync_wait: the session's `wsrep_sync_wait` covers reads.
     """
 
-    __slots__ = ("_acknowledged", "_default", "hint", "leader_was_read", "level", "required", "sync_wait")
+    __slots__ = (
+        "_acknowledged",
+        "_default",
+        "_level",
+        "_views",
+        "hint",
+        "leader_was_read",
+        "required",
+        "sync_wait",
+    )
 
-    def __init__(self, default: Level = Level.NODE, acknowledged: Acknowledged | None = None) -> None:
+    def __init__(
+        self,
+        default: Level | None = None,
+        acknowledged: Acknowledged | None = None,
+        views: Views | None = None,
+    ) -> None:
         """Begin to track a new session.
 
         Args:
-            default: the session's level until it chooses another.
+            default: the session's level until it chooses another; None is `cluster` on a voter, else `node`.
             acknowledged: the proxy's acknowledged writes; None if this is its only session.
+            views: the views that show whether the node votes, which may change while the session lasts.
         """
         self._acknowledged = acknowledged or Acknowledged()
         self.required = 0
         self.leader_was_read = False
         self._default = default
-        self.level = default
+        self._level = default
+        self._views = views
         self.hint: Level | None = None
         self.sync_wait = False
+
+    @property
+    def level(self) -> Level:
+        """Return the session's consistency level."""
+        return self._level or (_CLUSTER if self._views and self._views.current.votes else _NODE)
 
     @property
     def now(self) -> Level:
@@ -64,12 +90,12 @@ class SessionConsistency:
 
     def choose(self, level: Level | None) -> None:
         """Set the session's consistency level; None restores the default."""
-        self.level = level or self._default
+        self._level = level or self._default
 
     @property
     def bound(self) -> int:
-        """Return the GTID sequence that the local MariaDB must have applied for a read that begins now."""
-        if self.now is Level.NODE:
+        """Return the GTID sequence that the local MariaDB must have applied for a read without the leader."""
+        if self.now in (_NODE, _CLUSTER):
             return max(self.required, self._acknowledged.newest())
         return self.required
 

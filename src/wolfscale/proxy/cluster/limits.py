@@ -25,7 +25,7 @@ class SessionLimits:
         outcome_seconds: the wait for the term to end after the connection to the leader broke.
         transaction_replay: whether an open transaction is replayed on a new leader.
         head_start_seconds: how long writes wait after a failover for the replays of other proxies.
-        consistency: a session's consistency level until it chooses another.
+        consistency: a session's consistency level until it chooses another; None lets the node's vote decide.
         local_transaction_reads: whether a transaction's reads before its first write may run locally.
         max_lag: how many transactions the local MariaDB may lag and still serve reads; 0 means no limit.
         staleness: the limit on the age of the local MariaDB's data.
@@ -40,7 +40,7 @@ class SessionLimits:
     outcome_seconds: float = 5.0
     transaction_replay: bool = True
     head_start_seconds: float = 0.5
-    consistency: Level = Level.NODE
+    consistency: Level | None = None
     local_transaction_reads: bool = True
     max_lag: int = 0
     staleness: Staleness = field(default_factory=Staleness)

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from wolfscale.proxy.cluster.view import node_name
+from wolfscale.proxy.cluster.node_names import node_name
 
 COLUMNS = (
     *("ID", "USER", "HOST", "DB", "COMMAND", "TIME", "STATE", "INFO", "TIME_MS", "STAGE", "MAX_STAGE"),

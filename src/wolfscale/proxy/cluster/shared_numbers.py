@@ -15,7 +15,7 @@ TERMS = 1 << 16
 """Commit positions are kept for this many terms. Pages that were never written use no memory."""
 TABLE_SLOTS = 1 << 16
 _FOR_PROCESS = 3
-_SINGLES = 9
+_SINGLES = 14
 _OTHERS = _SINGLES + 2 * TABLE_SLOTS + TERMS
 
 
@@ -48,12 +48,15 @@ class SharedNumbers:
         rebound: one number, see `Progress.rebound`.
         redefined: one number, see `Progress.redefined`.
         locked_until: one number, see `Progress.locked_until`.
-        examined, barrier, visible, tables, table_times: see `table_changes.PublishedChanges`.
+        examined, barrier, visible, received, scanned, tables, table_times: see `PublishedChanges`.
+        lease_until, lease_term: the end of the node's read lease in microseconds since boot, and its term.
+        lease_wanted: a flag that any worker sets and the node clears; a lost update does no harm.
         definitions: one number, the version of the definitions in the node's MariaDB while it is primary.
         committed_by_term: the commit position seen in each term, indexed by the term modulo `TERMS`.
     """
 
     __slots__ = (
+        *("lease_term", "lease_until", "lease_wanted", "received", "scanned"),
         *("acknowledged", "applied", "barrier", "clients", "committed", "committed_by_term", "definitions"),
         *("examined", "rebound", "redefined", "table_times", "tables", "visible", "waiting"),
         "locked_until",
@@ -79,8 +82,9 @@ class SharedNumbers:
         self.applied, self.committed, self.redefined = rest[:1], rest[1:2], rest[2:3]
         self.examined, self.barrier, self.visible = rest[3:4], rest[4:5], rest[5:6]
         self.definitions = rest[6:7]
-        self.rebound = rest[_SINGLES - 1 : _SINGLES]
-        self.locked_until = rest[7:8]
+        self.received, self.scanned = rest[7:8], rest[8:9]
+        self.lease_until, self.lease_term, self.lease_wanted = rest[9:10], rest[10:11], rest[11:12]
+        self.rebound, self.locked_until = rest[12:13], rest[13:14]
         rest = rest[_SINGLES:]
         self.tables, self.table_times = rest[:TABLE_SLOTS], rest[TABLE_SLOTS : 2 * TABLE_SLOTS]
         self.committed_by_term = rest[2 * TABLE_SLOTS :]

@@ -3,6 +3,10 @@
 Neither of a split transaction's snapshots has an exactly known position. Both lie between two sequence
 numbers, and a table that was last changed at or before the lower one is the same in both.
 
+A change is published when the node receives it, before it is committed. So under a read lease a read knows
+all writes to its tables that may have been acknowledged. An entry that is never committed only leaves
+numbers that are too high.
+
 A worker reads the numbers from the memory that it shares with its node. A standalone proxy gets what is new
 with the response to each of its requests.
 """
@@ -36,18 +40,34 @@ def slot_of(table: TableName) -> int:
 
 
 class PublishedChanges:
-    """This object reads and writes the published numbers, each of which only grows."""
+    """This object reads and writes the published numbers, which only grow, but for `received`."""
 
-    __slots__ = ("_barrier", "_changed", "_changed_at", "_examined", "_visible")
+    __slots__ = ("_barrier", "_changed", "_changed_at", "_examined", "_received", "_scanned", "_visible")
 
     def __init__(self, numbers: SharedNumbers) -> None:
         self._changed, self._examined = numbers.tables, numbers.examined
         self._changed_at = numbers.table_times
         self._barrier, self._visible = numbers.barrier, numbers.visible
+        self._received, self._scanned = numbers.received, numbers.scanned
+
+    @property
+    def received(self) -> int:
+        """Return the newest GTID sequence in the node's log, committed or not; a standalone proxy has 0."""
+        return self._received[0]
+
+    @property
+    def is_scanned(self) -> bool:
+        """Return whether all changes up to `received` are published."""
+        return self._received[0] <= self._scanned[0]
+
+    def note_received(self, sequence: int, *, is_scanned: bool) -> None:
+        """Publish the newest GTID sequence of the log, after the changes up to it if `is_scanned`."""
+        self._scanned[0] = sequence if is_scanned else 0
+        self._received[0] = sequence
 
     @property
     def examined(self) -> int:
-        """Return the GTID sequence up to which all changes are published."""
+        """Return the committed GTID sequence up to which all changes are published."""
         return self._examined[0]
 
     @property
@@ -91,6 +111,7 @@ class TableChanges(PublishedChanges):
         "_is_shared",
         "_missed",
         "_node",
+        "_of_reads",
         "_sources",
         "_sources_at",
         "_watched_until",
@@ -104,6 +125,8 @@ class TableChanges(PublishedChanges):
         self._is_shared = numbers is not None
         self._watched_until = 0.0
         self._sources: dict[TableName, Slots] = {}
+        self._of_reads: dict[tuple[frozenset[TableName], bytes], Slots] = {}
+        """This cache has the slots of all tables of a read in a default schema; none if one has none."""
         self._sources_at = self._forgotten = self._missed = 0
 
     @property
@@ -151,6 +174,31 @@ class TableChanges(PublishedChanges):
         """Return the slots of a table with its schema, or None if `learn` must come first."""
         return self._sources.get(table) if self._sources_at == self._barrier[0] else None
 
+    def newest_change(self, tables: frozenset[TableName] | None, schema: bytes) -> int:
+        """Return the newest received GTID sequence that may have changed one of these tables, or any."""
+        # The node writes these numbers in the opposite order.
+        received = self._received[0]
+        if tables is None or self._scanned[0] < received or self._barrier[0] != self._sources_at:
+            return received
+        slots = self._of_reads.get((tables, schema))
+        if not slots:
+            return received
+        return min(received, max(self._sources_at, *map(self._changed.__getitem__, slots)))
+
+    async def learn_read(self, tables: frozenset[TableName], schema: bytes) -> None:
+        """Ask the node for what `newest_change` needs to tell these tables from others.
+
+        Raises:
+            ControlLost: the node cannot tell now.
+        """
+        names = [TableName(table.schema or schema.decode(errors="replace"), table.name) for table in tables]
+        if not self.is_scanned or None in map(self.slots_of, names):
+            await self.learn(names)
+        if len(self._of_reads) > MAX_TABLES:
+            self._of_reads = {}
+        found = [self._sources[name] for name in names]
+        self._of_reads[tables, schema] = tuple(set().union(*found)) if all(found) else ()
+
     async def learn(self, tables: list[TableName]) -> None:
         """Ask the node for the slots of some tables.
 
@@ -159,5 +207,5 @@ class TableChanges(PublishedChanges):
         """
         sources = await self._node.table_sources(tables)
         if sources.barrier != self._sources_at or len(self._sources) > MAX_TABLES:
-            self._sources, self._sources_at = {}, sources.barrier
+            self._sources, self._of_reads, self._sources_at = {}, {}, sources.barrier
         self._sources.update(zip(tables, sources.slots, strict=True))

@@ -9,6 +9,7 @@ import trio
 from wolfscale.changes import Changes
 from wolfscale.proxy.cluster.plain_names import PlainNames
 from wolfscale.proxy.cluster.progress import Progress
+from wolfscale.proxy.cluster.read_lease import ReadLease
 
 
 class View(msgspec.Struct, frozen=True, kw_only=True):
@@ -36,6 +37,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
         requires_tls: this node's MariaDB or the leader's has `require_secure_transport`.
         tls_1_3_only: one of these two has `tls_version=TLSv1.3`.
         peers: the addresses of all members.
+        votes: this node is a voter.
         readable: standalone proxies may read from this node: its MariaDB serves, and it is not a learner.
         elsewhere: "this node" is the node that a standalone proxy has chosen for a session's reads. `node` is
             empty while the session reads only on the leader.
@@ -43,6 +45,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
             choose again.
         cut_off: no leader has been reachable for as long as a statement waits, so statements no longer wait.
         election_seconds: the node's election timeout; the default if an older node does not report it.
+        confirms_reads: all members know read leases, and a leader is expected to confirm this node's reads.
         closed: the databases that an import closes to clients' writes.
         locked_until: see `Progress.locked_until`; 0 if `Views.progress` is shared with the node.
     """
@@ -66,11 +69,13 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     requires_tls: bool = False
     tls_1_3_only: bool = False
     peers: tuple[str, ...] = ()
+    votes: bool = False
     readable: bool = False
     elsewhere: bool = False
     crowded: bool = False
     cut_off: bool = False
     election_seconds: float = 2.0
+    confirms_reads: bool = False
     closed: tuple[str, ...] = ()
     locked_until: int = 0
 
@@ -88,6 +93,7 @@ class Views:
             `wait_until`.
         progress: the log's commit position and the applied position of the node's MariaDB.
         names: what the node has said about the tables and views of its MariaDB.
+        lease: the node's read lease; None in a standalone proxy.
         place: this worker's slot among those that follow the node.
         on_waits_for_server: the callback of `wait_applied`, which makes the node poll its MariaDB more often.
         missed_sequence: a GTID sequence that a read timed out waiting for on this node's MariaDB; 0 if none.
@@ -99,6 +105,7 @@ class Views:
         "_leader_changes",
         "changes",
         "current",
+        "lease",
         "missed_at_login",
         "missed_sequence",
         "names",
@@ -118,6 +125,7 @@ class Views:
         self.progress = progress or Progress()
         self.names = PlainNames(self.progress)
         self.changes = Changes()
+        self.lease: ReadLease | None = None
         self.place = 0
         self.missed_sequence = 0
         self.missed_at_login = 0
@@ -175,8 +183,3 @@ class Views:
         """Wait until a predicate on the applied position holds, and have the node poll it closely."""
         self.on_waits_for_server()
         await self.wait_until(predicate)
-
-
-def node_name(id: str) -> str:
-    """Return a node's name, which is its id without the unique suffix."""
-    return id.rpartition(".")[0] or id

@@ -11,7 +11,7 @@ from wolfscale.proxy.backend.connection import READ_ONLY, ROLLBACK, BackendConne
 from wolfscale.proxy.backend.login import log_in
 from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.cluster.backends import Backends
-from wolfscale.proxy.cluster.view import node_name
+from wolfscale.proxy.cluster.node_names import node_name
 from wolfscale.proxy.errors import ControlLost, NodeUnavailable, NotOnChosenNode
 from wolfscale.proxy.execution.connections import ChosenNode
 from wolfscale.proxy.execution.runner import Runner

@@ -93,7 +93,7 @@ class ReadAwaitingLeader:
         connections, chosen = self._connections, self._route()
         return (
             chosen.target is Target.LOCAL
-            and chosen.wait is not Wait.APPLY
+            and chosen.wait not in (Wait.APPLY, Wait.RECEIVED)
             and connections.may_read
             and connections.failed_replicas - self._failed_before < MAX_SERVERS
         )
@@ -156,11 +156,11 @@ class Executor:
         if is_split and await self._splits.run(statement, request, sql, chosen):
             return
         target = chosen.target
-        if chosen.confirms:
-            await self._runner.freshness.confirm()
         if target is Target.LOCAL or target is Target.FALLBACK:
             await self._read(statement, request, sql)
             return
+        if chosen.confirms:
+            await self._runner.freshness.confirm()
         if target is Target.PREVIOUS:
             if await self._ask_local(statement, request, sql):
                 return
@@ -188,6 +188,7 @@ class Executor:
                 self._runner.limits.leader_seconds,
                 failed_before,
             )
+            await self._runner.freshness.before_leader(statement)
             try:
                 await self._runner.run_on_leader(statement, request, sql, waiting)
             except ReplicaAvailable:

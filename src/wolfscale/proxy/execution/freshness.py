@@ -1,70 +1,186 @@
 """A local read first learns which commits it must see, and waits until its server has applied them."""
 
 import contextlib
+from collections.abc import Callable
 
 import trio
 
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.proxy.cluster.backends import Backends
-from wolfscale.proxy.cluster.consistency import SessionConsistency, sequence_of
+from wolfscale.proxy.cluster.consistency import Level, SessionConsistency, sequence_of
 from wolfscale.proxy.cluster.limits import SessionLimits
+from wolfscale.proxy.cluster.read_lease import Confirmation, ReadLease
 from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.connections import Connections
-from wolfscale.proxy.routing import Wait
+from wolfscale.proxy.execution.steps import Confirm, Steps
+from wolfscale.proxy.routing import LEADER, LOCAL, NO_WAIT, Route, Target, Wait, route, tables_to_see
+from wolfscale.proxy.rules.statement import Statement
+from wolfscale.proxy.state.facts import RoutingFacts
+from wolfscale.proxy.state.settings_journal import SettingsJournal
 
 CONFIRMATION = "Waiting for a majority to confirm what is committed"
+CONFIRM_SECONDS = 10.0
+"""A read waits this long for a confirmation, beyond the time in which a node notices that it is cut off."""
+RETRY_SECONDS = 0.05
+
+
+class Unconfirmed(ProxyError):
+    """A read cannot learn which commits it must see."""
+
+    def __init__(self, level: Level, reason: object) -> None:
+        super().__init__(
+            Errno.UNKNOWN_ERROR,
+            "HY000",
+            f"No majority of the cluster confirms what is committed, as a {level} read needs ({reason}): "
+            "try again, or read with wolfscale_consistency = 'node'",
+        )
 
 
 class Freshness:
-    """This class delays a session's local reads until the replica has applied the commits they must see."""
+    """This class delays a session's reads until their server has the commits that they must see."""
 
     def __init__(
         self,
         connections: Connections,
-        backends: Backends,
+        facts: RoutingFacts,
+        journal: SettingsJournal,
         consistency: SessionConsistency,
         limits: SessionLimits,
     ) -> None:
         self._connections = connections
-        self._backends = backends
+        self._backends = connections.backends
+        self._facts = facts
+        self._journal = journal
         self._consistency = consistency
         self._limits = limits
 
     async def confirm(self) -> None:
-        """Have a majority confirm the current commit position, which the next read must then see.
+        """Have a majority confirm the commit position, once the leader's MariaDB shows it.
 
         Raises:
-            ProxyError: no majority confirms the position.
+            Unconfirmed: no majority confirms the position.
         """
         try:
             with self._connections.waits.interruptible(CONFIRMATION):
                 self._consistency.on_position(await self._backends.node.read_position())
         except ControlLost as error:
-            raise ProxyError(
-                Errno.UNKNOWN_ERROR,
-                "HY000",
-                f"No majority of the cluster confirms what is committed, as a strong read needs ({error}): "
-                "try again, or read with wolfscale_consistency = 'node'",
-            ) from error
+            raise Unconfirmed(Level.STRONG, error) from error
+
+    def confirm_at_once(self, read: Statement, unconfirmed: Route) -> Steps[Route]:
+        """Confirm a read for the relay and return its route, which is `unconfirmed` if it needs the task."""
+        if (lease := self._lease_for(unconfirmed.target)) is None:
+            return unconfirmed
+        try:
+            yield Confirm(lease, self._backends.views.current.term)
+        except ControlLost:
+            return unconfirmed
+        chosen = self._route(read, is_confirmed=True)
+        is_ready = chosen.wait is NO_WAIT and not chosen.asks_names
+        return chosen if is_ready and chosen.target is unconfirmed.target else unconfirmed
+
+    async def before_leader(self, read: Statement) -> None:
+        """Make sure that the leader still leads, if a read that falls back to it needs that.
+
+        Raises:
+            Unconfirmed: no majority confirms the leader.
+        """
+        if self._route(read).confirms:
+            await self._confirmed(read, LEADER)
+
+    async def before_replica(self, read: Statement, chosen: Route) -> bool:
+        """Wait for all that a read with a local route needs, and return whether the replica may run it.
+
+        Raises:
+            Unconfirmed: no majority confirms what is committed.
+        """
+        confirmed = await self._confirmed(read, LOCAL) if chosen.confirms else chosen
+        if confirmed is None or confirmed.target is not LOCAL:
+            return False
+        if confirmed.wait is NO_WAIT:
+            return True
+        waiting = (
+            self._wait_for_tables(read) if confirmed.wait is Wait.RECEIVED else self.wait(confirmed.wait)
+        )
+        return await waiting and self._route(read).target is LOCAL
 
     async def wait(self, wait: Wait) -> bool:
-        """Wait, with a timeout, for the local MariaDB to catch up, and return whether it may be read.
+        """Wait for the local MariaDB to apply what the session has seen, and return whether it has."""
+        if wait is NO_WAIT:
+            return True
+        if wait is Wait.POSITION:
+            self._consistency.on_position(await self._leader_position())
+        required = self._consistency.bound
+        return await self._wait_applied(lambda: required)
+
+    def _route(self, read: Statement, *, is_confirmed: bool = False) -> Route:
+        views, schema = self._backends.views, self._journal.schema
+        return route(read, self._facts, self._consistency, views, self._limits, schema, is_confirmed)
+
+    def _lease_for(self, target: Target) -> ReadLease | None:
+        """Return the node's lease if its requests can confirm a read on this server, or else None."""
+        views = self._backends.views
+        # The leader's MariaDB may not show yet what a strong read on a replica has returned.
+        suffices = target is LOCAL or self._consistency.now is Level.CLUSTER
+        return views.lease if suffices and views.current.confirms_reads else None
+
+    async def _confirmed(self, read: Statement, target: Target) -> Route | None:
+        """Return a read's route once it needs no more confirmation; None if this node's log is behind."""
+        views, level = self._backends.views, self._consistency.now
+        seconds = CONFIRM_SECONDS + 3 * views.current.election_seconds
+        with self._connections.waits.interruptible(CONFIRMATION), trio.move_on_after(seconds):
+            while (chosen := self._route(read)).confirms:
+                if (lease := self._lease_for(target)) is not None:
+                    result = await lease.confirm(views.current.term)
+                    if result is Confirmation.BEHIND:
+                        return None
+                    if result is Confirmation.NONE:
+                        continue
+                elif level is not Level.CLUSTER:
+                    await self.confirm()
+                elif not await self._confirm_unless_cut_off():
+                    continue
+                return self._route(read, is_confirmed=True)
+            return chosen
+        raise Unconfirmed(level, f"the node has not responded for {seconds:g} s")
+
+    async def _confirm_unless_cut_off(self) -> bool:
+        views = self._backends.views
+        with views.changes.move_on_when(lambda: not views.current.confirms_reads):
+            with contextlib.suppress(Unconfirmed):
+                await self.confirm()
+                return True
+            await trio.sleep(RETRY_SECONDS)
+        return False
+
+    async def _wait_for_tables(self, read: Statement) -> bool:
+        """Wait until the received changes of a read's tables are applied, and return whether they are."""
+        views, consistency = self._backends.views, self._consistency
+        if views.lease is None:
+            return await self.wait(Wait.APPLY)
+        changes, tables, schema = views.lease.tables, tables_to_see(read, self._facts), self._journal.schema
+        if tables and changes.barrier <= views.progress.applied_sequence:
+            with contextlib.suppress(ControlLost):
+                await changes.learn_read(tables, schema)
+        newest = changes.newest_change(tables, schema)
+
+        def required() -> int:
+            # An entry that is not committed may be replaced, or wait for a leader that never comes.
+            if consistency.now is Level.CLUSTER and not views.current.confirms_reads:
+                return consistency.bound
+            return max(consistency.required, min(newest, changes.received))
+
+        return await self._wait_applied(required)
+
+    async def _wait_applied(self, required: Callable[[], int]) -> bool:
+        """Wait, with a timeout, for the local MariaDB to apply a GTID sequence, and return whether it has.
 
         After one wait has timed out, no session waits again until the server has applied that position, since
         the server is then probably minutes behind in a long ALTER TABLE.
         """
-        consistency = self._consistency
         views = self._backends.views
-        if wait is Wait.NOTHING:
-            return True
-        if wait is Wait.POSITION:
-            consistency.on_position(await self._leader_position())
-
-        required = consistency.bound
 
         def has_applied() -> bool:
-            return views.progress.applied_sequence >= required
+            return views.progress.applied_sequence >= required()
 
         if not has_applied() and views.progress.applied_sequence >= views.missed_sequence:
             waiting = self._connections.waits.interruptible("Waiting for the local server to catch up")
@@ -72,11 +188,11 @@ class Freshness:
                 await views.wait_applied(lambda: has_applied() or not views.current.database_ready)
             if not has_applied():
                 committed = views.progress.committed_sequence
+                views.missed_sequence = min(required(), committed)
                 # If the log is merely late, the leader runs the read. Only a standalone proxy outlives its
                 # cluster.
                 if views.current.elsewhere or not views.current.writable:
-                    consistency.on_never_applied(committed)
-                views.missed_sequence = min(required, committed)
+                    self._consistency.on_never_applied(committed)
         return has_applied()
 
     async def _leader_position(self) -> int:

@@ -169,10 +169,11 @@ class LocalTransactions:
     async def _may_see(self, read: Statement) -> bool:
         """Wait for the local MariaDB to apply what a new read must see, and return whether it has."""
         runner = self._runner
-        if runner.route(read).confirms:
-            await runner.freshness.confirm()
         chosen = runner.route(read)
-        return chosen.target is Target.LOCAL and await runner.freshness.wait(chosen.wait)
+        if chosen.target is Target.LOCAL and await runner.freshness.before_replica(read, chosen):
+            return True
+        await runner.freshness.before_leader(read)
+        return False
 
     async def _move_to_leader(self) -> None:
         """Restart on the leader a transaction that has not read anything locally."""

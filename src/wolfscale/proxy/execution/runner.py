@@ -102,7 +102,7 @@ class Runner:
         self.connections = connections
         self.journal = journal
         self.facts = facts
-        self.consistency = SessionConsistency(limits.consistency, acknowledged)
+        self.consistency = SessionConsistency(limits.consistency, acknowledged, backends.views)
         self._client = client
         self._client_capabilities = client_capabilities
         self._backends = backends
@@ -149,7 +149,7 @@ class Runner:
     @cached_property
     def freshness(self) -> Freshness:
         """Return the object that delays local reads until the replica has caught up."""
-        return Freshness(self.connections, self._backends, self.consistency, self.limits)
+        return Freshness(self.connections, self.facts, self.journal, self.consistency, self.limits)
 
     @cached_property
     def name_checks(self) -> NameChecks:
@@ -231,7 +231,7 @@ class Runner:
             if chosen.target is not Target.LOCAL:
                 self._statistics.lagging_reads += chosen.lags
                 return False
-            if not await self.freshness.wait(chosen.wait):
+            if not await self.freshness.before_replica(statement, chosen):
                 self._statistics.stale_reads += 1
                 return False
             if not await self.name_checks.admit(statement):

@@ -5,8 +5,8 @@ from time import time
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.cluster.backends import Backends
+from wolfscale.proxy.cluster.node_names import node_name
 from wolfscale.proxy.cluster.statement_totals import Entry, StatementTable
-from wolfscale.proxy.cluster.view import node_name
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.routing import FALLBACK, LEADER, LOCAL, NOT_A_PLAIN_READ, Route
 from wolfscale.proxy.rules.statement import UNKNOWN, Statement

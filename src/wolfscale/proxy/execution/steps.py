@@ -9,12 +9,10 @@ from collections.abc import Awaitable, Callable, Generator
 from typing import TypeVar
 
 import msgspec
-import trio
 
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.proxy.backend.connection import BackendConnection
-from wolfscale.proxy.backend.position_requests import PositionRequests
-from wolfscale.proxy.cluster.confirmed_socket import Heads
+from wolfscale.proxy.cluster.read_lease import Confirmation, ReadLease
 from wolfscale.proxy.errors import ControlLost
 
 
@@ -25,21 +23,11 @@ class Run(msgspec.Struct, frozen=True, gc=False):
     commands: tuple[bytes, ...]
 
 
-class AskPosition(msgspec.Struct, frozen=True, gc=False):
-    """This step asks for the leader's positions, which its connection then shows."""
+class Confirm(msgspec.Struct, frozen=True, gc=False):
+    """This step has the leader of a term confirm that the node has received all that is committed."""
 
-    writer: BackendConnection
-    requests: PositionRequests
-
-    def start(self, on_end: Callable[[Exception | None], None]) -> bool:
-        """Send the request, and call back later with its failure or None; return False if it is not sent."""
-
-        def on_position(heads: Heads | None) -> None:
-            if heads is not None:
-                self.writer.note_positions(heads)
-            on_end(None if heads else no_position())
-
-        return self.requests.ask(self.writer, on_position)
+    lease: ReadLease
+    term: int
 
 
 class Await(msgspec.Struct, frozen=True, gc=False):
@@ -48,16 +36,17 @@ class Await(msgspec.Struct, frozen=True, gc=False):
     work: Callable[[], Awaitable[object]]
 
 
-Step = Run | AskPosition | Await
+Step = Run | Confirm | Await
 _Result = TypeVar("_Result")
 Steps = Generator[Step, None, _Result]
 FAILURES = (ConnectionLost, RemoteProtocolError, ServerError, ControlLost)
 """A step may fail with these errors."""
 
 
-def no_position() -> ControlLost:
-    """Return the failure of an `AskPosition`."""
-    return ControlLost("the leader has not told its commit position")
+def failure_of(confirmation: Confirmation) -> ControlLost | None:
+    """Return the failure of a `Confirm` step with this result, or None if it has succeeded."""
+    is_received = confirmation is Confirmation.RECEIVED
+    return None if is_received else ControlLost("this node is not known to have all commits")
 
 
 async def take_steps(steps: Steps[_Result]) -> _Result:
@@ -87,14 +76,4 @@ async def _take(step: Step) -> Exception | None:
         finally:
             step.connection.variables = variables
         return None
-    failures: list[Exception | None] = []
-    ended = trio.Event()
-
-    def on_end(failure: Exception | None) -> None:
-        failures.append(failure)
-        ended.set()
-
-    if not step.start(on_end):
-        return no_position()
-    await ended.wait()
-    return failures[0]
+    return failure_of(await step.lease.confirm(step.term))

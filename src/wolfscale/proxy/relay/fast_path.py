@@ -16,7 +16,7 @@ from wolfscale.proxy.execution.connections import Phase
 from wolfscale.proxy.execution.prepared import PreparedStatements, preparing
 from wolfscale.proxy.execution.prepared_requests import executed_in_place
 from wolfscale.proxy.execution.runner import Runner
-from wolfscale.proxy.execution.steps import AskPosition, Await, Run, Steps
+from wolfscale.proxy.execution.steps import Await, Confirm, Run, Steps
 from wolfscale.proxy.failover.commit_markers import MARKER_COMMAND, begin_commit
 from wolfscale.proxy.relay.deferred import MAX_SET_BYTES, Deferral, DeferredResponses, ok_packet
 from wolfscale.proxy.relay.response_path import DONE, FALL_BACK, SEND, STEP, ResponsePath, Verdict
@@ -65,7 +65,7 @@ class FastPath(ResponsePath):
         self._splits = splits
         self._pending: tuple[Steps[Route | None], Statement, _Sender] | None = None
         """These steps precede this statement, which this function then sends."""
-        self.step: Run | AskPosition | None = None
+        self.step: Run | Confirm | None = None
 
     def request(self, data: bytes) -> Verdict:
         """Decide what the relay does with a client's command.
@@ -103,7 +103,7 @@ class FastPath(ResponsePath):
         if isinstance(step, Await):
             self._pending = self.step = self.connection = None
             return FALL_BACK
-        self.step, self.connection = step, step.connection if isinstance(step, Run) else step.writer
+        self.step, self.connection = step, step.connection if isinstance(step, Run) else self._runner.last
         return STEP
 
     def _text(self, code: int, data: bytes) -> Verdict:
@@ -153,11 +153,8 @@ class FastPath(ResponsePath):
     def _connection_for(self, statement: Statement) -> BackendConnection | None:
         """Return the connection that can take a statement at once, or None if there is work first."""
         runner = self._runner
-        reads = runner.user_variable_reads
-        if reads.is_active and (
-            statement.asks or not (statement.keeps_found_rows and reads.keeps_only_found_rows)
-        ):
-            return None  # The proxy holds FOUND_ROWS() or the like, which this statement reads or replaces.
+        if runner.user_variable_reads.is_active and self._keeps_diagnostics(statement):
+            return None
         facts, connections, views = runner.facts, runner.connections, runner.views
         chosen = self._meter.route = route(
             statement, facts, runner.consistency, views, runner.limits, runner.journal.schema
@@ -174,6 +171,13 @@ class FastPath(ResponsePath):
         )
         connection = connections.reader if statement.kind is _READ and not moves else None
         return connection if connection and connection.is_passable(runner.journal.last_number) else None
+
+    def _keeps_diagnostics(self, statement: Statement) -> bool:
+        """Return whether the proxy holds FOUND_ROWS() or the like, which a statement reads or replaces."""
+        reads = self._runner.user_variable_reads
+        return reads.is_active and bool(
+            statement.asks or not (statement.keeps_found_rows and reads.keeps_only_found_rows)
+        )
 
     def _writer_for(self, statement: Statement) -> BackendConnection | None:
         """Return the leader's connection if it can take a statement at once."""
@@ -196,17 +200,21 @@ class FastPath(ResponsePath):
         return connection if connection.is_passable(runner.journal.last_number) else None
 
     def _begin_steps(self, code: int, statement: Statement, send: _Sender) -> Verdict:
-        """Begin the steps of a split transaction, if they are all that a statement waits for."""
+        """Begin a confirmation or the steps of a split transaction, if a statement waits for no more."""
         wait, reader = self._meter.route.wait, self._runner.connections.reader
-        if (
+        steps: Steps[Route | None]
+        if self._keeps_diagnostics(statement):
+            return FALL_BACK
+        if self._meter.route.confirms and statement.kind is _READ:
+            steps = self._runner.freshness.confirm_at_once(statement, self._meter.route)
+        elif (
             (wait is not _SPLIT and wait is not _SPLIT_END)
             or self._writer_for(statement) is None
             or reader is None
             or not reader.is_passable(reader.applied_settings)
         ):
             return FALL_BACK
-        steps: Steps[Route | None]
-        if wait is _SPLIT_END:
+        elif wait is _SPLIT_END:
             steps = self._splits.before_leader(statement, code)
         elif code == _STMT_PREPARE:
             steps = self._splits.before_prepare()
@@ -220,10 +228,10 @@ class FastPath(ResponsePath):
         runner = self._runner
         if chosen is not None:
             self._meter.route = chosen
-        if runner.connections.phase is not _OPEN:
+        if runner.connections.phase is not _OPEN or (chosen is not None and chosen.confirms):
             return None
         if chosen is not None and chosen.target is LOCAL:
-            reader = runner.connections.reader
+            reader, self.exchange.plain_at = runner.connections.reader, runner.views.names.rebound
             return reader if reader and reader.is_passable(runner.journal.last_number) else None
         waits = wait_for_leader(statement, runner.facts, runner.views.current) is not NO_WAIT
         return None if waits else self._writer_for(statement)

@@ -20,7 +20,7 @@ from wolfscale.mysql.framing import read_header
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.net.streams import NOT_NOW, NonblockingStream
 from wolfscale.proxy.backend.connection import BackendConnection
-from wolfscale.proxy.execution.steps import AskPosition, no_position
+from wolfscale.proxy.execution.steps import Confirm, failure_of
 from wolfscale.proxy.relay.fast_path import FastPath
 from wolfscale.proxy.relay.own_steps import OwnCommands
 from wolfscale.proxy.relay.relay import CHUNK_BYTES, MAX_COMMAND_BYTES, Arrival, BackendSocket, Relay
@@ -45,7 +45,7 @@ class State(Enum):
     COMMAND = auto()
     """The relay is waiting for the client's next command."""
     STEP = auto()
-    """The command is kept until a step of a split transaction has ended."""
+    """The command is kept until a step has ended: of a split transaction, or a confirmation."""
     RESPONSE = auto()
     """A server has the command, and the relay is waiting for its response."""
     HELD = auto()
@@ -320,9 +320,10 @@ class RelayedSession:
     def _take_step(self) -> None:
         step, self._state = self._fast_path.step, _STEP
         assert step is not None
-        if isinstance(step, AskPosition):
-            if not step.start(lambda failure: self._guarded(lambda: self._after_step(failure))):
-                self._after_step(no_position())
+        if isinstance(step, Confirm):
+            step.lease.ask(
+                step.term, lambda result: self._guarded(lambda: self._after_step(failure_of(result)))
+            )
             return
         connection = step.connection
         end = self._end = self._ends.get(connection) or self._new_end(connection)
@@ -355,7 +356,7 @@ class RelayedSession:
             self._after_step(own.failure)
 
     def _after_step(self, failure: Exception | None) -> None:
-        if self._state is _STEP:  # A position may arrive after the session has ended.
+        if self._state is _STEP:  # A confirmation may arrive after the session has ended.
             self._own = self._end = None
             self._start(self._fast_path.advance(failure))
 

@@ -6,7 +6,6 @@ from wolfscale.mysql.transport import PacketStream
 from wolfscale.net.hangups import Hangups
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.pool import ConnectionPool
-from wolfscale.proxy.backend.position_requests import PositionRequests
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.limits import SessionLimits
@@ -53,7 +52,6 @@ class Worker(msgspec.Struct, frozen=True, kw_only=True):
         hangups: the watcher for clients that leave.
         head_start: the head start of replayed transactions.
         lock_demand: the leader's demand for the locks of split transactions.
-        positions: the requests for the leader's commit position.
         idle_sessions: the timer that ends sessions that were idle for too long.
         held_connections: the limit on the backend connections that idle sessions hold.
         pool: the connections that ended sessions have left.
@@ -69,7 +67,6 @@ class Worker(msgspec.Struct, frozen=True, kw_only=True):
     hangups: Hangups
     head_start: HeadStart
     lock_demand: LockDemand
-    positions: PositionRequests
     idle_sessions: IdleSessions
     held_connections: HeldConnections
     pool: ConnectionPool
@@ -136,7 +133,7 @@ def assemble(
         lock_demand=worker.lock_demand,
     )
     runner.settings.on_schema(logged_in.connection, logged_in.database)
-    splits = SplitTransactions(runner, worker.positions)
+    splits = SplitTransactions(runner)
     replay = TransactionReplay(runner)
     executor = Executor(runner, splits, replay)
     prepared = PreparedStatements(executor, runner)

@@ -5,8 +5,8 @@ is local if the node's log shows no change of its tables between a *floor*, whic
 *ceiling*, after which neither shows it anything (`cluster.table_changes`).
 
 In REPEATABLE READ the local snapshot is taken just before a round trip to the leader, whose response has the
-ceiling. In READ COMMITTED each read asks for the commit position. The metadata locks of further tables are
-owed until the leader runs a statement of the transaction, or demands them (`leader_locks`).
+ceiling. In READ COMMITTED the read lease shows that the log holds every commit. The metadata locks of further
+tables are owed until the leader runs a statement of the transaction, or demands them (`leader_locks`).
 
 MariaDB takes no snapshot for a query that it rejects, or whose condition can never hold. So a first local
 read that fails or returns no row is undone with all that the proxy did for it. After a first read on the
@@ -23,12 +23,12 @@ from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.proxy.backend.connection import ROLLBACK, BackendConnection
-from wolfscale.proxy.backend.position_requests import PositionRequests
 from wolfscale.proxy.backend.requests import Request
+from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.table_changes import TableChanges
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.execution.runner import Runner
-from wolfscale.proxy.execution.steps import FAILURES, AskPosition, Await, Run, Steps, take_steps
+from wolfscale.proxy.execution.steps import FAILURES, Await, Confirm, Run, Steps, take_steps
 from wolfscale.proxy.routing import BEFORE_WRITE, LEADER, LOCAL, Route, Wait, why_snapshot_stays
 from wolfscale.proxy.rules.statement import Kind, Statement, Trait
 from wolfscale.proxy.split.leader_locks import Overtaken, lock_query, pay_debts, snapshot_query
@@ -51,9 +51,8 @@ class _InDoubt(Exception):
 class SplitTransactions:
     """This class begins, extends and ends the split transactions of one session."""
 
-    def __init__(self, runner: Runner, positions: PositionRequests) -> None:
+    def __init__(self, runner: Runner) -> None:
         self._runner = runner
-        self._positions = positions
         self._demand = runner.lock_demand
         self._facts = runner.facts
         self._transaction = runner.facts.transaction
@@ -196,7 +195,7 @@ class SplitTransactions:
         if not (split.is_repeatable and split.is_open):
             yield from self._open(split)
             yield from self._find_ceiling(split, tables)
-        if (changes := self._changes).examined < split.ceiling:
+        if split.is_repeatable and (changes := self._changes).examined < split.ceiling:
             yield Await(partial(changes.catch_up, split.ceiling))
         if not (yield from self._are_same(split, unproven)):
             return _CHANGED
@@ -266,19 +265,30 @@ class SplitTransactions:
         yield Run(reader, (characteristics, _BEGIN_SNAPSHOT if split.is_repeatable else _BEGIN))
 
     def _find_ceiling(self, split: LocalPart, tables: frozenset[TableName]) -> Steps[None]:
-        """Have the leader tell its commit position, and take its snapshot if it has none."""
+        """Find out which commits a read may see, and have the leader take its snapshot if it needs one."""
         writer, views = split.writer, self._runner.views
         demand, known = self._demand.number, views.progress.committed_sequence
         if split.is_repeatable:
             yield Run(writer, (lock_query(tables) if split.has_snapshot else snapshot_query(tables),))
             split.on_locked(tables, proves_snapshot=True)
         else:
-            yield AskPosition(writer, self._positions)
+            yield from self._receive_commits()
+            known = views.progress.committed_sequence
         if writer.term != views.current.term or not writer.committed_sequence:
             raise _InDoubt("the leader has changed")
         # This node may know of more commits than a leader that is deposed, or whose own disk is slow.
         split.on_ceiling(max(writer.committed_sequence, known), demand=demand)
         self._runner.consistency.on_position(split.ceiling)
+
+    def _receive_commits(self) -> Steps[None]:
+        """Make sure that the published changes include all that is committed now."""
+        view, lease = self._runner.views.current, self._runner.views.lease
+        if lease is None or not view.confirms_reads:
+            raise _InDoubt("no leader confirms this node's reads")
+        if self._runner.consistency.now is Level.STRONG or not lease.holds(view.term):
+            yield Confirm(lease, view.term)
+        if not lease.tables.is_scanned:
+            yield Await(lease.tables.catch_up)
 
     async def _read(self, read: Statement, request: Request, sql: bytes) -> bool:
         """Run an admitted read locally and respond; return False after ending the split instead."""

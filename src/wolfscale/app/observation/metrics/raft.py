@@ -11,6 +11,7 @@ from wolfscale.raft.types import Role, Suffrage
 TERM = gauge("raft_term", "The Raft term that this node is in.")
 ROLE = states("raft_role", "What this node does in its term.")
 HAS_LEADER = gauge("raft_has_leader", "1 while this node knows who leads.")
+LEASE = gauge("raft_read_lease", "1 while this node holds a read lease.")
 MEMBERS = gauge("raft_members", "Members of the cluster.", "suffrage")
 SPARE = gauge(
     "raft_spare_voters", "Voters that may be lost before nothing can be committed; below 0 nothing can."
@@ -56,7 +57,7 @@ STREAMS = gauge("peer_port_streams", "Streams that are open at this node's peer 
 TURNED_AWAY = counter("peer_port_refused", "Connections to the peer port that were refused.", "reason")
 
 METRICS = (
-    *(TERM, ROLE, HAS_LEADER, MEMBERS, SPARE, SPARE_LEADERS, FAILOVER),
+    *(TERM, ROLE, HAS_LEADER, LEASE, MEMBERS, SPARE, SPARE_LEADERS, FAILOVER),
     *(FIRST, LAST, PERSISTED, COMMIT, UNPERSISTED, WRITING),
     *(ELECTIONS, WON, LEADER_CHANGES, PROPOSALS, PROPOSED_BYTES, COMMIT_SECONDS),
     *(PERSISTS, READYS, DROPPED_TICKS),
@@ -69,6 +70,7 @@ def raft_samples(status: NodeStatus, counted: RaftStatistics, spare_voters: int)
     yield Sample(TERM, status.term)
     yield Sample(ROLE, {role.value: role is status.role for role in Role})
     yield Sample(HAS_LEADER, status.leader is not None)
+    yield Sample(LEASE, status.has_lease)
     for suffrage in Suffrage:
         count = sum(member.suffrage is suffrage for member in status.members)
         yield Sample(MEMBERS, count, (suffrage.name.lower(),))

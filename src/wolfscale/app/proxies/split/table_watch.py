@@ -1,4 +1,4 @@
-"""A node publishes from its log which tables change, for the split transactions of its proxies."""
+"""A node publishes from its log which tables change, for its proxies' split transactions and fresh reads."""
 
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator, Sequence
@@ -23,6 +23,7 @@ from wolfscale.proxy.cluster.table_changes import (
 )
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.replication.log.interface import ReplicatedLog
+from wolfscale.replication.log.positions import CommittedSequence, newest_group
 from wolfscale.replication.log.recent_changes import MAX_ENTRIES, RecentTables
 from wolfscale.replication.mariadb.lock_waits import Query
 
@@ -36,7 +37,9 @@ class TableWatch:
     """This class publishes the changes of tables while proxies ask for them, and responds to their calls.
 
     Args:
-        log: the node's log.
+        log: the node's committed log.
+        received: the same log with all its entries.
+        has_readers: returns whether reads outside split transactions need the changes.
         query: runs a statement on the node's MariaDB, with the node's account.
         ask_visible: returns a GTID sequence that the leader's MariaDB shows.
         views: the views with the applied position of the node's MariaDB.
@@ -46,18 +49,22 @@ class TableWatch:
     def __init__(
         self,
         log: ReplicatedLog,
+        received: ReplicatedLog,
+        has_readers: Callable[[], bool],
         query: Query,
         ask_visible: Callable[[], Awaitable[int]],
         views: Views,
         numbers: SharedNumbers,
     ) -> None:
-        self._log = log
+        self._log, self._received = log, received
+        self._committed = CommittedSequence(log)
+        self._has_readers = has_readers
         self._query = query
         self._ask_visible = ask_visible
         self._views = views
         self._published = PublishedChanges(numbers)
         self._acknowledged = Acknowledged(numbers)
-        self._tables = RecentTables(log)
+        self._tables = RecentTables(received)
         self._recent: deque[tuple[int, list[int]]] = deque(maxlen=MAX_ENTRIES)
         """These are the newest groups' sequences and slots, for proxies that share no memory."""
         self._until = 0.0
@@ -67,8 +74,9 @@ class TableWatch:
         self._parents_at = 0
 
     async def run(self) -> None:
-        """Publish what a commit changes before the replica gets it, until cancelled."""
-        with self._log.changes.calling(self._on_commit):
+        """Publish what an entry changes before the leader learns that it has arrived, until cancelled."""
+        with self._received.changes.calling(self._on_received), self._log.changes.calling(self._on_commit):
+            self._on_received()
             while True:
                 await self._work.wait_until(lambda: monotonic() < self._until)
                 await self._examine_all()
@@ -130,20 +138,41 @@ class TableWatch:
             raise WolfScaleError("a definition has just changed")
         return Sources(barrier=barrier, slots=slots)
 
+    def _on_received(self) -> None:
+        if monotonic() < self._until or (self._has_readers() and not self._views.current.is_leader):
+            self._scan()
+        else:
+            self._published.note_received(self._newest_received(), is_scanned=False)
+
     def _on_commit(self) -> None:
         if monotonic() < self._until:
             self._examine()
 
-    def _examine(self) -> None:
+    def _newest_received(self) -> int:
+        log = self._received
+        if recent := log.recent_sequence(log.commit_index):
+            return recent
+        newest = newest_group(log, log.commit_index)
+        return 0 if newest is None else newest[0].sequence
+
+    def _scan(self) -> None:
         published = self._published
         for sequence, tables in self._tables.read():
             slots = [slot_of(table) for table in tables or ()]
             for slot in slots:
                 published.note_change(slot, sequence)
             self._recent.append((sequence, slots))
-            published.note(examined=sequence, barrier=sequence if tables is None else 0)
+            if tables is None:
+                published.note(barrier=sequence)
+        newest = self._newest_received()
+        published.note_received(newest, is_scanned=newest == self._tables.sequence)
+
+    def _examine(self) -> None:
+        self._scan()
         # MariaDB commits in the order of its binlog, and sends an OK afterwards.
-        published.note(visible=self._acknowledged.newest())
+        self._published.note(
+            examined=min(self._tables.sequence, self._committed.value), visible=self._acknowledged.newest()
+        )
 
     async def _examine_all(self) -> None:
         self._examine()

@@ -4,8 +4,9 @@ import time
 
 from wolfscale.mysql.constants import Command
 from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.cluster.node_names import node_name
 from wolfscale.proxy.cluster.processes import ON_CHOSEN
-from wolfscale.proxy.cluster.view import View, node_name
+from wolfscale.proxy.cluster.view import View
 from wolfscale.proxy.execution.connections import ChosenNode
 from wolfscale.proxy.execution.outcomes import WAITS_FOR_MAJORITY
 from wolfscale.proxy.execution.prepared import PreparedStatements

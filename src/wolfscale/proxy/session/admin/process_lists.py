@@ -11,8 +11,8 @@ from wolfscale.mysql.literals import literal
 from wolfscale.mysql.results import Column
 from wolfscale.proxy.backend.requests import TextRequest
 from wolfscale.proxy.cluster.backends import Backends
+from wolfscale.proxy.cluster.node_names import node_name
 from wolfscale.proxy.cluster.processes import COLUMNS, SHORT_TEXT, Processes, Row
-from wolfscale.proxy.cluster.view import node_name
 from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.rewrites.process_tables import with_processes

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.node_link import NodeLink
-from wolfscale.proxy.cluster.view import node_name
+from wolfscale.proxy.cluster.node_names import node_name
 from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.rewrites.new_ids import id_template

@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping
 
+from wolfscale.proxy.cluster.node_names import node_name
 from wolfscale.proxy.cluster.processes import ON_CHOSEN
-from wolfscale.proxy.cluster.view import node_name
 
 SESSION_COLUMNS = (
     *("Id", "User", "Host", "Db", "Command", "Time", "State", "Info"),

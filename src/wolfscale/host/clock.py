@@ -1,0 +1,7 @@
+"""Read leases are timed by a clock that all processes of a machine share."""
+
+from functools import partial
+from time import CLOCK_BOOTTIME, clock_gettime
+
+boot_seconds = partial(clock_gettime, CLOCK_BOOTTIME)
+"""This function returns the seconds since boot. Unlike `time.monotonic` it counts a suspension."""
