@@ -3,8 +3,11 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
+import pymysql
 import pytest
 
+from tests.support.cluster.proxy import rows
+from tests.support.cluster.scene import SCHEMA, Scene
 from tests.support.cluster.under_test import ClusterUnderTest
 from wolfscale.api.models import DatabaseState
 from wolfscale.demo.cluster import Part
@@ -31,6 +34,7 @@ async def running() -> AsyncIterator[ClusterUnderTest]:
 async def test_preferred_member_leads_whenever_it_can() -> None:
     async with running() as cluster:
         await lead_again(cluster)
+        await lock_without_vote(cluster)
 
 
 async def lead_again(cluster: ClusterUnderTest) -> None:
@@ -49,3 +53,20 @@ async def lead_again(cluster: ClusterUnderTest) -> None:
     [suffrage] = [member.suffrage for member in status.members if member.id == status.id]
     assert suffrage == "learner"
     assert await cluster.query(WITHOUT_VOTE, "SELECT * FROM demo.preferred") == ((1,),)
+
+
+async def lock_without_vote(cluster: ClusterUnderTest) -> None:
+    """Check that the member without a vote owes no locks, and that its reads wait for a write lock."""
+    with cluster.clients.connect(WITHOUT_VOTE) as client, cluster.clients.connect(PREFERRED) as other:
+        for sql in SCHEMA:
+            rows(other, sql)
+        scene = Scene(client, other, WITHOUT_VOTE)
+        scene.split("a", "b", start="BEGIN")
+        assert scene.held() == {"a", "b"}
+        scene.run("COMMIT")
+        scene.run("SET lock_wait_timeout = 0")
+        rows(other, "LOCK TABLES b WRITE")
+        rows(other, "DELETE FROM b")
+        await cluster.wait_row_count(WITHOUT_VOTE, "SELECT * FROM demo.b", 0)
+        with pytest.raises(pymysql.OperationalError, match="1205"):
+            scene.read("b")

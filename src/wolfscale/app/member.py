@@ -202,7 +202,7 @@ class _Member:
         )
         callers: set[Caller] = set()
         self._locks = LockCalls(
-            node, publisher, callers, lambda: parts.lifecycle.open_intents.count if parts else 0
+            node, publisher, announcement, callers, lambda: parts.lifecycle.open_intents.count if parts else 0
         )
         self._write_locks = WriteLockCalls(
             node, publisher.views.progress, callers, announcement, self._publish_notice

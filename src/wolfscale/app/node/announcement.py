@@ -44,6 +44,7 @@ class Announcement:
         closed: the databases that an import closes; updated by `ImportDuty`.
         import_state: the state of that import; updated by `ImportDuty`.
         locked_until: `Progress.locked_until` by the term that this node leads; updated by `WriteLockCalls`.
+        locks_first: whether the node's transactions owe no locks and incur none; updated by `LockCalls`.
         wants_vote: whether the member asks for a vote if it has none; updated by `SiteCalls`.
         directories: the directories that must not run out of disk space.
     """
@@ -57,6 +58,7 @@ class Announcement:
         self.backups = BackupNotice()
         self.closed: tuple[str, ...] = ()
         self.locked_until: dict[int, int] = {}
+        self.locks_first = False
         self.import_state = b""
         self.directories = [config.data_dir, config.data_dir / WAL_NAME]
         self._leader = leader
@@ -122,6 +124,7 @@ class Announcement:
             closed=self.closed,
             import_state=self.import_state,
             locked_until=self.locked_until.get(notice.term, 0),
+            locks_first=self.locks_first,
             priority=self._priority,
             wants_vote=self.wants_vote,
         )

@@ -77,6 +77,7 @@ class ViewPublisher:
         self._statements = RecentStatements(node.log)
         self.rebindings = self._statements.rebindings
         self._unlogged_lock = 0
+        self._locks_first = False
         self._decode_notice = lru_cache(maxsize=1)(decode_notice)
         self._election_seconds = config.cluster.election_timeout_ms / 1000
         self.leases = ReadLeases(node, numbers, self._election_seconds)
@@ -124,6 +125,12 @@ class ViewPublisher:
         """Publish that LOCK TABLES is about to run although locks may be owed, as if it were the next DDL."""
         self._unlogged_lock = self._committed.value + 1
         self._progress.note_redefined(self._unlogged_lock)
+
+    def note_locks_first(self, locks_first: bool) -> None:
+        """Publish at once whether transactions must lock each table on the leader before they read it."""
+        if locks_first != self._locks_first:
+            self._locks_first = locks_first
+            self.views.update(msgspec.structs.replace(self.views.current, locks_first=locks_first))
 
     def locked_after(self, sequence: int) -> set[TableName] | None:
         """Return the tables that statements after a GTID sequence have locked, or None if any may be."""
@@ -211,6 +218,7 @@ class ViewPublisher:
             requires_tls=any(map(requires_tls, hardenings)),
             tls_1_3_only=any(map(tls_1_3_only, hardenings)),
             peers=tuple(member.address for member in node.membership.members),
+            locks_first=self._locks_first,
             cut_off=self._is_cut_off(),
             confirms_reads=self.leases.confirms_reads,
             election_seconds=self._election_seconds,

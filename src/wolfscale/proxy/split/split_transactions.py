@@ -201,7 +201,8 @@ class SplitTransactions:
             return _CHANGED
         if new := tables - split.locked - split.owed:
             # A standalone proxy hears of DDL too late for the check in `Exchange.feed`.
-            if views.current.elsewhere or not self._demand.allows_debts(split.demand):
+            locks_first = views.current.elsewhere or views.current.locks_first
+            if locks_first or not self._demand.allows_debts(split.demand):
                 yield Run(split.writer, (lock_query(new),))
                 split.on_locked(new)
             else:

@@ -351,6 +351,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         import_state: the state of that import as JSON; empty without one.
         locked_until: the GTID sequence that a replica must have applied to show no half-done work of
             `LOCK TABLES ... WRITE` in `term`; beyond any while such a lock is held.
+        locks_first: whether the member's transactions owe the leader no metadata locks, and incur none.
     """
 
     state: DatabaseState = DatabaseState.STOPPED
@@ -397,6 +398,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     closed: tuple[str, ...] = ()
     import_state: bytes = b""
     locked_until: int = 0
+    locks_first: bool = False
 
 
 _MAX_BYTES = 64 * 1024

@@ -3,8 +3,11 @@
 Until that statement has ended, they lock each further table before they read it. So it waits for them as on
 one MariaDB. A transaction is *overtaken* if such a statement runs all the same: its proxy was silent, or an
 event or the node itself ran the DDL. It keeps its local snapshot, and gets error 1213 if it needs the leader.
+
+The transactions of a member without a vote always lock first. Once its notice says so, it is not asked.
 """
 
+import math
 from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -12,18 +15,21 @@ from functools import partial
 import msgspec
 import trio
 
+from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.proxies.views import ViewPublisher
 from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.errors import RpcFailed
 from wolfscale.node.node import Node
 from wolfscale.node.peers.rpc import UNKNOWN_CALL
 from wolfscale.proxy.cluster.control_stream import Caller
 from wolfscale.proxy.cluster.lock_demand import HOLD_SECONDS, RENEW_SECONDS
 from wolfscale.proxy.cluster.table_changes import folded
-from wolfscale.raft.types import Member
+from wolfscale.raft.types import Member, Suffrage
 from wolfscale.replication.errors import DatabaseUnavailable
+from wolfscale.replication.members.notice import decode_notice
 
 DEMAND = "locks.demand"
 LOCK_TABLES = "locks.lock_tables"
@@ -37,6 +43,8 @@ SILENT_SECONDS = 60.0
 LINGER_SECONDS = 0.1
 """A demand outlasts its statement by this long, so that the statements of a migration share one."""
 CALL_SECONDS = 8.0
+VOTE_SECONDS = 0.5
+"""A member looks this often whether it has gained or lost its vote."""
 
 
 class RollCall:
@@ -85,15 +93,22 @@ class LockCalls:
     Args:
         node: the Raft node.
         publisher: the owner of the newest DDL's position.
+        announcement: the node's part of its notice.
         workers: a caller for each proxy that follows this node.
         count_intents: returns the number of statements under this node's intent mark.
     """
 
     def __init__(
-        self, node: Node, publisher: ViewPublisher, workers: set[Caller], count_intents: Callable[[], int]
+        self,
+        node: Node,
+        publisher: ViewPublisher,
+        announcement: Announcement,
+        workers: set[Caller],
+        count_intents: Callable[[], int],
     ) -> None:
         self._node = node
         self._publisher = publisher
+        self._announcement = announcement
         self._workers = workers
         self._count_intents = count_intents
         self._members_roll, self._workers_roll = RollCall(MEMBER_SECONDS), RollCall(WORKER_SECONDS)
@@ -110,6 +125,7 @@ class LockCalls:
     async def run(self) -> None:
         """Demand the locks while statements on this node's MariaDB need that, until cancelled."""
         async with trio.open_nursery() as self._nursery:
+            self._nursery.start_soon(self._lock_first_without_vote)
             while True:
                 await self._changes.wait_until(lambda: self._waiting > 0)
                 while self._is_needed():
@@ -178,21 +194,40 @@ class LockCalls:
 
         assert self._nursery is not None
         calls: dict[Hashable, Callable[[], Awaitable[bool]]] = {
-            member.id: partial(tell, member) for member in node.membership.members
+            member.id: partial(tell, member) for member in node.membership.members if self._may_owe(member)
         }
         return await self._members_roll.ask(self._nursery, calls)
 
-    async def _on_demand(self, payload: bytes) -> bytes:
-        term, seconds = msgspec.msgpack.decode(payload, type=tuple[int, float])
+    def _may_owe(self, member: Member) -> bool:
+        # The leader knows of a promotion before the member does, and of a demotion before the debts are paid.
+        notice = None if member.suffrage is Suffrage.VOTER else self._node.notices.get(member.id)
+        return notice is None or not decode_notice(notice.data).locks_first
+
+    async def _lock_first_without_vote(self) -> None:
+        announcement, until = self._announcement, -math.inf
+        while True:
+            member, now = self._node.member, trio.current_time()
+            votes = member is not None and member.suffrage is Suffrage.VOTER
+            if votes and announcement.locks_first:
+                # A new voter has missed the beginning of a demand, and hears of it with the next renewal.
+                announcement.locks_first, until = False, now + MEMBER_SECONDS + RENEW_SECONDS
+            self._publisher.note_locks_first(not votes or now < until)
+            if not votes and not announcement.locks_first:
+                announcement.locks_first = await self._tell_workers(DEMAND_SECONDS)
+            await sleep_aligned(VOTE_SECONDS)
+
+    async def _tell_workers(self, seconds: float) -> bool:
         # A standalone proxy owes no locks.
         calls: dict[Hashable, Callable[[], Awaitable[bool]]] = {
             worker: partial(worker.request, "take_locks", seconds=seconds)
             for worker in self._workers
             if worker.is_local
         }
-        if term < self._node.term or self._nursery is None:
-            return b"\x00"
-        return b"\x01" if await self._workers_roll.ask(self._nursery, calls) else b"\x00"
+        return self._nursery is not None and await self._workers_roll.ask(self._nursery, calls)
+
+    async def _on_demand(self, payload: bytes) -> bytes:
+        term, seconds = msgspec.msgpack.decode(payload, type=tuple[int, float])
+        return b"\x01" if term >= self._node.term and await self._tell_workers(seconds) else b"\x00"
 
     async def _on_lock_tables(self, payload: bytes) -> bytes:
         term, begins = msgspec.msgpack.decode(payload, type=tuple[int, bool])
