@@ -22,7 +22,10 @@ pytestmark = pytest.mark.autojump
     ],
 )
 async def test_silent_member_is_waited_for_only_if_it_may_owe_locks(suffrage, locks_first, seconds):
-    node = Mock(term=1, call=lambda *_, **__: trio.sleep_forever())
+    async def stay_silent(*_, **__):
+        await trio.sleep_forever()
+
+    node = Mock(term=1, call=stay_silent)
     node.membership.members = [Mock(id="far", suffrage=suffrage)]
     node.notices = {"far": Mock(data=encode_notice(MemberNotice(locks_first=locks_first)))}
     calls = LockCalls(node, Mock(), Mock(), set(), lambda: 0)
