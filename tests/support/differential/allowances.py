@@ -28,20 +28,14 @@ FINAL_ROWS = "SELECT IF(n < 0, 0, id), n FROM {table}"
 """A new leader has other gaps in AUTO_INCREMENT (transaction-replay.md). Negative values mark its rows."""
 
 _lives_on_leader = re.compile(r"GET_LOCK|TEMPORARY").search
-_needs_leader = re.compile(r"@[vw]|missing|WHERE$|lateral|qualify").search
-"""This finds user variables, names that a replica may not have yet, and what the proxy cannot parse."""
+_needs_leader = re.compile(r"@[vw]|mine|missing|WHERE$|lateral|qualify").search
+"""This finds user variables, also in views, names that a replica may lack, and what is not parsed."""
 _may_assign_unseen = re.compile(r"^(CALL|EXECUTE)|;").search
 
 
 def without_ids(response: Response) -> Response:
     """Return a response of a new leader, reduced to whether it has an insert id."""
     return tuple(replace(result, insert_id=min(result.insert_id, 1)) for result in response)
-
-
-def may_read_stale(sql: str, status: int) -> bool:
-    """Return whether a statement may miss what other nodes have written (consistency.md)."""
-    is_local = bool(status & Status.IN_TRANS_READONLY) or not _may_be_in_transaction(status)
-    return "READ ONLY" in sql or (is_local and ("SELECT" in sql or "SHOW" in sql))
 
 
 def errors_after_loss(status: int, history: Sequence[tuple[str, Response]]) -> set[int]:

@@ -12,9 +12,9 @@ from tests.support.differential.servers import ORACLE, Servers
 from tests.support.differential.statements import NO_WAITS, PROBE, READ_ONLY_BEGINS, XA_ROLLBACK, xid_of
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT
 from wolfscale.demo.accounts import ACCOUNT
-from wolfscale.mysql.constants import Capability, Status
+from wolfscale.mysql.constants import Capability
 
-_RESHAPED = re.compile(r"(?:INTO|DELETE FROM|ALTER TABLE|TRUNCATE) (\S+)")
+_RESHAPED = re.compile(r"(?:INTO|DELETE FROM|ALTER TABLE|TRUNCATE|VIEW) (\S+)")
 _run_numbers = itertools.count()
 
 
@@ -76,14 +76,12 @@ class _Twins:
     """Twins are the two clients of one session.
 
     Attributes:
-        status: the session's status flags on the oracle.
         allowed: the errors that may yet tell the session of a lost leader.
     """
 
     node: int
     cluster: Client
     oracle: Client
-    status: int = Status.AUTOCOMMIT
     history: list[tuple[str, Response]] = field(default_factory=list)
     allowed: set[int] = field(default_factory=set)
     has_ended: bool = False
@@ -173,8 +171,6 @@ class _Run:
         twins = self._sessions[step.session]
         if allowances.lacks_warnings(sql, twins.history) or allowances.lacks_found_rows(sql, twins.history):
             return
-        if allowances.may_read_stale(sql, twins.status):
-            await self._servers.wait_applied(twins.node)
         if self._program.is_calm and "SELECT" in sql and twins.node != self._servers.places[0]:
             await self._servers.wait_calm(twins.node, is_stirred=self._is_stirred)
             self._is_stirred = False
@@ -190,8 +186,6 @@ class _Run:
             twins.allowed = set()
         if self._has_lost_leader:
             expected, got = allowances.without_ids(expected), allowances.without_ids(got)
-        # An error has no status flags, and may have ended the transaction.
-        twins.status = Status.AUTOCOMMIT if expected[-1].errno else expected[-1].status
         twins.history.append((sql, expected))
         if got == expected:
             self._transcript.append(f"{line}  -> {_shown(got)}")

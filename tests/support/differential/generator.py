@@ -10,7 +10,7 @@ from tests.support.differential.program import Loss, Program, Session, Step
 from tests.support.differential.schema import ODD_TABLES
 
 _OUTSIDER = 0
-"""This session stays in autocommit. Its writes and its DDL show the others' locks and snapshots."""
+"""This session stays in autocommit. Its statements show the others' commits, locks and snapshots."""
 
 
 def generate(seed: int, loss: Loss) -> Program:
@@ -38,7 +38,7 @@ class _Generator:
         self._other = chance.choice(
             ("viewed", "child", "viewed" if loss is Loss.KILL else "myisam", "ticket")
         )
-        self._reads = [sql.READS] * 3 + self._some(sql.EMPTY_READS, sql.FAILING_READS)
+        self._reads = [sql.READS] * 3 + self._some(sql.EMPTY_READS, sql.FAILING_READS, sql.VIEW_READS)
         self._kinds = [sql.READS, sql.WRITES]
         self._kinds += self._some(sql.OTHER_READS, sql.WITHOUT_ROWS, sql.SAVEPOINTS, sql.FAILING_READS)
         effects = self._some(sql.GENERATED_IDS, sql.VARIABLES, sql.SIDE_EFFECTS)
@@ -65,17 +65,19 @@ class _Generator:
         for session in self._actors:
             script = []
             for _ in range(transactions):
-                script += self._steps(session, self._kinds, 0, 1)
+                script += self._steps(session, [*self._kinds, sql.VIEW_READS], 0, 1)
                 opening, ending = self._transaction(session, may_commit=True)
                 script += opening + ending
             scripts.append([*script, self._step(session, "COMMIT | SELECT @v, @w", needed=True)])
-        kinds = [[sql.UPDATE], sql.WRITES] + [sql.DDL] * self._has_ddl
+        kinds = [[sql.UPDATE], sql.WRITES] + [sql.DDL, sql.VIEW_DDL] * self._has_ddl
         scripts.append(self._steps(_OUTSIDER, kinds, transactions, 3 * transactions))
         return [each for step in self._interleave(scripts) for each in (step, *self._reaction(step))]
 
     def _reaction(self, step: Step) -> list[Step]:
-        """Return a step, or none, by which the outsider tries a table that a query has just used."""
+        """Return a step, or none, by which the outsider tries a table that another step has just used."""
         first = step.statements[0]
+        if step.statements[-1].startswith(("LOCK", "UPDATE", "COMMIT")) and self._happens(0.4):
+            return self._steps(_OUTSIDER, [sql.READS, sql.VIEW_READS], 1, 1)
         tables = [word for word in re.findall(r"[\w`]+", first) if word in ("a", "b", self._odd)]
         if not (first.startswith("SELECT") and tables and self._happens(0.4)):
             return []
@@ -102,6 +104,8 @@ class _Generator:
         elif not self._has_ddl and self._happens(0.3):
             begins, ends = sql.READ_ONLY_BEGINS, ["COMMIT", "ROLLBACK"]
             kinds = [*self._reads, sql.SAVEPOINTS, [sql.UPDATE], sql.WITHOUT_ROWS, sql.VARIABLES]
+        elif may_commit and self._has_ddl and self._happens(0.2):
+            begins, ends, kinds = sql.TABLE_LOCKS, sql.UNLOCKS, [sql.READS, sql.WRITES]
         elif may_commit and self._has_ddl and self._happens(0.2):
             kinds = [*kinds, sql.DDL]
         begin = self._chance.choice(begins)

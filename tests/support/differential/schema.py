@@ -22,6 +22,8 @@ TABLES = {
 }
 """These statements create each table anew."""
 ROWS = "(1, 10), (2, 20), (3, 30)"
+REPLACED_VIEW = "CREATE OR REPLACE VIEW replaced AS SELECT n FROM b"
+"""This statement restores the one view that programs redefine."""
 
 PROGRAMS = (
     "CREATE FUNCTION twice(x INT) RETURNS INT DETERMINISTIC RETURN 2 * x",
@@ -30,6 +32,11 @@ PROGRAMS = (
     "CREATE FUNCTION bump() RETURNS INT DETERMINISTIC "
     "BEGIN UPDATE b SET n = n + 1 WHERE id = 2; RETURN 1; END",
     "CREATE VIEW viewed AS SELECT id, n FROM b",
+    "CREATE VIEW nested AS SELECT id, a.n + viewed.n AS n FROM a JOIN viewed USING (id)",
+    "CREATE FUNCTION chosen() RETURNS INT DETERMINISTIC NO SQL RETURN @v",
+    "CREATE VIEW mine AS SELECT id, n FROM a WHERE id = IFNULL(chosen() % 3 + 1, id)",
+    "CREATE VIEW all_mine AS SELECT SUM(n) AS n FROM mine",
+    "CREATE VIEW inserted AS SELECT LAST_INSERT_ID() AS n",
     "CREATE VIEW bumping AS SELECT bump() AS updated_at",
     "CREATE PROCEDURE run(statement TEXT) EXECUTE IMMEDIATE statement",
     "CREATE PROCEDURE next_serializable() SET TRANSACTION ISOLATION LEVEL SERIALIZABLE",

@@ -83,9 +83,11 @@ class Servers:
                 rows.append(f"INSERT INTO {table} VALUES {schema.ROWS}")
             else:
                 rows.append(f"UPDATE {table} SET n = 10 * id WHERE NOT n <=> 10 * id")
+        if is_new or "replaced" not in self._fresh[database]:
+            statements.append(schema.REPLACED_VIEW)
         # A trigger of a later table changes an earlier one.
         statements += [*schema.PROGRAMS * is_new, "BEGIN", *reversed(rows), "COMMIT"]
-        self._fresh[database] = set(schema.TABLES).difference(changing)
+        self._fresh[database] = {*schema.TABLES, "replaced"}.difference(changing)
         for number in (self.places[0], ORACLE):
             async with await self.connect(number, DATABASE, MODERN_CLIENT) as connection:
                 for sql in statements:

@@ -49,6 +49,18 @@ OTHER_READS = (
     "SELECT missing AS {c} FROM {t} | SHOW ERRORS",
     "SET STATEMENT sql_select_limit = 1 FOR SELECT n AS {c} FROM {t} ORDER BY id",
 )
+VIEW_READS = (
+    "SELECT n AS {c} FROM nested WHERE id = {k}",
+    "WITH w AS (SELECT n FROM viewed) SELECT SUM(n) AS {c} FROM w",
+    "SELECT id AS {c} FROM mine ORDER BY id",
+    "SET @v = {n} | SELECT n AS {c} FROM all_mine",
+    "SET @v = {n} | WITH w AS (SELECT n FROM mine) SELECT SUM(n) AS {c} FROM w",
+    *["SET @v = {n} | SELECT SUM(n) AS {c} FROM replaced"] * 2,
+)
+VIEW_DDL = (
+    "CREATE OR REPLACE VIEW replaced AS SELECT n FROM mine",
+    "ALTER VIEW replaced AS SELECT n FROM {t}",
+)
 LIMITED_READS = (
     "SET STATEMENT max_statement_time = 99 FOR SELECT n AS {c} FROM {t} WHERE id = {k}",
     "SET STATEMENT sql_select_limit = {k} FOR SELECT n AS {c} FROM {t} ORDER BY id",
@@ -93,6 +105,7 @@ GENERATED_IDS = (
     "INSERT INTO line (n) VALUES ({n})",
     *["SET @due = 0 | INSERT INTO line (n) VALUES ({n}), (4) | UPDATE {t} SET n = @due WHERE id = {k}"] * 3,
     "SELECT LAST_INSERT_ID()",
+    "INSERT INTO ticket (n) VALUES ({n}) | SELECT n AS {c} FROM inserted",
 )
 VARIABLES = (
     "SET @v = {n}",
@@ -127,6 +140,15 @@ SERVER_STATE = (
 )
 SAVEPOINTS = ("SAVEPOINT {s}", "SAVEPOINT {s}", "ROLLBACK TO {s}", "ROLLBACK TO {s}", "RELEASE SAVEPOINT {s}")
 LOCK_TABLE = "LOCK TABLES {r} WRITE | UNLOCK TABLES"
+TABLE_LOCKS = (
+    "LOCK TABLES {t} WRITE",
+    "LOCK TABLES a WRITE, b WRITE",
+    "LOCK TABLES a READ, b WRITE",
+    "LOCK TABLES viewed WRITE",
+    "SET autocommit = 0 | LOCK TABLES {t} WRITE",
+)
+"""A session keeps these locks while others act."""
+UNLOCKS = ("UNLOCK TABLES", "COMMIT | UNLOCK TABLES", "BEGIN | COMMIT", f"COM_RESET_CONNECTION | {NO_WAITS}")
 REBUILD = "ALTER TABLE {r} FORCE"
 REACTIONS = ("UPDATE {r} SET n = n + 1", "SELECT SUM(n) FROM {r} FOR UPDATE")
 DDL = (
