@@ -71,7 +71,7 @@ async def reading_elsewhere(
         proxy.reselect_reader = several.reselect_reader  # type: ignore[method-assign]
         proxy.reject_reader = several.reject_reader  # type: ignore[method-assign]
         proxy.open_local = several.open_local  # type: ignore[method-assign]
-        proxy.change(elsewhere=True, node="east.0123", leader="west.4567")
+        proxy.change(elsewhere=True, rebound=0, node="east.0123", leader="west.4567")
         client = await proxy.run(proxy.connect)
         assert await proxy.run(rows, client, COUNT) == [(3,)]
         assert proxy.listener.statistics.leader_statements == 0

@@ -72,6 +72,7 @@ async def test_reads_are_carried_without_the_task(servers: Pair, capabilities: i
 async def test_prepared_reads_are_carried_without_the_task(servers: Pair, capabilities: int) -> None:
     async with cluster(servers) as proxy, raw_client(proxy, capabilities) as client:
         statistics = proxy.listener.statistics
+        await known(client, READ.format(1))
         for _ in range(3):  # the client's numbers and the server's differ from the second on
             statement = await client.prepare("SELECT v FROM t WHERE id = ?")
             before = statistics.relayed_statements
