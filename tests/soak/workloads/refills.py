@@ -19,7 +19,7 @@ class Refills(Workload):
     leader, or beside a member of a release that does not announce locks.
     """
 
-    SCHEMA = ("CREATE OR REPLACE TABLE refilled (id INT PRIMARY KEY, refill INT) SELECT 1 id, 0 refill",)
+    SCHEMA = ("CREATE OR REPLACE TABLE demo.refilled (id INT PRIMARY KEY, refill INT) SELECT 1 id, 0 refill",)
     CLIENTS = 2
     PAUSE_SECONDS = 0.2
 
