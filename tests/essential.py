@@ -42,6 +42,7 @@ PROMISES = {
         "cluster/test_transaction_reads.py::test_reads_and_writes_share",
         "cluster/test_transaction_reads.py::test_snapshot_has",
         "cluster/test_owed_locks.py::test_statement_that",
+        "cluster/test_fresh_reads.py::test_read_sees",
         "cluster/test_locked_tables.py::test_read_that_was_routed",
         "proxy/execution/test_consistency_levels.py",
         "proxy/execution/test_sync_wait.py",

@@ -6,6 +6,7 @@ import pytest
 from tests.faults.fault_rig import running_rig
 from tests.support.held_alters import is_switched
 from tests.support.replication.groups import client_groups
+from tests.support.replication.memory_log import MemoryLog
 from tests.support.waiting import until
 from wolfscale.app.proxies.split import table_watch
 from wolfscale.app.proxies.split.table_watch import TableWatch
@@ -17,7 +18,7 @@ from wolfscale.proxy.cluster.table_changes import TableChanges
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.replication.log import recent_changes
-from wolfscale.replication.log.recent_changes import RecentStatements
+from wolfscale.replication.log.recent_changes import RecentStatements, RecentTables
 
 pytestmark = pytest.mark.faults
 
@@ -109,3 +110,24 @@ async def test_table_is_unchanged_unless_a_commit_reaches_it(monkeypatch):
         assert proxies[0].is_behind
         await unchanged("INSERT INTO app.aria VALUES (1)")
         assert not proxies[0].is_behind
+
+
+async def test_entries_that_replace_received_ones_count_as_a_change_of_everything():
+    async with running_rig(1) as rig:
+        await rig.on_leader(*SCHEMA[:2], *(f"INSERT INTO app.top VALUES ({n})" for n in range(3)))
+        log = rig.members[1].log
+        groups = client_groups(log)[-3:]
+        first, second, third = (log.read(group.index, group.index, 1)[0].data for group in groups)
+    sequences, top = [group.gtid.sequence for group in groups], {TableName("app", "top")}
+    received = MemoryLog(term=1)
+    tables = RecentTables(received)
+    received.propose([first], term=1)
+    assert tables.read() == [(sequences[0], None)]
+    received.propose([second, third], term=1)
+    assert tables.read() == [(sequences[1], top), (sequences[2], top)]
+    for term, replacement in ((2, [second, third]), (3, [second])):
+        received.commit_index, received.term = 1, term
+        received.truncate(2)
+        received.propose(replacement, term=term)
+        assert tables.read() == [(sequences[len(replacement)], None)]
+        assert tables.sequence == sequences[len(replacement)]
