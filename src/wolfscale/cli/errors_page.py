@@ -103,7 +103,7 @@ PROXY: Final = (
     ),
     Row(
         Errno.UNKNOWN_ERROR,
-        "no majority confirms what a `strong` read needs, or a `SET GLOBAL`; `wolfscale_id()` has no value; "
+        "no majority confirms what a read must see, or a `SET GLOBAL`; `wolfscale_id()` has no value; "
         "`KILL` waited 5 s for a commit; the node cannot list sessions; a chosen node is unavailable",
         "try again; the message says what was not done",
     ),
