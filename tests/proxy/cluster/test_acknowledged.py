@@ -85,12 +85,14 @@ def test_worker_has_more_than_its_share_only_beside_one_with_clearly_fewer(
 
 
 @pytest.mark.parametrize("level", Level)
-def test_only_the_nodes_level_waits_for_other_sessions_writes(level: Level) -> None:
+def test_only_node_and_cluster_wait_for_other_sessions_writes(level: Level) -> None:
     acknowledged = Acknowledged()
     writer, reader = SessionConsistency(level, acknowledged), SessionConsistency(level, acknowledged)
     writer.on_written(5)
-    assert (writer.bound, reader.bound) == (5, 5 if level is Level.NODE else 0)
-    assert wait_for_replica(reader, 4) is (Wait.APPLY if level is Level.NODE else Wait.NOTHING)
+    assert (writer.bound, reader.bound) == (5, 5 if level in (Level.NODE, Level.CLUSTER) else 0)
+    assert wait_for_replica(reader, 4) is (
+        Wait.APPLY if level in (Level.NODE, Level.CLUSTER) else Wait.NOTHING
+    )
     reader.hint = Level.NODE
     assert reader.bound == 5
     assert wait_for_replica(reader, 4) is Wait.APPLY

@@ -8,7 +8,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from wolfscale.mysql.lexer import LexerMode, Tokens, tokenize
-from wolfscale.proxy.rules import queries, traits
+from wolfscale.proxy.rules import query_tokens, traits
 from wolfscale.proxy.rules.classification import classify_tokens
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.sql import scanner as module
@@ -67,7 +67,7 @@ def short_texts() -> Iterator[None]:
         patch.setattr(module, "_FAR_CHARACTERS", 12)
         patch.setattr(module, "_POLL_CHARACTERS", 16)
         patch.setattr(module, "MAX_QUERY_TOKENS", 12)
-        patch.setattr(queries, "MAX_QUERY_TOKENS", 12)
+        patch.setattr(query_tokens, "MAX_QUERY_TOKENS", 12)
         patch.setattr(traits, "MAX_QUERY_TOKENS", 12)
         yield
 

@@ -69,7 +69,10 @@ from wolfscale.proxy.login.restrictions import leader_only, refuse_node_account
 from wolfscale.proxy.sql.node_choice import user_and_node
 
 MAX_LOGIN_BYTES = 1 << 17
-"""A packet from a client that is not logged in yet may be at most this long."""
+"""A packet from a client that is not logged in yet may be at most this long.
+
+MariaDB would take the header of a login packet of 854,541 bytes for the beginning of a PROXY header.
+"""
 
 NOT_RELAYED = int(
     Capability.SSL
