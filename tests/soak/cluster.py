@@ -41,6 +41,7 @@ class SoakCluster(NetworkCluster):
         disks: These are the members' disks, by number.
         store: This is the target of the automatic backups.
         store_outages: The store was down until each of these times.
+        starts: Each node's process was started at these times.
     """
 
     def __init__(self, shape: Shape) -> None:
@@ -51,6 +52,7 @@ class SoakCluster(NetworkCluster):
         }
         super().__init__(shape.proxy or shape.members[-1], None, own)
         self.shape = shape
+        self.starts: dict[int, list[float]] = {number: [] for number in self.numbers}
         self.disks: dict[int, LoopDisk] = {}
         # A link that leads nowhere is like a missing mount: no upload can make the directory anew.
         self._mounted = self.plan.directory / "store-disk"
@@ -84,6 +86,7 @@ class SoakCluster(NetworkCluster):
             *("proxy" if node.number == self.shape.proxy else "start", "--config", str(node.config_path)),
             *(["--bootstrap"] if bootstrap else []),
         ]
+        self.starts[node.number].append(time.time())
         with node.log_path.open("ab") as log:
             return subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, process_group=0, env=environment

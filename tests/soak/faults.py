@@ -5,6 +5,7 @@ import random
 import shutil
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 
 import pymysql
 import trio
@@ -18,6 +19,8 @@ from wolfscale.api.errors import ApiError
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.conditions import writable_node
 
+LEADER_SILENCE_SECONDS = 6.0
+"""This leaves a successor time to acknowledge writes."""
 BULK_ROWS = 9000
 """So many rows of a kilobyte are more than the members keep of their log."""
 
@@ -50,6 +53,19 @@ class Faults:
                 # With a generator of its own, a fault's timing cannot change what follows it.
                 nursery.start_soon(fault, self, random.Random(self._chance.getrandbits(64)))
                 await trio.sleep(self._chance.choice((0.3, 3)) * self._chance.random())
+
+    async def silence(self, chance: random.Random, *, leads: bool, is_freeze: bool) -> None:
+        """Freeze or isolate the leader or a voting follower of a whole cluster, which goes on writing."""
+        order = chance.sample(self._shape.servers, len(self._shape.servers))
+        leader = writable_node(await self._cluster.wait_whole())
+        number = leader if leads else next(n for n in order if n not in (leader, self._shape.learner))
+        self._tell(f"node-{number} {'leads' if leads else 'follows'}")
+        seconds = LEADER_SILENCE_SECONDS if leads else chance.uniform(0.8, 2)
+        if is_freeze:
+            await self._freeze(number, Part.BOTH, seconds)
+        else:
+            isolate = partial(self._cluster.network.isolate, number)
+            await self._partition(number, f"isolate node-{number}", isolate, seconds)
 
     def _dealt(self) -> Iterator[Callable]:
         """Yield the whole list in a random order, again and again, so that a short run has every kind."""
@@ -96,12 +112,15 @@ class Faults:
     async def freeze(self, chance: random.Random) -> None:
         async with self._taking(chance, list(self._cluster.numbers)) as number:
             part = chance.choice(list(Part) if number in self._shape.servers else [Part.NODE])
-            self._tell(f"freeze node-{number}: {part.value}")
-            with self._stage.silence:
-                self._cluster.pause(number, part)
-                await _a_while(chance)
-                self._tell(f"thaw node-{number}")
-                self._cluster.resume(number)
+            await self._freeze(number, part, _some_seconds(chance))
+
+    async def _freeze(self, number: int, part: Part, seconds: float) -> None:
+        self._tell(f"freeze node-{number}: {part.value}")
+        with self._stage.silencing(number, is_freeze=True):
+            self._cluster.pause(number, part)
+            await trio.sleep(seconds)
+            self._tell(f"thaw node-{number}")
+            self._cluster.resume(number)
 
     # Disks
 
@@ -165,15 +184,18 @@ class Faults:
             f"lose {percent} % of all packets": lambda: network.lose(percent),
         }
         description, cut = chance.choice(list(kinds.items()))
+        await self._partition(one, description, cut, _some_seconds(chance))
+
+    async def _partition(self, one: int, description: str, cut: Callable[[], object], seconds: float) -> None:
         self._tell(description)
         self._cuts.append(cut)
-        with self._stage.silence:
+        with self._stage.silencing(one, is_freeze=False):
             with self._cluster.pace.hurried():
                 cut()
-            await _a_while(chance)
+            await trio.sleep(seconds)
         self._tell(f"heal: {description}")
         self._cuts.remove(cut)
-        network.heal()
+        self._cluster.network.heal()
         for lasting in self._cuts:
             lasting()
 
@@ -216,8 +238,12 @@ class Faults:
 
 
 async def _a_while(chance: random.Random) -> None:
-    """Sleep for less than an election's timeout, about as long, or for several."""
-    await trio.sleep(chance.choice((1, 4, 12)) * chance.uniform(0.3, 1))
+    await trio.sleep(_some_seconds(chance))
+
+
+def _some_seconds(chance: random.Random) -> float:
+    """Return less than an election's timeout, about as much, or several."""
+    return chance.choice((1, 4, 12)) * chance.uniform(0.3, 1)
 
 
 FAULTS = (

@@ -17,6 +17,7 @@ from tests.soak.restores import Restores
 from tests.soak.shape import Shape
 from tests.soak.timeline import Timeline, log_events
 from tests.soak.workloads.base import Stage, Workload
+from tests.soak.workloads.fresh_reads import FreshReads
 from tests.soak.workloads.histories import Orm, Transfers, Writers
 from tests.soak.workloads.programs import Batches, Calls, Reports
 from tests.soak.workloads.refills import Refills
@@ -39,6 +40,7 @@ WORKLOADS = (
     Exports,
     Accounts,
     Refills,
+    FreshReads,
 )
 ROUND_SECONDS = 120.0
 """The faults of a round last so long. Rounds bound the histories, and the log that a restore applies."""
@@ -74,12 +76,12 @@ class Run:
             nursery.start_soon(self._outside.keep_following)
             for number in itertools.count(1):
                 self._timeline.tell("soak", f"round {number}")
-                await self._round(min(trio.current_time() + ROUND_SECONDS, end))
+                await self._round(number, min(trio.current_time() + ROUND_SECONDS, end))
                 if self._timeline.problems or trio.current_time() >= end:
                     break
             nursery.cancel_scope.cancel()
 
-    async def _round(self, end: float) -> None:
+    async def _round(self, number: int, end: float) -> None:
         chance = random.Random(self._chance.getrandbits(64))
         workloads = {kind: kind(self._stage, random.Random(chance.getrandbits(64))) for kind in WORKLOADS}
         for workload in workloads.values():
@@ -93,6 +95,11 @@ class Run:
                 await self._wait_served(workloads)
                 self._warm = resources.measure(self._cluster)
             await running.enter_async_context(self.restores.watching(self._points))
+            # The waves leave it to chance whom they hit, and whether anybody can write meanwhile.
+            # The leader is hit last and once, since its repair may take much of a round.
+            for leads, is_freeze in ((False, True), (False, False), (True, number % 2 == 1)):
+                await workloads[FreshReads].wait_served()
+                await self._faults.silence(chance, leads=leads, is_freeze=is_freeze)
             while trio.current_time() < end and not self._timeline.problems:
                 await self._faults.wave()
                 # Otherwise the next wave meets a cluster that is still recovering.

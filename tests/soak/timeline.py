@@ -1,7 +1,7 @@
 """The timeline puts faults, clients' errors, problems and the nodes' logs into one order."""
 
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple
@@ -52,10 +52,15 @@ class Timeline:
         return sorted([*self._events, *logged], key=lambda event: event.at)
 
 
-def log_events(source: str, path: Path) -> Iterator[Event]:
-    """Yield the lines of a node's log; one without a time, as in a traceback, gets the last one's."""
+def log_events(source: str, path: Path, messages: Sequence[str] = ()) -> Iterator[Event]:
+    """Yield the lines of a node's log; one without a time, as in a traceback, gets the last one's.
+
+    If messages are given, only the lines that have one of them are yielded.
+    """
     at = 0.0
     for line in path.read_text(errors="replace").splitlines() if path.exists() else ():
+        if messages and not any(message in line for message in messages):
+            continue
         first, _, rest = line.partition(" ")
         try:
             at = datetime.fromisoformat(first).timestamp()

@@ -14,6 +14,7 @@ import trio
 
 from tests.network import network_history
 from tests.soak.cluster import SoakCluster
+from tests.soak.freshness import Silence
 from tests.soak.timeline import Timeline
 from tests.support.cluster.clients import Client
 from tests.support.mariadb import ScratchMariaDB
@@ -57,6 +58,7 @@ class Stage:
         oracle: This plain MariaDB gets the acknowledged DDL and account statements.
         full_disk: This holds while a client may get the errors of a full disk.
         silence: This holds while a node may not reach a leader that lives.
+        silences: These are the freezes and partitions so far, oldest first.
     """
 
     cluster: SoakCluster
@@ -64,9 +66,20 @@ class Stage:
     oracle: ScratchMariaDB
     full_disk: Excuse = field(default_factory=lambda: Excuse(PATIENCE))
     silence: Excuse = field(default_factory=lambda: Excuse(10))
+    silences: list[Silence] = field(default_factory=list)
+
+    @contextmanager
+    def silencing(self, node: int, *, is_freeze: bool) -> Iterator[None]:
+        """Record that a node is frozen or partitioned during the block."""
+        self.silences.append(silence := Silence(began=time.time(), node=node, is_freeze=is_freeze))
+        with self.silence:
+            yield
+        silence.ended = time.time()
 
     def is_excused(self, error: Sequence) -> bool:
         """Return whether the faults can explain an error, which is given as its number and message."""
+        if error[0] == 1105 and "as a cluster read needs" in str(error):
+            return bool(self.silence)
         is_for_space = error[0] in DISK_FULL or "No space left" in str(error)
         return error[0] in NOT_RUN | IN_DOUBT or (is_for_space and bool(self.full_disk))
 
@@ -186,7 +199,7 @@ class Workload:
     def _work(self, place: int, seed: int) -> None:
         chance, stage = random.Random(seed), self.stage
         while self._goes_on():
-            number = chance.choice(stage.cluster.shape.entrances)
+            number = self._entrance(place, chance)
             try:
                 self._work_through(number, place, chance)
             except pymysql.MySQLError as error:
@@ -196,19 +209,25 @@ class Workload:
                 stage.timeline.problem(f"{self.name} through node-{number}: {traceback.format_exc()}")
                 return
 
+    def _entrance(self, place: int, chance: random.Random) -> int:
+        return chance.choice(self.stage.cluster.shape.entrances)
+
     def _work_through(self, number: int, place: int, chance: random.Random) -> None:
         client = self.stage.cluster.clients.connect(
             number, database=self.DATABASE, read_timeout=int(3 * PATIENCE)
         )
         try:
-            for _ in range(STEPS_A_LOGIN):
-                if not self._goes_on():
-                    return
-                self.step(client, chance)
-                self._steps[place] += 1
-                self.stopping.wait(2 * self.PAUSE_SECONDS * chance.random())
+            self._use(client, number, place, chance)
         finally:
             client._force_close()  # PyMySQL's close() raises on a connection that is gone already
+
+    def _use(self, client: Client, number: int, place: int, chance: random.Random) -> None:
+        for _ in range(STEPS_A_LOGIN):
+            if not self._goes_on():
+                return
+            self.step(client, chance)
+            self._steps[place] += 1
+            self.stopping.wait(2 * self.PAUSE_SECONDS * chance.random())
 
 
 async def in_thread(function, *arguments):

@@ -1,0 +1,184 @@
+"""This workload writes through one node, and reads at once through all others."""
+
+import itertools
+import math
+import queue
+import random
+import struct
+import time
+from contextlib import suppress
+
+from pymysql.constants import COMMAND
+
+from tests.soak import freshness
+from tests.soak.freshness import Form, Read, Verdict
+from tests.soak.timeline import Event, log_events
+from tests.soak.workloads.base import Stage, Workload
+from tests.support.cluster.clients import Client
+from tests.support.cluster.proxy import rows
+from tests.support.waiting import PATIENCE, until
+
+WRITES_A_SECOND = 3
+READERS_A_NODE = 4
+"""Each write wakes one reader, so that reads still arrive at a node that has stopped responding."""
+SPACING_SECONDS = 1.5
+"""While a read hangs, the next waits this long, so that some are left for the writes of a new leader."""
+_SELECT = "SELECT writer, version FROM {}"
+_TABLES = {Form.VIEW: "shown", Form.CASCADE: "children"}
+_MESSAGES = (freshness.UNCONFIRMED, freshness.CONFIRMED, freshness.ELECTED)
+
+
+class FreshReads(Workload):
+    """Each node has a writer that raises the version of its own row, and readers of all rows."""
+
+    SCHEMA = (
+        "DROP DATABASE IF EXISTS fresh",
+        "CREATE DATABASE fresh",
+        "USE fresh",
+        "CREATE TABLE parents (writer INT PRIMARY KEY, version INT NOT NULL, UNIQUE (writer, version))",
+        "CREATE TABLE children (writer INT PRIMARY KEY, version INT NOT NULL, "
+        "FOREIGN KEY (writer, version) REFERENCES parents (writer, version) ON UPDATE CASCADE)",
+        "CREATE DEFINER = app VIEW shown AS SELECT writer, version FROM parents",
+        "INSERT INTO parents SELECT seq, 0 FROM seq_1_to_9",
+        "INSERT INTO children SELECT * FROM parents",
+    )
+    DATABASE = "fresh"
+
+    def __init__(self, stage: Stage, chance: random.Random) -> None:
+        self._shape = stage.cluster.shape
+        self._nodes = self._shape.entrances
+        self.CLIENTS = len(self._nodes) * (1 + READERS_A_NODE)
+        super().__init__(stage, chance)
+        self._versions = itertools.count(1)
+        self._acknowledged = dict.fromkeys(self._nodes, 0)
+        self._calls: dict[int, queue.Queue[None]] = {node: queue.Queue(1) for node in self._nodes}
+        self._forms = {node: itertools.cycle(Form) for node in self._nodes}
+        self._busy_until = dict.fromkeys(self._nodes, 0.0)
+        self._reads: list[Read] = []
+
+    async def wait_served(self) -> None:
+        """Wait until enough reads are checked, and each node serves and is confirmed again."""
+        before = len(self._reads)
+
+        def lacking() -> list[str]:
+            served = {read.node for read in self._reads[before:]}
+            found = [f"a read through node-{node}" for node in self._nodes if node not in served]
+            if found or self._shape.released:
+                return found
+            for node in self._nodes:
+                if any(period.ended == math.inf for period in freshness.unconfirmed(self._events(node))):
+                    found.append(f"node-{node} to be confirmed")
+            return found or self._verdict().lacking(self._nodes)
+
+        await until(
+            lambda: self.stage.timeline.problems or not lacking(),
+            lambda: f"fresh reads: {lacking()}",
+            seconds=2 * PATIENCE,
+            every=0.5,
+        )
+
+    async def check(self, leader: int) -> None:
+        stale = self._verdict().stale
+        shown = (
+            Event(r.began, f"node-{r.node}", f"{r.form}: {r.seen} after {r.required}") for r in stale[:10]
+        )
+        assert not stale, f"{len(stale)} reads have missed acknowledged writes:\n" + "\n".join(
+            map(str, shown)
+        )
+
+    def summary(self) -> str:
+        return f"fresh reads {self._verdict()}"
+
+    def _verdict(self) -> Verdict:
+        if self._shape.released:
+            return Verdict(excused=list(self._reads))
+        # The reads are copied first, so that the logs have all that excuses them.
+        reads = list(self._reads)
+        events = {node: self._events(node) for node in self._nodes}
+        return freshness.judge(reads, events, self.stage.silences, self._shape.proxy)
+
+    def _events(self, number: int) -> list[Event]:
+        cluster, node = self.stage.cluster, self.stage.cluster.node(number)
+        starts = (Event(at, node.name, freshness.STARTED) for at in cluster.starts[number])
+        return [*starts, *log_events(node.name, node.log_path, _MESSAGES)]
+
+    def _entrance(self, place: int, chance: random.Random) -> int:
+        return self._nodes[place % len(self._nodes)]
+
+    def _use(self, client: Client, number: int, place: int, chance: random.Random) -> None:
+        if place < len(self._nodes):
+            while not self.stopping.is_set():
+                self._write(client, number)
+                self.stopping.wait(2 * chance.random() * len(self._nodes) / WRITES_A_SECOND)
+            return
+        # The veteran tests the default. Another voter may lose its disk, and its vote with it.
+        if number not in (self._shape.veteran, self._shape.released):
+            rows(client, "SET wolfscale_consistency = 'cluster'")
+        statement_id = _prepare(client, _SELECT.format("parents"))
+        while not self.stopping.is_set():
+            self._read(client, number, statement_id)
+
+    def _write(self, client: Client, number: int) -> None:
+        version = next(self._versions)
+        # A write whose client has lost its connection may run after the next one.
+        rows(client, f"UPDATE parents SET version = GREATEST(version, {version}) WHERE writer = {number}")
+        self._acknowledged[number] = version
+        for node, calls in self._calls.items():
+            if node != number and time.monotonic() >= self._busy_until[node]:
+                with suppress(queue.Full):
+                    calls.put_nowait(None)
+
+    def _read(self, client: Client, number: int, statement_id: bytes) -> None:
+        form = next(self._forms[number])
+        # A transaction begins before the write, or its BEGIN would do the waiting for the read.
+        if form is Form.READ_ONLY:
+            rows(client, "START TRANSACTION READ ONLY")
+        elif form is Form.READ_COMMITTED:
+            rows(client, "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED")
+            client.autocommit(False)
+        # In READ COMMITTED, a transaction's later reads take another path than its first.
+        for _ in range(2 if form is Form.READ_COMMITTED else 1):
+            if not self._is_called(number):
+                return
+            self._busy_until[number] = time.monotonic() + SPACING_SECONDS
+            required, began = self._acknowledged.copy(), time.time()
+            sql = _SELECT.format(_TABLES.get(form, "parents"))
+            found = _execute(client, statement_id) if form is Form.PREPARED else rows(client, sql)
+            seen = {writer: version for writer, version in found if writer in required}
+            self._reads.append(
+                Read(began=began, ended=time.time(), node=number, form=form, required=required, seen=seen)
+            )
+            self._busy_until[number] = 0.0
+        if form in (Form.READ_ONLY, Form.READ_COMMITTED):
+            rows(client, "COMMIT")
+        if form is Form.READ_COMMITTED:
+            client.autocommit(True)
+            rows(client, "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+
+    def _is_called(self, number: int) -> bool:
+        """Wait for a write through another node; return False if the round ends first."""
+        while not self.stopping.is_set():
+            with suppress(queue.Empty):
+                self._calls[number].get(timeout=1)
+                return True
+        return False
+
+
+def _prepare(client: Client, sql: str) -> bytes:
+    """Prepare a query without parameters in the binary protocol, which PyMySQL lacks; return its id."""
+    client._execute_command(COMMAND.COM_STMT_PREPARE, sql)
+    return _until_eof(client)[0][1:5]
+
+
+def _execute(client: Client, statement_id: bytes) -> list[tuple[int, int]]:
+    """Execute a prepared query whose rows are two INTs."""
+    client._execute_command(COMMAND.COM_STMT_EXECUTE, statement_id + struct.pack("<BI", 0, 1))
+    _until_eof(client)
+    return [struct.unpack("<2xii", row) for row in _until_eof(client)]
+
+
+def _until_eof(client: Client) -> list[bytes]:
+    payloads = []
+    while not (packet := client._read_packet()).is_eof_packet():
+        payloads.append(packet.get_all_data())
+    return payloads
