@@ -20,6 +20,7 @@ from bench import (
     connections,
     drivers,
     everyday,
+    fresh_reads,
     machine,
     memory,
     outages,
@@ -46,11 +47,12 @@ SECTIONS: dict[str, tuple[str, Callable[[Systems, Scale], Awaitable[page.Values]
     "drivers": ("Local reads of drivers and ORMs", drivers.measure),
     "shapes": ("Shapes of statements", shapes.measure),
     "connections": ("Connections", connections.measure),
-    # These four stop the shared systems, so they come last.
+    # These five stop the shared systems, so they come last.
     "outages": ("Seconds without an acknowledged write", outages.measure),
     "catch-up": ("A follower catches up", catch_up.measure),
     "round-trips": ("Round trips between nodes", round_trips.measure),
     "transactions": ("Transactions through followers", transactions.measure),
+    "fresh-reads": ("Fresh reads on every node", fresh_reads.measure),
 }
 """This table gives each section's heading in the template and its benchmark, in the order of running."""
 
@@ -82,7 +84,10 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
     parser.add_argument("--only", choices=SECTIONS, action="append", help="print this section, write no page")
     parser.add_argument("--quick", action="store_true", help="only check that the benchmarks work")
+    parser.add_argument("--write", action="store_true", help="put the section of --only into the page")
     arguments = parser.parse_args()
+    if arguments.write and (arguments.quick or arguments.only != ["fresh-reads"]):
+        parser.error("--write needs a full run of --only fresh-reads: no other section names its own run")
     names = [name for name in SECTIONS if name in (arguments.only or SECTIONS)]
     scale = QUICK if arguments.quick else FULL
     subprocess.run([page.ROOT / "docker" / "install-packages", *PACKAGES], check=True)
@@ -106,6 +111,8 @@ def main() -> None:
         failed = len(names) - len(texts)
         if not arguments.only:
             page.write({"Set-up": set_up, **texts})
+        elif arguments.write:
+            page.update(texts)
     finally:
         if not failed:
             shutil.rmtree(directory, ignore_errors=True)

@@ -48,7 +48,7 @@ async def _harm_wolfscale(systems: Systems, scale: Scale, harm: str, role: str) 
     victim = leader if role == "leader" else follower
     others = _without(systems.wolfscale, cluster.node(victim).mysql_port)
     hurt = partial(cluster.kill if harm == "killed" else cluster.pause, victim)
-    gap = await trio.to_thread.run_sync(_longest_gap, others, hurt, scale)
+    gap = await trio.to_thread.run_sync(longest_gap, others, hurt, scale)
     if harm == "stopped":
         cluster.resume(victim)
         await systems.wait_level()
@@ -59,7 +59,7 @@ def _harm_galera(systems: Systems, scale: Scale, harm: str) -> float:
     wait_synced(systems.galera_servers)
     victim = systems.galera_servers[-1]
     hurt = partial(victim.signal, signal.SIGKILL if harm == "killed" else signal.SIGSTOP)
-    gap = _longest_gap(_without(systems.galera, victim.port), hurt, scale)
+    gap = longest_gap(_without(systems.galera, victim.port), hurt, scale)
     if harm == "stopped":
         victim.signal(signal.SIGCONT)
         wait_synced(systems.galera_servers)
@@ -70,7 +70,7 @@ def _without(endpoint: Endpoint, port: int) -> Endpoint:
     return replace(endpoint, ports=tuple(other for other in endpoint.ports if other != port))
 
 
-def _longest_gap(endpoint: Endpoint, hurt: Callable[[], None], scale: Scale) -> float:
+def longest_gap(endpoint: Endpoint, hurt: Callable[[], None], scale: Scale) -> float:
     """Write to an endpoint, call `hurt`, and return the most seconds without an OK after that.
 
     Raises:

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
+PAGE = ROOT / "docs" / "performance.md"
 LINE_LENGTH = 100
 
 Values = dict[str, object]
@@ -32,7 +33,14 @@ def section(heading: str, values: Values) -> str:
 def write(sections: Mapping[str, str]) -> None:
     """Write the whole page. A section that is missing keeps its heading, since other pages link to it."""
     texts = (sections.get(heading) or _without_figures(heading) for heading in _TEMPLATES)
-    (ROOT / "docs" / "performance.md").write_text(_INTRODUCTION + "\n".join(texts), encoding="utf-8")
+    PAGE.write_text(_INTRODUCTION + "\n".join(texts), encoding="utf-8")
+
+
+def update(sections: Mapping[str, str]) -> None:
+    """Replace some sections of the page, and leave all others as they are."""
+    parts = re.split(r"\n(?=## )", PAGE.read_text(encoding="utf-8"))
+    texts = (sections.get(part.partition("\n")[0].removeprefix("## "), part) for part in parts)
+    PAGE.write_text("\n".join(texts), encoding="utf-8")
 
 
 def _without_figures(heading: str) -> str:

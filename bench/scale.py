@@ -56,7 +56,7 @@ FULL = Scale(
     logins=100,
     sessions=10_000,
 )
-"""A whole run at this scale must stay under fifteen minutes on two idle cores."""
+"""A whole run at this scale must stay under twenty minutes on two idle cores."""
 
 QUICK = Scale(
     rounds=1,
