@@ -53,3 +53,19 @@ async def test_late_response_confirms_no_later_read(ends):
         node.send(RESPONSE.pack(7, True))
         assert await lease.confirm(7) is NONE
         nursery.cancel_scope.cancel()
+
+
+async def test_late_response_confirms_the_patient_read_that_asked(ends):
+    node, lease, results = ends[0], ReadLease(SharedNumbers(), ends[1], None), []
+
+    async def read():
+        results.append(await lease.confirm(7, is_patient=True))
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(lease.run)
+        nursery.start_soon(read)
+        await trio.lowlevel.wait_readable(node)
+        assert await lease.confirm(7) is NONE
+        node.send(RESPONSE.pack(7, True))
+        assert await until(lambda: results) == [RECEIVED]
+        nursery.cancel_scope.cancel()

@@ -51,7 +51,7 @@ class ReadLease:
 
     __slots__ = (
         *("_asked", "_is_asking", "_next", "_sent", "_socket", "_term", "_until", "_wanted"),
-        "tables",
+        *("_patient", "tables"),
     )
 
     def __init__(self, numbers: SharedNumbers, requests: socket.socket, tables: TableChanges) -> None:
@@ -64,6 +64,8 @@ class ReadLease:
         """These reads wait for the request that is under way."""
         self._next: list[tuple[int, OnConfirmation]] = []
         """These came after it was sent, so its response may be older than they are."""
+        self._patient: set[OnConfirmation] = set()
+        """These reads keep their place however late the response is."""
         self._asked = Changes()
 
     def holds(self, term: int) -> bool:
@@ -78,8 +80,12 @@ class ReadLease:
         if not self._is_asking:
             self._send()
 
-    async def confirm(self, term: int) -> Confirmation:
-        """Wait for what the leader of a term confirms."""
+    async def confirm(self, term: int, *, is_patient: bool = False) -> Confirmation:
+        """Wait for what the leader of a term confirms.
+
+        A read that cannot do without must be patient, and cancel its own wait. If it asked again after each
+        `WAIT_SECONDS`, no response of a leader that takes longer would ever count for it.
+        """
         results: list[Confirmation] = []
         ended = trio.Event()
 
@@ -88,7 +94,12 @@ class ReadLease:
             ended.set()
 
         self.ask(term, on_end)
-        await ended.wait()
+        if is_patient:
+            self._patient.add(on_end)
+        try:
+            await ended.wait()
+        finally:
+            self._patient.discard(on_end)
         return results[0]
 
     async def run(self) -> None:
@@ -102,7 +113,9 @@ class ReadLease:
                     sent = self._sent
                     await trio.sleep(WAIT_SECONDS)
                     if sent is self._sent:
-                        late, self._sent, self._next = sent + self._next, [], []
+                        late = [read for read in sent + self._next if read[1] not in self._patient]
+                        self._sent = [read for read in sent if read[1] in self._patient]
+                        self._next = [read for read in self._next if read[1] in self._patient]
                         for _, callback in late:
                             callback(Confirmation.NONE)
 

@@ -130,7 +130,7 @@ class Freshness:
         with self._connections.waits.interruptible(CONFIRMATION), trio.move_on_after(seconds):
             while (chosen := self._route(read)).confirms:
                 if (lease := self._lease_for(target)) is not None:
-                    result = await lease.confirm(views.current.term)
+                    result = await self._ask_unless_cut_off(lease)
                     if result is Confirmation.BEHIND:
                         return None
                     if result is Confirmation.NONE:
@@ -142,6 +142,12 @@ class Freshness:
                 return self._route(read, is_confirmed=True)
             return chosen
         raise Unconfirmed(level, f"the node has not responded for {seconds:g} s")
+
+    async def _ask_unless_cut_off(self, lease: ReadLease) -> Confirmation:
+        views = self._backends.views
+        with views.changes.move_on_when(lambda: not views.current.confirms_reads):
+            return await lease.confirm(views.current.term, is_patient=True)
+        return Confirmation.NONE
 
     async def _confirm_unless_cut_off(self) -> bool:
         views = self._backends.views
