@@ -105,16 +105,17 @@ async def test_read_waits_only_for_the_changes_of_its_own_tables(cluster, client
 async def test_frozen_holder_is_passed_by_commits_and_wakes_without_a_lease(cluster, clients, place):
     frozen, other = list(clients)[place], list(clients)[2]
     await get_lease(cluster, clients, frozen)
-    with ThreadPoolExecutor() as threads:
+    with ThreadPoolExecutor() as threads, cluster.clients.connect(frozen) as in_transaction:
+        in_transaction.autocommit(False)
         cluster.pause(frozen, Part.NODE)
         try:
             if not place:
                 await cluster.wait_writable(other_than=frozen)
             rows(clients[other], INCREMENT)
-            waiting = threads.submit(rows, clients[frozen], READ)
+            waiting = [threads.submit(rows, client, READ) for client in (clients[frozen], in_transaction)]
         finally:
             cluster.resume(frozen, Part.NODE)
-        assert waiting.result(PATIENCE) == [(1,)]
+        assert [read.result(PATIENCE) for read in waiting] == [[(1,)]] * 2
     await cluster.wait_serving()
 
 

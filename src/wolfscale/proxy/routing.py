@@ -165,6 +165,8 @@ def route(
         confirms = (
             bool(statement.passing) and statement.kind is Kind.OTHER and has_own_mask(statement.passing)
         )
+        if view.is_leader and statement.evaluates and not (confirms or is_confirmed):
+            confirms = _may_be_deposed(statement, consistency.now, views)
         return Route(target, reason, wait, confirms, remark="" if view.writable else _NO_LEADER)
     is_plain = not statement.opens or views.names.are_plain(statement.opens, schema)
     if snapshot is _TAKEN and is_plain is not False:
@@ -396,6 +398,18 @@ def _in_split(
     if split.is_open and tables <= split.same and state.before is None:
         return _MAY_BE_SAME if split.fresh or split.writer.closed else _IS_SAME
     return _before_write(statement, state, is_repeatable=split.is_repeatable)
+
+
+def _may_be_deposed(query: Statement, level: Level, views: Views) -> bool:
+    """Return whether a query that is bound to this node's primary must wait, since the node has no lease."""
+    view, lease = views.current, views.lease
+    return (
+        (level is _CLUSTER or level is _STRONG)
+        and view.confirms_reads
+        and lease is not None
+        and not lease.holds(view.term)
+        and Trait.USES_TABLES in query.traits
+    )
 
 
 def _why_not_local(view: View) -> str:

@@ -160,7 +160,7 @@ class Executor:
             await self._read(statement, request, sql)
             return
         if chosen.confirms:
-            await self._runner.freshness.confirm()
+            await self._runner.freshness.before_leader(statement)
         if target is Target.PREVIOUS:
             if await self._ask_local(statement, request, sql):
                 return

@@ -13,8 +13,9 @@ from wolfscale.proxy.cluster.read_lease import Confirmation, ReadLease
 from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.steps import Confirm, Steps
-from wolfscale.proxy.routing import LEADER, LOCAL, NO_WAIT, Route, Target, Wait, route, tables_to_see
+from wolfscale.proxy.routing import FALLBACK, LOCAL, NO_WAIT, Route, Target, Wait, route, tables_to_see
 from wolfscale.proxy.rules.statement import Statement
+from wolfscale.proxy.rules.sync_wait import has_own_mask
 from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 
@@ -32,7 +33,7 @@ class Unconfirmed(ProxyError):
             Errno.UNKNOWN_ERROR,
             "HY000",
             f"No majority of the cluster confirms what is committed, as a {level} read needs ({reason}): "
-            "try again, or read with wolfscale_consistency = 'node'",
+            "try again, or read with wolfscale_consistency = 'node' and without wsrep_sync_wait",
         )
 
 
@@ -54,18 +55,6 @@ class Freshness:
         self._consistency = consistency
         self._limits = limits
 
-    async def confirm(self) -> None:
-        """Have a majority confirm the commit position, once the leader's MariaDB shows it.
-
-        Raises:
-            Unconfirmed: no majority confirms the position.
-        """
-        try:
-            with self._connections.waits.interruptible(CONFIRMATION):
-                self._consistency.on_position(await self._backends.node.read_position())
-        except ControlLost as error:
-            raise Unconfirmed(Level.STRONG, error) from error
-
     def confirm_at_once(self, read: Statement, unconfirmed: Route) -> Steps[Route]:
         """Confirm a read for the relay and return its route, which is `unconfirmed` if it needs the task."""
         if (lease := self._lease_for(unconfirmed.target)) is None:
@@ -79,13 +68,15 @@ class Freshness:
         return chosen if is_ready and chosen.target is unconfirmed.target else unconfirmed
 
     async def before_leader(self, read: Statement) -> None:
-        """Make sure that the leader still leads, if a read that falls back to it needs that.
+        """Make sure that the leader still leads, if a query needs that before it runs there.
 
         Raises:
             Unconfirmed: no majority confirms the leader.
         """
-        if self._route(read).confirms:
-            await self._confirmed(read, LEADER)
+        if (chosen := self._route(read)).confirms and has_own_mask(read.passing):
+            await self._confirm()
+        elif chosen.confirms:
+            await self._confirmed(read, FALLBACK if chosen.target is LOCAL else chosen.target)
 
     async def before_replica(self, read: Statement, chosen: Route) -> bool:
         """Wait for all that a read with a local route needs, and return whether the replica may run it.
@@ -120,7 +111,7 @@ class Freshness:
         """Return the node's lease if its requests can confirm a read on this server, or else None."""
         views = self._backends.views
         # The leader's MariaDB may not show yet what a strong read on a replica has returned.
-        suffices = target is LOCAL or self._consistency.now is Level.CLUSTER
+        suffices = target is not FALLBACK or self._consistency.now is Level.CLUSTER
         return views.lease if suffices and views.current.confirms_reads else None
 
     async def _confirmed(self, read: Statement, target: Target) -> Route | None:
@@ -136,12 +127,24 @@ class Freshness:
                     if result is Confirmation.NONE:
                         continue
                 elif level is not Level.CLUSTER:
-                    await self.confirm()
+                    await self._confirm()
                 elif not await self._confirm_unless_cut_off():
                     continue
                 return self._route(read, is_confirmed=True)
             return chosen
         raise Unconfirmed(level, f"the node has not responded for {seconds:g} s")
+
+    async def _confirm(self) -> None:
+        """Have a majority confirm the commit position, once the leader's MariaDB shows it.
+
+        Raises:
+            Unconfirmed: no majority confirms the position.
+        """
+        try:
+            with self._connections.waits.interruptible(CONFIRMATION):
+                self._consistency.on_position(await self._backends.node.read_position())
+        except ControlLost as error:
+            raise Unconfirmed(Level.STRONG, error) from error
 
     async def _ask_unless_cut_off(self, lease: ReadLease) -> Confirmation:
         views = self._backends.views
@@ -153,7 +156,7 @@ class Freshness:
         views = self._backends.views
         with views.changes.move_on_when(lambda: not views.current.confirms_reads):
             with contextlib.suppress(Unconfirmed):
-                await self.confirm()
+                await self._confirm()
                 return True
             await trio.sleep(RETRY_SECONDS)
         return False
