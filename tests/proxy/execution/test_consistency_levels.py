@@ -40,7 +40,7 @@ async def test_session_chooses_its_level_and_goes_back_to_the_default(servers: P
                 assert rows(connection, COUNT) == [(3,)]
                 assert local_reads(proxy) == before + 1
                 with pytest.raises(
-                    pymysql.err.Error, match="use one of node, session, eventual, strong, leader"
+                    pymysql.err.Error, match="use one of cluster, node, session, eventual, strong, leader"
                 ):
                     rows(connection, "SET wolfscale_consistency = 'often'")
 
