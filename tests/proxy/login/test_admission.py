@@ -3,6 +3,7 @@
 import contextlib
 import functools
 import socket
+from types import SimpleNamespace
 
 import pymysql
 import pytest
@@ -12,10 +13,14 @@ import trio.testing
 from tests.support.proxy.pair import Pair, cluster, rows
 from tests.support.waiting import until
 from wolfscale.mysql.client import Connection
+from wolfscale.mysql.constants import NATIVE_PASSWORD
 from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.handshake import build_auth_switch
+from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.listener import Listener
 from wolfscale.proxy.login.admission import Admission
+from wolfscale.proxy.login.authentication import authenticate
 
 
 def test_address_with_too_many_half_open_connections_is_turned_away_and_others_are_not() -> None:
@@ -123,6 +128,18 @@ async def test_client_that_sends_a_byte_at_a_time_is_ended_at_the_limit(servers:
             nursery.cancel_scope.cancel()
         assert b"No login within 0.5 s" in answer
         assert proxy.listener.statistics.log_ins_failed == 1
+
+
+async def test_timeout_during_an_auth_switch_is_numbered_after_the_clients_response():
+    (near, _), (far, _) = trio.testing.memory_stream_pair(), trio.testing.memory_stream_pair()
+    client, switch = PacketStream(near), build_auth_switch(NATIVE_PASSWORD, bytes(20))
+    client.next_sequence = 2
+    login = functools.partial(authenticate, secure=False, final=True, first=switch)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(login, client, PacketStream(far), SimpleNamespace())
+        await trio.testing.wait_all_tasks_blocked()
+        nursery.cancel_scope.cancel()
+    assert client.next_sequence == 4
 
 
 @pytest.mark.mariadb

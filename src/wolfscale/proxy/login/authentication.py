@@ -194,6 +194,8 @@ async def authenticate(
         await client.write(payload)
         if payload == _SHA2_FAST_SUCCESS:
             continue
+        # The client reads a timeout's error only after it has sent its response.
+        client.next_sequence = client.next_sequence + 1 & 0xFF
         proof.answer = await client.read()
         proof.answers = 1 if header == EOF_HEADER else proof.answers + 1
         await server.write(await kept.answer(proof, asked) if kept is not None and asked else proof.answer)

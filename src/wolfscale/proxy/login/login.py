@@ -296,6 +296,8 @@ async def _shake_hands(
                 fatal=True,
             )
         fingerprint = await secure(client, tls, tls_1_3_only=view.tls_1_3_only)
+        # The client reads a timeout's error only after it has sent its response.
+        client.next_sequence = client.next_sequence + 1 & 0xFF
         payload = await client.read()
     elif view.requires_tls or (tls is not None and tls.required):
         raise InsecureTransport(offered=tls is not None)
