@@ -36,6 +36,8 @@ async def test_worker_serves_what_its_control_stream_tells_and_ends_with_it(
             return None
         if name != "follow_server":  # as often as it has to wait for the replica
             seen.append(name)
+        if name == "plain_names":
+            return {"rebound": 0, "plain": [True]}
         return await node.account_rows(arguments["user"]) if name == "accounts" else None
 
     async def open_leader(_links: object, view: View, proxy_header: bytes) -> trio.abc.Stream:
@@ -85,6 +87,7 @@ async def test_worker_serves_what_its_control_stream_tells_and_ends_with_it(
         )
         node_tasks.cancel_scope.cancel()
         passing.close()
+    seen.remove("plain_names")
     # The mark of the first statement may have served the second too, or end while that one's begins.
     assert seen[:2] == ["accounts", "intent_begin"]
     assert sorted(seen[2:]) in (["intent_end"], ["intent_begin", "intent_end", "intent_end"])
