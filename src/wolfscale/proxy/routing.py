@@ -139,11 +139,9 @@ def route(
     if (facts.node or facts.node_hint) and (chosen := _on_chosen_node(statement, facts)) is not None:
         return chosen
     view, transaction = views.current, facts.transaction
-    state, snapshot = transaction.state, None
-    if state is not IDLE:
-        if isinstance(state, Split):
-            return _in_split(statement, facts, state, consistency, view)
-        snapshot = state.snapshot if isinstance(state, ReadOnly) else None
+    state = transaction.state
+    if state is not IDLE and isinstance(state, Split):
+        return _in_split(statement, facts, state, consistency, view)
     target, reason = _by_session(statement, facts)
     if (
         target is LEADER
@@ -168,6 +166,22 @@ def route(
         if view.is_leader and statement.evaluates and not (confirms or is_confirmed):
             confirms = _may_be_deposed(statement, consistency.now, views)
         return Route(target, reason, wait, confirms, remark="" if view.writable else _NO_LEADER)
+    return _by_replica(statement, facts, consistency, views, limits, schema, is_confirmed, reason)
+
+
+def _by_replica(
+    statement: Statement,
+    facts: RoutingFacts,
+    consistency: SessionConsistency,
+    views: Views,
+    limits: SessionLimits,
+    schema: bytes,
+    is_confirmed: bool,
+    reason: str,
+) -> Route:
+    """Route a read that its session would let run locally, by what the local server can show."""
+    view, state = views.current, facts.transaction.state
+    snapshot = state.snapshot if state is not IDLE and isinstance(state, ReadOnly) else None
     is_plain = not statement.opens or views.names.are_plain(statement.opens, schema)
     if snapshot is _TAKEN and is_plain is not False:
         return Route(LOCAL, reason, asks_names=not is_plain)
