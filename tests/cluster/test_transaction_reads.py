@@ -233,6 +233,7 @@ def test_characteristics_of_one_transaction_hold_for_its_local_reads(scene, char
 
 
 def test_queries_without_tables_leave_later_reads_local(scene):
+    scene.split("a", "b")  # a busy follower leaves a table's first read to the leader
     scene.split("a", start="BEGIN /* as MediaWiki sends it */")
     assert scene.run("SELECT GET_LOCK('page', 0), @@GLOBAL.read_only") == [(1, 0)]
     rows(scene.other, "UPDATE a SET n = 1")
