@@ -77,6 +77,7 @@ from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.log.fragments import sequence_of
 from wolfscale.replication.mariadb.waits import Waits
 from wolfscale.replication.members.notice import MemberNotice, encode_notice
+from wolfscale.replication.members.past_writes import PastWrites
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.wal import WalOptions
 
@@ -266,7 +267,11 @@ class _Member:
                     write_locks=self._write_locks,
                     ids=self._ids,
                     queries=NodeQueries(self._status.status, self._gateway.confirmed_sequence),
-                    log=node.log,
+                    past_writes=PastWrites(
+                        NodeCluster(node),
+                        lambda: node.leader.id if node.leader else None,
+                        config.proxy.write_wait_ms / 1000,
+                    ),
                 )
                 self._workers = Workers(
                     config=config,

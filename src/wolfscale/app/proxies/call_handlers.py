@@ -1,7 +1,5 @@
 """This module names the node's handler for each call that `NodeCalls` declares."""
 
-from functools import partial
-
 from wolfscale.app.node.ids import NodeIds
 from wolfscale.app.proxies.account_lookup import AccountLookup
 from wolfscale.app.proxies.error_calls import ErrorCalls
@@ -17,8 +15,7 @@ from wolfscale.app.proxies.write_locks import WriteLockCalls
 from wolfscale.proxy.cluster.declared_calls import Handlers
 from wolfscale.proxy.cluster.node_calls import NodeCalls
 from wolfscale.proxy.cluster.view import Views
-from wolfscale.replication.log.interface import ReplicatedLog
-from wolfscale.replication.log.written_groups import groups_written, is_written
+from wolfscale.replication.members.past_writes import PastWrites
 from wolfscale.statement_report import StatementSource
 
 
@@ -38,7 +35,7 @@ def call_handlers(
     write_locks: WriteLockCalls,
     ids: NodeIds,
     queries: NodeQueries,
-    log: ReplicatedLog,
+    past_writes: PastWrites,
 ) -> Handlers:
     """Return the handlers that serve any proxy; `Workers` adds those for the reports of its own."""
     handlers = Handlers()
@@ -57,9 +54,9 @@ def call_handlers(
     handlers.add(NodeCalls.report_table_locks, locks.lock_tables)
     handlers.add(NodeCalls.report_write_locks, write_locks.report)
     handlers.add(NodeCalls.is_overtaken, locks.is_overtaken)
-    handlers.add(NodeCalls.is_written, partial(is_written, log))
-    handlers.add(NodeCalls.groups_written_by, partial(groups_written, log))
-    handlers.add(NodeCalls.groups_written_by_unknown, partial(groups_written, log))
+    handlers.add(NodeCalls.is_written, past_writes.is_written)
+    handlers.add(NodeCalls.groups_written_by, past_writes.groups_written)
+    handlers.add(NodeCalls.groups_written_by_unknown, past_writes.groups_written)
     handlers.add(NodeCalls.settings, settings.listed)
     handlers.add(NodeCalls.spread_settings, settings.spread)
     handlers.add(NodeCalls.change_settings, settings.change)

@@ -11,7 +11,7 @@ after `BackendConnection.committed_before` count.
 * A group without a connection id may be the connection's own, and leaves the outcome unknown, unless the
   server has confirmed the marker or the log holds it. If the login got no response, any group may be.
 * If the term does not end, only this connection was lost, and its statement may still commit at any time.
-  That outcome is unknown too.
+  That outcome is unknown too, as is one that a last resort may have kept (`members/past_writes.py`).
 """
 
 from functools import partial

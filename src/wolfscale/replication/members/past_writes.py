@@ -1,0 +1,77 @@
+"""A write that the log lacks has not happened, unless the cluster has kept its primary's data regardless.
+
+That is a last resort (`lifecycle/last_resort.py`), which the next leader takes only after its election. So
+the end of a term does not yet show that a statement can run again.
+"""
+
+from collections.abc import Callable, Sequence
+
+import trio
+
+from wolfscale.errors import WolfScaleError
+from wolfscale.mysql.binlog.rows import WrittenGroup
+from wolfscale.replication.log.written_groups import groups_written, is_written
+from wolfscale.replication.members.cluster import Cluster
+from wolfscale.replication.members.notice import MemberNotice
+from wolfscale.replication.members.steps import DatabaseState
+
+_ABOUT_TO_WRITE = frozenset({DatabaseState.REPLICA, DatabaseState.PROMOTING})
+
+
+class PastWrites:
+    """This class finds out what became of the writes of a past term.
+
+    Args:
+        cluster: the node's log and the members' notices.
+        leader_id: returns the id of the leader, if one is known.
+        wait_seconds: how long a later leader may take to have data that it will continue with.
+    """
+
+    def __init__(self, cluster: Cluster, leader_id: Callable[[], str | None], wait_seconds: float) -> None:
+        self._cluster = cluster
+        self._leader_id = leader_id
+        self._wait_seconds = wait_seconds
+
+    async def is_written(self, *, term: int, sequence: int) -> bool:
+        """Return whether a group of a past term is committed.
+
+        Raises:
+            WolfScaleError: it is not, but the cluster's data may have its changes.
+        """
+        is_logged = await is_written(self._cluster.log, term=term, sequence=sequence)
+        if is_logged or await self._is_all_logged(term):
+            return is_logged
+        raise WolfScaleError(f"the data may have changes of term {term} that the log lacks")
+
+    async def groups_written(
+        self, *, term: int, thread_id: int, after: int, definition: bool = False, marked: bool = False
+    ) -> Sequence[WrittenGroup] | None:
+        """Return a connection's groups as `written_groups` finds them, or None if some may be missing."""
+        groups = await groups_written(
+            self._cluster.log,
+            term=term,
+            thread_id=thread_id,
+            after=after,
+            definition=definition,
+            marked=marked,
+        )
+        # DDL commits the rows of an open transaction first, which show nothing of the DDL itself.
+        if groups is None or any(group.plain is not definition for group in groups):
+            return groups
+        return groups if await self._is_all_logged(term) else None
+
+    async def _is_all_logged(self, term: int) -> bool:
+        """Return whether a later leader continues with data that has only what the log has of a term."""
+        with trio.move_on_after(self._wait_seconds):
+            await self._cluster.changes.wait_until(lambda: self._successor(term) is not None)
+        successor = self._successor(term)
+        # The term of a last resort does not show whether it came before that term's writes, or after them.
+        return successor is not None and (successor.lineage or 0) < term
+
+    def _successor(self, term: int) -> MemberNotice | None:
+        """Return the leader's notice, if it has the data on which the writes after a term will run."""
+        for member in (self._cluster.own, *self._cluster.peers()):
+            notice = member.notice
+            if member.id == self._leader_id() and (notice.state in _ABOUT_TO_WRITE or notice.term > term):
+                return notice
+        return None
