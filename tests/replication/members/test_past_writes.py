@@ -20,12 +20,12 @@ TERM, WRITER, OTHER = 7, 30, 31
 IN_DOUBT = MemberNotice(state=DatabaseState.CLONE_NEEDED, lineage=0)
 
 
-def writes_under(leader, changes):
+def writes_under(leader, changes, lineage=0):
     log = MemoryLog()
     append_group(log, 1, term=TERM, thread=WRITER)
     log.append(b"", term=TERM + 1, kind=0)
     log.commit()
-    own = SimpleNamespace(id="follower", notice=MemberNotice(state=DatabaseState.REPLICA, lineage=0))
+    own = SimpleNamespace(id="follower", notice=MemberNotice(state=DatabaseState.REPLICA, lineage=lineage))
     cluster = SimpleNamespace(log=log, changes=changes, own=own, peers=lambda: [leader])
     return PastWrites(cluster, lambda: leader.id, wait_seconds=10)
 
@@ -59,6 +59,12 @@ async def test_missing_write_is_judged_once_the_leader_has_data(notice, is_known
     else:
         with pytest.raises(WolfScaleError, match="that the log lacks"):
             await writes.is_written(term=TERM, sequence=2)
+
+
+async def test_last_resort_counts_although_the_leader_has_yet_to_take_its_data():
+    leader = SimpleNamespace(id="leader", notice=MemberNotice(state=DatabaseState.REPLICA, lineage=0))
+    writes = writes_under(leader, Changes(), lineage=TERM + 1)
+    assert await writes.groups_written(term=TERM, thread_id=OTHER, after=0) is None
 
 
 async def test_logged_write_is_known_whatever_the_leaders_data():

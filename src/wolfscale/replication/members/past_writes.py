@@ -11,8 +11,8 @@ import trio
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.rows import WrittenGroup
 from wolfscale.replication.log.written_groups import groups_written, is_written
-from wolfscale.replication.members.cluster import Cluster
-from wolfscale.replication.members.notice import MemberNotice
+from wolfscale.replication.members.candidates import newest_lineage
+from wolfscale.replication.members.cluster import Cluster, Peer
 from wolfscale.replication.members.steps import DatabaseState
 
 _ABOUT_TO_WRITE = frozenset({DatabaseState.REPLICA, DatabaseState.PROMOTING})
@@ -63,15 +63,14 @@ class PastWrites:
     async def _is_all_logged(self, term: int) -> bool:
         """Return whether a later leader continues with data that has only what the log has of a term."""
         with trio.move_on_after(self._wait_seconds):
-            await self._cluster.changes.wait_until(lambda: self._successor(term) is not None)
-        successor = self._successor(term)
-        # The term of a last resort does not show whether it came before that term's writes, or after them.
-        return successor is not None and (successor.lineage or 0) < term
+            await self._cluster.changes.wait_until(lambda: self._has_successor(term))
+        # A last resort in that very term may have come before its writes, or after them.
+        return self._has_successor(term) and newest_lineage(self._members()) < term
 
-    def _successor(self, term: int) -> MemberNotice | None:
-        """Return the leader's notice, if it has the data on which the writes after a term will run."""
-        for member in (self._cluster.own, *self._cluster.peers()):
-            notice = member.notice
-            if member.id == self._leader_id() and (notice.state in _ABOUT_TO_WRITE or notice.term > term):
-                return notice
-        return None
+    def _has_successor(self, term: int) -> bool:
+        """Return whether the leader has the data on which the writes after a term will run."""
+        notices = (member.notice for member in self._members() if member.id == self._leader_id())
+        return any(notice.state in _ABOUT_TO_WRITE or notice.term > term for notice in notices)
+
+    def _members(self) -> list[Peer]:
+        return [self._cluster.own, *self._cluster.peers()]
