@@ -107,11 +107,15 @@ class Restores:
 
         spans = await until(spans_that_reach_it, "the store to have the log", seconds=3 * PATIENCE, every=0.5)
         await self._note_claims()
+        last_resorts = self._cluster.last_resorts()
         async with trio.open_nursery() as nursery:
             for span in spans:
                 for backup in (each for each in span.backups if each.name not in self.restored):
                     reached = range(backup.last.sequence, span.last.sequence)
-                    if samples := [each for each in (*self._samples, end) if each.sequence in reached]:
+                    # The outside replica lacks what a last resort has kept, until it is copied anew.
+                    has_more = any(self._began <= at <= backup.ended_at for at in last_resorts)
+                    oracles = [end] if has_more else [*self._samples, end]
+                    if samples := [each for each in oracles if each.sequence in reached]:
                         self.restored.add(backup.name)
                         nursery.start_soon(self._to_sample, backup, chance.choice(samples))
             for first, last in self._claims.items():
