@@ -187,6 +187,7 @@ class ViewPublisher:
             view,
             is_leader=False,
             database_ready=False,
+            shown_before=0,
             inspectable=False,
             database_socket=None,
             rebound=self._progress.rebound,
@@ -225,10 +226,13 @@ class ViewPublisher:
         )
         if database is None or lifecycle is None:
             return view
+        former = self.views.current
+        has_ceased = former.database_ready and not lifecycle.is_trusted
         return msgspec.structs.replace(
             view,
             is_leader=lifecycle.writable,
             database_ready=lifecycle.is_trusted,
+            shown_before=lifecycle.committed_sequence if has_ceased else former.shown_before,
             inspectable=lifecycle.serving,
             database_socket=database.socket_path,
             node_account=database.account.user,

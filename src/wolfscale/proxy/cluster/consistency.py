@@ -39,6 +39,7 @@ class SessionConsistency:
         required: the newest GTID sequence that this session has written or seen.
         leader_was_read: a statement on the leader may have shown commits newer than `required`, whose numbers
             are unknown. The next local read asks the leader for its position first.
+        replica_was_read: a local read may have shown commits that the leader's MariaDB does not show yet.
         hint: the current statement's own level; None if it has none.
         sync_wait: the session's `wsrep_sync_wait` covers reads.
     """
@@ -50,6 +51,7 @@ class SessionConsistency:
         "_views",
         "hint",
         "leader_was_read",
+        "replica_was_read",
         "required",
         "sync_wait",
     )
@@ -69,7 +71,7 @@ class SessionConsistency:
         """
         self._acknowledged = acknowledged or Acknowledged()
         self.required = 0
-        self.leader_was_read = False
+        self.leader_was_read = self.replica_was_read = False
         self._default = default
         self._level = default
         self._views = views
@@ -95,9 +97,13 @@ class SessionConsistency:
     @property
     def bound(self) -> int:
         """Return the GTID sequence that the local MariaDB must have applied for a read without the leader."""
-        if self.now in (_NODE, _CLUSTER):
-            return max(self.required, self._acknowledged.newest())
-        return self.required
+        shown = self._views.current.shown_before if self._views else 0
+        return max(self.required, shown, self._acknowledged.newest() if self.now in (_NODE, _CLUSTER) else 0)
+
+    @property
+    def may_be_ahead(self) -> bool:
+        """Return whether a read that falls back to the leader could show less than the session has seen."""
+        return self.replica_was_read and self.now is not Level.EVENTUAL
 
     def on_written(self, sequence: int) -> None:
         """Record the GTID sequence of the session's own write, which is about to be acknowledged.
@@ -107,7 +113,7 @@ class SessionConsistency:
         self._acknowledged.note(sequence)
         if sequence > self.required:
             self.required = sequence
-        self.leader_was_read = False
+        self.leader_was_read = self.replica_was_read = False
 
     def on_leader_read(self, committed_sequence: int) -> None:
         """Record that a statement on the leader ended without a GTID of its own.

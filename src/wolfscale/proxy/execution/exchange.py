@@ -265,8 +265,10 @@ class Exchange:
             self._statistics.leader_statements += 1
         else:
             self._statistics.local_statements += 1
-            if state is IDLE and statement.kind is _READ:
-                return None
+            if statement.kind is _READ:
+                self._consistency.replica_was_read = True
+                if state is IDLE:
+                    return None
         if prepares:
             return None
         response = self.response_of(connection, statement, sql)

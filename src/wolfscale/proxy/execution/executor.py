@@ -188,7 +188,7 @@ class Executor:
                 self._runner.limits.leader_seconds,
                 failed_before,
             )
-            await self._runner.freshness.before_leader(statement)
+            await self._runner.freshness.before_fallback(statement)
             try:
                 await self._runner.run_on_leader(statement, request, sql, waiting)
             except ReplicaAvailable:
